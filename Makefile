@@ -195,7 +195,7 @@ bench-sdk: bench-report ## run only gavel bench, and replace its report in docs;
 		echo; sed -n '/^## Consistent reads/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
 	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
-.PHONY: bench-workers bench-peers bench-recovery
+.PHONY: bench-workers bench-peers bench-recovery bench-overload
 bench-workers: build
 	mkdir -p $(BENCH)
 	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
@@ -204,9 +204,16 @@ bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and ha
 	$(RUN_PEERS) -out $(BENCH)/peers.md
 	$(call publish_peers,$(BENCH)/peers.md)
 
-bench-recovery: bench-workers ## compare how long rows stay locked after a crash, for docs; six minutes
-	$(RUN_PEERS) -recovery -out $(BENCH)/recovery.md
+bench-recovery: bench-workers ## measure how long each fault blocks other work, for docs; ten minutes
+	rm -rf $(BENCH)/recovery
+	$(RUN_PEERS) -recovery -journals $(BENCH)/recovery -out $(BENCH)/recovery.md \
+		-etcd "$$($(GO) tool -n -modfile=internal/testutil/testdb/etcd.mod server)"
 	$(call publish_peers,$(BENCH)/recovery.md)
+
+OVERLOAD ?= 1m
+bench-overload: bench-workers ## count failed transactions on an overloaded machine without faults; OVERLOAD=1m
+	rm -rf $(BENCH)/overload
+	$(RUN_PEERS) -overload $(OVERLOAD) -journals $(BENCH) -out $(BENCH)/overload.md
 
 .PHONY: check
 check: lint cross modules clients scripts workflows generated ## linters, type checkers, other systems, generated code

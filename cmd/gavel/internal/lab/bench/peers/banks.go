@@ -34,18 +34,39 @@ func (r *rig) createAccounts(ctx context.Context, names ...string) (*banks, erro
 		}
 		r.Defer(admin.Close)
 		pair[i] = bank{names[i], srv, admin}
-		// Autovacuum would slow down only some lines. Half-empty pages are pruned without it.
-		_, err = admin.Exec(ctx, fmt.Sprintf(`
-			CREATE TABLE acct (id int PRIMARY KEY, bal bigint NOT NULL)
-				WITH (fillfactor = 50, autovacuum_enabled = off);
-			INSERT INTO acct SELECT generate_series(0, %d), 0;
-			GRANT SELECT, UPDATE ON acct TO %s;
-			ANALYZE acct`, crowded.callers*accountsPerCaller-1, child.ApplicationRole))
-		if err != nil {
-			return nil, fmt.Errorf("create the accounts in %s: %w", names[i], err)
+		if err := pair[i].createAccounts(ctx); err != nil {
+			return nil, err
 		}
 	}
 	return &pair, nil
+}
+
+func (b bank) createAccounts(ctx context.Context) error {
+	// Autovacuum would slow down only some lines. Half-empty pages are pruned without it.
+	err := b.server.Exec(ctx, b.name, fmt.Sprintf(`
+		CREATE TABLE acct (id int PRIMARY KEY, bal bigint NOT NULL)
+			WITH (fillfactor = 50, autovacuum_enabled = off);
+		INSERT INTO acct SELECT generate_series(0, %d), 0;
+		GRANT SELECT, UPDATE ON acct TO %s;
+		ANALYZE acct`, crowded.callers*accountsPerCaller-1, child.ApplicationRole))
+	if err != nil {
+		return fmt.Errorf("create the accounts in %s: %w", b.name, err)
+	}
+	return nil
+}
+
+// reconnect opens or replaces the administrator's connection.
+func (b *bank) reconnect(ctx context.Context) error {
+	conn, err := pgx.Connect(ctx, b.server.DSN(b.name))
+	if err != nil {
+		return err
+	}
+	former := b.admin
+	b.admin = conn
+	if former == nil {
+		return nil
+	}
+	return former.Close(ctx)
 }
 
 // routeURL returns the superuser's URL through a route.
@@ -79,8 +100,8 @@ func (pair *banks) readSums(ctx context.Context) (s sums, err error) {
 }
 
 // countPrepared leaves out the empty transactions with which a coordinator checks a database.
-func (pair *banks) countPrepared(ctx context.Context) (total int, err error) {
-	for _, b := range pair {
+func countPrepared(ctx context.Context, all []bank) (total int, err error) {
+	for _, b := range all {
 		var n int
 		err := b.admin.QueryRow(ctx, `SELECT count(*) FROM pg_prepared_xacts
 			WHERE database = current_database() AND gid NOT LIKE 'gavelprobe.%'`).Scan(&n)
@@ -94,7 +115,7 @@ func (pair *banks) countPrepared(ctx context.Context) (total int, err error) {
 
 // audit checks the sums, and that no branch is prepared.
 func (pair *banks) audit(ctx context.Context, want sums) error {
-	prepared, err := pair.countPrepared(ctx)
+	prepared, err := countPrepared(ctx, pair[:])
 	if err != nil {
 		return err
 	}

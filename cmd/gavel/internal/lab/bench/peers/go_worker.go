@@ -3,10 +3,12 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // goWorker makes transfers with the Go SDK. Its connections close when the process exits.
@@ -26,9 +29,21 @@ type goWorker struct {
 
 func serveGoWorker(ctx context.Context, in io.Reader, out io.Writer) error {
 	var w goWorker
+	var running sync.WaitGroup
+	defer running.Wait()
 	commands := bufio.NewScanner(in)
 	for commands.Scan() {
 		verb, args, _ := strings.Cut(commands.Text(), " ")
+		if verb == "start" {
+			var id, account, databases int
+			if _, err := fmt.Sscan(args, &id, &account, &databases); err != nil {
+				return err
+			}
+			running.Go(func() {
+				fmt.Fprintln(out, "=", id, formatOutcome(w.transfer(ctx, account, databases)))
+			})
+			continue
+		}
 		handle := w.runCallers
 		if verb == "connect" {
 			handle = w.connect
@@ -42,13 +57,26 @@ func serveGoWorker(ctx context.Context, in io.Reader, out io.Writer) error {
 	return commands.Err()
 }
 
+func formatOutcome(err error) string {
+	if err == nil {
+		return string(committed)
+	}
+	o := unknown
+	if txn.ReasonOf(err) == txn.ReasonNotReady {
+		o = unavailable
+	} else if _, ok := errors.AsType[*client.AbortedError](err); ok {
+		o = rolledBack
+	}
+	return fmt.Sprintf("%s %q", o, err)
+}
+
 func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	var urls [2]string
-	var grpc, http, size string
-	if _, err := fmt.Sscan(args, &urls[0], &urls[1], &grpc, &http, &size); err != nil {
+	var grpc, http, size, second string
+	if _, err := fmt.Sscan(args, &urls[0], &urls[1], &grpc, &http, &size, &second); err != nil {
 		return "", err
 	}
-	for i, name := range []string{"bank_a", "bank_b"} {
+	for i, name := range []string{"bank_a", second} {
 		pool, err := pgxpool.New(ctx, urls[i]+"&pool_max_conns="+size)
 		if err != nil {
 			return "", err

@@ -73,6 +73,9 @@ func listLines() []line {
 	}
 }
 
+// listClients returns a line for each language.
+func listClients() []string { return []string{goGavel, javaGavel, pythonGavel, nodeGavel} }
+
 func (r *rig) selectLines() []line {
 	return slices.DeleteFunc(listLines(), func(l line) bool { return !r.only.MatchString(l.name) })
 }

@@ -21,7 +21,7 @@ import (
 
 // TestMain also runs as gavel and as the Go worker.
 func TestMain(m *testing.M) {
-	clitest.RunAsGavel("init", "coordinator", "bench")
+	clitest.RunAsGavel("init", "coordinator", "participant", "bench")
 	if len(os.Args) > 1 && os.Args[1] == "worker" {
 		main()
 		return
@@ -29,25 +29,43 @@ func TestMain(m *testing.M) {
 	testmain.Run(m)
 }
 
-func TestEveryLineIsReported(t *testing.T) {
+// runReport builds the workers, and returns the report of a run.
+func runReport(t *testing.T, args ...string) string {
+	t.Helper()
 	workers := t.TempDir()
 	if out, err := exec.Command("workers/build.sh", workers).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var report strings.Builder
-	err := run(t.Context(), []string{"-gavel", os.Args[0], "-workers", workers, "-rounds", "1",
-		"-duration", "20ms", "-warm-up", "0s", "-out", filepath.Join(t.TempDir(), "peers.md")},
-		io.MultiWriter(&report, t.Output()))
+	err := run(t.Context(), append(args, "-gavel", os.Args[0], "-workers", workers,
+		"-out", filepath.Join(t.TempDir(), "report.md")), io.MultiWriter(&report, t.Output()))
 	if err != nil {
 		t.Fatal(err)
 	}
+	return report.String()
+}
+
+// No coordinator can finish a branch behind a failed sidecar, so each fault must show in the table.
+func TestEachFaultOfTheSidecarLastsUntilTheReturn(t *testing.T) {
+	report := runReport(t, "-recovery", "-observe", "6s",
+		"-only", "sidecar/(killed|paused|cut-off)")
+	for _, f := range []fault{killed, paused, cutOff} {
+		_, row, _ := strings.Cut(report, "| sidecar | "+string(f)+" | go-gavel |")
+		if locked, _, _ := strings.Cut(row, "|"); !strings.Contains(locked, "**return + ") {
+			t.Errorf("%s: the undecided transfer was locked for %q", f, locked)
+		}
+	}
+}
+
+func TestEveryLineIsReported(t *testing.T) {
+	report := runReport(t, "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
 	// Each branch has BEGIN, UPDATE, PREPARE TRANSACTION and COMMIT PREPARED.
 	wanted := []string{"| " + pythonByHand + " | 8.0 | 0.0 |", "narayana-jta-", "- machine: "}
 	for _, pair := range listComparisons() {
 		wanted = append(wanted, "| "+pair[0]+" against "+pair[1]+" | **")
 	}
 	for _, want := range wanted {
-		if !strings.Contains(report.String(), want) {
+		if !strings.Contains(report, want) {
 			t.Errorf("the report has no %q", want)
 		}
 	}

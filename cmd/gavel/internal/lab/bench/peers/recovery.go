@@ -1,236 +1,127 @@
 package main
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"slices"
-	"sync/atomic"
+	"strings"
+	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/pause"
 )
 
-const recoveryHeading = `
-## Recovery after a crash
-
-A process gets SIGKILL while both branches of a transfer are prepared. The table has the time from
-the kill until both rows are unlocked, including any restart. "Before the decision" is when the
-second PREPARE TRANSACTION has completed. "After the decision" is when the first COMMIT PREPARED is
-on its way. The balances confirmed that each transfer was atomic.
-
-Each case ran once, shortly after the start of the application. All products have their default
-timeouts and recovery intervals. These settings determine the longer times, and you can lower them.
-Atomikos and Narayana run inside the application, which is restarted on its old log.
-` + "`make bench-recovery`" + ` repeats the run.
-
-| line | killed process | before the decision | after the decision |
-|---|---|---|---|
-`
+// target is the part that fails. The values appear in the report.
+type target string
 
 const (
-	recoveryTimeout      = 10 * time.Minute
-	recoveryPollInterval = 50 * time.Millisecond
+	theApplication target = "application"
+	theOwner       target = "owner"
+	theSidecar     target = "sidecar"
+	// theRoute leads from the coordinators to bankB.
+	theRoute      target = "route"
+	theDatabase   target = "database"
+	theLogServer  target = "log-server"
+	theEtcdLeader target = "etcd-leader"
 )
 
-// crash is one cell of the table.
-type crash struct {
-	line                        line
-	killsCoordinator, isDecided bool
-
-	banks  *banks
-	worker *worker
-	// tap carries the message at which the process is killed.
-	tap         *tap
-	restartTime time.Duration
-	result      string
+// scenario is a row of the table.
+type scenario struct {
+	target target
+	fault  fault
+	line   line
 }
 
-// isRestarted reports whether the killed process has the transaction log.
-func (c *crash) isRestarted() bool { return c.killsCoordinator || !c.line.usesGavel() }
+// String returns the name that -only matches.
+func (s scenario) String() string { return fmt.Sprintf("%s/%s/%s", s.target, s.fault, s.line.name) }
 
-// listCrashes returns two crashes for each row of the table.
-func (r *rig) listCrashes() (all []*crash) {
-	for _, l := range r.selectLines() {
-		if slices.Contains([]string{atomikos, narayana, narayanaJournal, javaGavel}, l.name) {
-			all = append(all, &crash{line: l}, &crash{line: l, isDecided: true})
-		}
-		if l.name == javaGavel {
-			all = append(all, &crash{line: l, killsCoordinator: true},
-				&crash{line: l, killsCoordinator: true, isDecided: true})
+// hidesBankB reports whether applications can reach bankB while the coordinators cannot.
+func (s scenario) hidesBankB() bool { return s.target == theSidecar || s.target == theRoute }
+
+func listScenarios() (all []scenario) {
+	add := func(t target, faults []fault, lines ...string) {
+		for _, f := range faults {
+			for _, name := range lines {
+				all = append(all, scenario{t, f, line{name: name}})
+			}
 		}
 	}
+	lasting := []fault{killed, paused, cutOff}
+	every := append([]fault{restarted}, lasting...)
+	// A peer's log is in its application, so recovery needs a restart.
+	add(theApplication, []fault{restarted}, atomikos, narayana, narayanaJournal)
+	add(theApplication, []fault{killed}, listClients()...)
+	add(theApplication, []fault{paused, cutOff}, append(listClients(), atomikos, narayana)...)
+	add(theOwner, lasting, listClients()...)
+	add(theSidecar, every, goGavel)
+	add(theRoute, []fault{cutOff}, goGavel)
+	add(theDatabase, lasting, goGavel, atomikos, narayana)
+	add(theLogServer, every, goGavel)
+	add(theEtcdLeader, lasting, goGavel)
 	return all
 }
 
-// measureRecovery waits for the peers in parallel, because they need minutes. The crashes of gavel
-// share the coordinator and its databases, so they run in turn.
+func (r *rig) selectScenarios() []scenario {
+	return slices.DeleteFunc(listScenarios(),
+		func(s scenario) bool { return !r.only.MatchString(s.String()) })
+}
+
+// quietAfterKill delays the next set-up, because the short times after a kill depend on the CPU.
+const quietAfterKill = 2 * time.Second
+
+// measureRecovery prints the rows that were measured even if others fail.
 func (r *rig) measureRecovery(ctx context.Context) error {
-	var coordinatorTap tap
-	if err := r.restartCoordinator(ctx, r.routeThrough(&coordinatorTap)); err != nil {
+	if err := r.useTemplate(ctx); err != nil {
 		return err
 	}
-	crashes := r.listCrashes()
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.Go(func() error {
-		for i, c := range crashes {
-			if err := r.setUpCrash(groupCtx, c, i, &coordinatorTap); err != nil {
-				return err
+	scenarios := r.selectScenarios()
+	rows, errs := make([][]string, len(scenarios)), make([]error, len(scenarios))
+	var trials sync.WaitGroup
+	loaded := make(chan struct{}, r.parallel)
+	// The peers start first, because their recovery takes minutes.
+	for _, usesGavel := range []bool{false, true} {
+		for i, s := range scenarios {
+			if s.line.usesGavel() != usesGavel || ctx.Err() != nil {
+				continue
 			}
-			await, err := r.injectCrash(groupCtx, c)
-			if err != nil {
-				return fmt.Errorf("crash %s: %w", c.line.name, err)
-			}
-			if !c.line.usesGavel() {
-				group.Go(await)
-			} else if err := await(); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	fmt.Fprint(r.Report, recoveryHeading)
-	for row := range slices.Chunk(crashes, 2) {
-		r.AddRow(row[0].line.name, row[0].describeVictim(), row[0].result, row[1].result)
-	}
-	return r.writeVersions(ctx)
-}
-
-func (c *crash) describeVictim() string {
-	switch {
-	case c.killsCoordinator:
-		return "coordinator, restarted immediately"
-	case c.isRestarted():
-		return "application, restarted immediately"
-	}
-	return "application, not restarted"
-}
-
-// setUpCrash starts a worker, and makes one transfer. A peer gets its own databases.
-func (r *rig) setUpCrash(ctx context.Context, c *crash, n int, coordinatorTap *tap) (err error) {
-	c.banks, c.tap = r.banks, &tap{}
-	toBanks := r.routeThrough(c.tap)
-	if !c.line.usesGavel() {
-		name := fmt.Sprint("peer_", n)
-		for _, srv := range r.Servers {
-			if err := srv.CreateDatabase(ctx, name); err != nil {
-				return err
+			loaded <- struct{}{}
+			// A set-up needs much CPU time, so only one runs at a time.
+			settingUp, onFault := context.WithCancel(ctx)
+			onIdle := sync.OnceFunc(func() { <-loaded })
+			trials.Go(func() {
+				defer onFault()
+				defer onIdle()
+				rows[i], errs[i] = r.measureScenario(ctx, s, onFault, onIdle)
+			})
+			<-settingUp.Done()
+			if s.fault == killed || s.fault == restarted {
+				pause.For(ctx, quietAfterKill)
 			}
 		}
-		if c.banks, err = r.createAccounts(ctx, name, name); err != nil {
-			return err
+	}
+	trials.Wait()
+	fmt.Fprintf(r.Report, recoveryHeading, r.observation.Seconds(), r.parallel)
+	for _, row := range rows {
+		if row != nil {
+			r.AddRow(row...)
 		}
-	} else if c.isDecided {
-		c.tap = coordinatorTap
 	}
-	if err := r.coordinator.Ready(ctx); err != nil {
-		return err
-	}
-	if c.worker, err = r.startWorker(ctx, c.line); err != nil {
-		return err
-	}
-	if err := r.connect(ctx, c.worker, c.banks, toBanks, direct, smallPool); err != nil {
-		return err
-	}
-	_, err = c.worker.runLoad(ctx, single, 0)
-	return err
+	return errors.Join(append(errs, r.writeVersions(ctx))...)
 }
 
-// holdTransfer makes the tap hold the messages at the crash point until release is called.
-func (c *crash) holdTransfer() (isHeld *atomic.Bool, release func()) {
-	isHeld, released := new(atomic.Bool), make(chan struct{})
-	// With gavel, the application prepares and the coordinator commits.
-	survives := c.line.usesGavel() && c.isDecided != c.killsCoordinator
-	var votes atomic.Int32
-	filter := func(message []byte, isResponse bool) bool {
-		isCrashPoint := !isResponse && bytes.Contains(message, []byte("COMMIT PREPARED"))
-		if !c.isDecided {
-			isCrashPoint = isResponse && bytes.Contains(message, []byte("PREPARE TRANSACTION")) &&
-				votes.Add(1) == 2
-		}
-		if !isCrashPoint {
-			return true
-		}
-		isHeld.Store(true)
-		<-released
-		return survives
+func (r *rig) measureScenario(
+	ctx context.Context, s scenario, onFault, onIdle func(),
+) (row []string, err error) {
+	t := trial{scenario: s, deployment: r.newDeployment(s.String(), layout{hasLinks: true,
+		hasCoordinators: s.line.usesGavel(), hasSidecar: s.target == theSidecar,
+		hasEtcd: s.target == theEtcdLeader})}
+	if err := errors.Join(t.run(ctx, onFault, onIdle), t.writeTransfers()); err != nil {
+		log.Printf("%s has failed; the error follows the table", s)
+		return nil, fmt.Errorf("%s: %w", s, err)
 	}
-	c.tap.filter.Store(&filter)
-	return isHeld, func() {
-		c.tap.filter.Store(nil)
-		close(released)
-	}
-}
-
-// killAtCrashPoint starts a transfer, and returns the time at which it called kill.
-func (c *crash) killAtCrashPoint(ctx context.Context, kill func()) (at time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
-	defer cancel()
-	isHeld, release := c.holdTransfer()
-	defer release()
-	if err := c.worker.send(formatRun(single, 0)); err != nil {
-		return at, err
-	}
-	err = pause.Until(ctx, recoveryPollInterval, func() (bool, error) {
-		prepared, err := c.banks.countPrepared(ctx)
-		return isHeld.Load() && prepared == len(c.banks), err
-	})
-	at = time.Now()
-	kill()
-	return at, err
-}
-
-// injectCrash kills and restarts a process. It returns a function that waits for the recovery.
-func (r *rig) injectCrash(ctx context.Context, c *crash) (await func() error, err error) {
-	kill, restart := c.worker.Kill, c.worker.Start
-	if c.killsCoordinator {
-		kill, restart = r.coordinator.Kill, r.coordinator.Start
-	}
-	before, err := c.banks.readSums(ctx)
-	if err != nil {
-		return nil, err
-	}
-	killed, err := c.killAtCrashPoint(ctx, kill)
-	if err == nil && c.isRestarted() {
-		err = restart(ctx)
-		c.restartTime = time.Since(killed)
-	}
-	return func() error { return c.awaitRecovery(ctx, killed, before) }, err
-}
-
-func (c *crash) awaitRecovery(ctx context.Context, killed time.Time, before sums) error {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
-	defer cancel()
-	defer c.worker.Kill()
-	err := pause.Until(ctx, recoveryPollInterval, func() (bool, error) {
-		prepared, err := c.banks.countPrepared(ctx)
-		return prepared == 0, err
-	})
-	if err != nil {
-		return fmt.Errorf("wait for the recovery of %s: %w", c.line.name, err)
-	}
-	seconds := time.Since(killed).Seconds()
-	switch after, err := c.banks.readSums(ctx); {
-	case err != nil:
-		return err
-	case after == before:
-		c.result = fmt.Sprintf("**%.1f s**, rolled back", seconds)
-	case after == before.addTransfers(1, 2):
-		c.result = fmt.Sprintf("**%.1f s**, committed", seconds)
-	default:
-		return fmt.Errorf("%w: %s changed the sums from %+v to %+v", bench.ErrAudit, c.line.name,
-			before, after)
-	}
-	if c.isRestarted() {
-		c.result += fmt.Sprintf(" (restart: %.1f s)", c.restartTime.Seconds())
-	}
-	log.Printf("%s, %s: %s", c.line.name, c.describeVictim(), c.result)
-	return nil
+	row = t.formatRow()
+	log.Print(strings.Join(row, " | "))
+	return row, nil
 }

@@ -15,9 +15,6 @@ import (
 type tap struct {
 	// statements counts the servers' CommandComplete messages.
 	statements atomic.Int64
-	// filter is called concurrently for each message, and may block. If it returns false, the
-	// message is dropped and its connection is closed.
-	filter atomic.Pointer[func(message []byte, isResponse bool) bool]
 }
 
 // routeThrough returns a route whose listeners close at the end of the run.
@@ -70,9 +67,6 @@ func (t *tap) forward(from, to net.Conn, isResponse bool) {
 		message := messages.Bytes()
 		if isResponse && message[0] == commandComplete {
 			t.statements.Add(1)
-		}
-		if filter := t.filter.Load(); filter != nil && !(*filter)(message, isResponse) {
-			return
 		}
 		if _, err := to.Write(message); err != nil {
 			return

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ const answerTimeout = 5 * time.Minute
 type worker struct {
 	line
 	command []string
+	// env is added to the environment.
+	env []string
 	// dir has the transaction log of a peer.
 	dir string
 	// connectCommand is sent again after a restart.
@@ -41,14 +44,21 @@ type worker struct {
 	stderr bytes.Buffer
 }
 
-func (r *rig) startWorker(ctx context.Context, l line) (_ *worker, err error) {
+// newWorker returns a worker that is not started yet.
+func (r *rig) newWorker(l line) (_ *worker, err error) {
 	w := &worker{line: l}
 	language, argument, _ := strings.Cut(l.name, "-")
 	w.command = []string{filepath.Join(r.workersDir, "run"), language, argument}
 	if l.name == goGavel {
 		w.command = []string{"/proc/self/exe", "worker"}
 	}
-	if w.dir, err = os.MkdirTemp(r.Dir, "worker"); err != nil {
+	w.dir, err = os.MkdirTemp(r.Dir, "worker")
+	return w, err
+}
+
+func (r *rig) startWorker(ctx context.Context, l line) (*worker, error) {
+	w, err := r.newWorker(l)
+	if err != nil {
 		return nil, err
 	}
 	if err := w.Start(ctx); err != nil {
@@ -67,6 +77,7 @@ func (w *worker) Start(ctx context.Context) (err error) {
 	out, in := io.Pipe()
 	w.out, w.answers = out, bufio.NewScanner(out)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = w.dir, in, &w.stderr
+	cmd.Env = append(cmd.Environ(), w.env...)
 	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
 	proc, err := subprocess.Start(cmd, func() { _ = in.Close() })
 	if err != nil {
@@ -107,28 +118,44 @@ func (w *worker) call(ctx context.Context, command string) (answer string, err e
 // connect gives a worker new pools and a new client.
 func (r *rig) connect(
 	ctx context.Context, w *worker, pair *banks, toBanks, toCoordinator route, pool int,
-) error {
+) (err error) {
+	w.connectCommand, err = formatConnect(ctx, pair, child.Cluster{r.coordinator}, toBanks,
+		toCoordinator, pool)
+	if err == nil {
+		_, err = w.call(ctx, w.connectCommand)
+	}
+	return err
+}
+
+func formatConnect(
+	ctx context.Context, pair *banks, coordinators child.Cluster, toBanks, toCoordinator route,
+	pool int,
+) (string, error) {
 	command := "connect"
 	for _, b := range pair {
 		at, err := b.routeURL(ctx, toBanks)
 		if err != nil {
-			return err
+			return "", err
 		}
 		// JDBC accepts the user only as a parameter.
 		password, _ := at.User.Password()
 		command += fmt.Sprintf(" postgresql://%s/%s?sslmode=disable&user=%s&password=%s",
 			at.Host, b.name, child.ApplicationRole, password)
 	}
-	for _, target := range []string{r.coordinator.GRPC, r.coordinator.HTTP} {
-		addr, err := toCoordinator(ctx, target)
-		if err != nil {
-			return err
+	var addrs [2][]string
+	for _, p := range coordinators {
+		for i, target := range []string{p.GRPC, p.HTTP} {
+			addr, err := toCoordinator(ctx, target)
+			if err != nil {
+				return "", err
+			}
+			addrs[i] = append(addrs[i], addr)
 		}
-		command += " " + addr
 	}
-	w.connectCommand = fmt.Sprint(command, " ", pool)
-	_, err := w.call(ctx, w.connectCommand)
-	return err
+	for _, list := range addrs {
+		command += " " + cmp.Or(strings.Join(list, ","), "-")
+	}
+	return fmt.Sprintf("%s %d %s", command, pool, pair[1].name), nil
 }
 
 func formatRun(ld load, d time.Duration) string {

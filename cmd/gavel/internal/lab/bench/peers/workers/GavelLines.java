@@ -21,11 +21,11 @@ final class GavelLines {
     DataSource a = openPool(target.urlA(), target.poolSize());
     DataSource b = openPool(target.urlB(), target.poolSize());
     Options one = Options.over("bank_a");
-    Options both = Options.over("bank_a", "bank_b");
+    Options both = Options.over("bank_a", target.nameB());
     return (account, databases) -> gavel.transaction(databases == 2 ? both : one, tx -> {
       Connection first = tx.join("bank_a", a);
       Worker.add(first, account, -1);
-      Worker.add(databases == 2 ? tx.join("bank_b", b) : first, account + 1, 1);
+      Worker.add(databases == 2 ? tx.join(target.nameB(), b) : first, account + 1, 1);
       return null;
     });
   }
@@ -40,7 +40,7 @@ final class GavelLines {
   static Worker.Transfer connectSpring(Worker.Target target) {
     var context = new AnnotationConfigApplicationContext();
     context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("target", Map.of(
-        "gavel.address", target.coordinator(), "gavel.jta", true, "gavel.plain-commit", true,
+        "gavel.address", target.coordinators(), "gavel.jta", true, "gavel.plain-commit", true,
         "gavel.resources.bank_a.url", target.urlA(), "gavel.resources.bank_b.url", target.urlB(),
         "gavel.resources.bank_a.hikari.maximum-pool-size", target.poolSize(),
         "gavel.resources.bank_b.hikari.maximum-pool-size", target.poolSize())));
@@ -65,7 +65,7 @@ final class GavelLines {
   }
 
   private static Gavel newClient(Worker.Target target) {
-    return Gavel.builder().address(target.coordinator()).plainCommit(true).build();
+    return Gavel.builder().address(target.coordinators().split(",")).plainCommit(true).build();
   }
 
   private static DataSource openPool(String url, int size) {

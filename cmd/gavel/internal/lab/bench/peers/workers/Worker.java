@@ -1,3 +1,6 @@
+import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.RefusedException;
+import jakarta.transaction.RollbackException;
 import jakarta.transaction.TransactionManager;
 import java.nio.file.Path;
 import java.sql.Connection;
@@ -21,7 +24,7 @@ final class Worker {
   private static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
   /** The arguments of a connect command. */
-  record Target(String urlA, String urlB, String coordinator, int poolSize) {}
+  record Target(String urlA, String urlB, String coordinators, int poolSize, String nameB) {}
 
   interface Line {
     Transfer connect(Target target) throws Exception;
@@ -56,13 +59,29 @@ final class Worker {
     for (Scanner commands = new Scanner(System.in); commands.hasNextLine(); ) {
       String[] words = commands.nextLine().split(" ");
       if (words[0].equals("connect")) {
-        transfer = line.connect(
-            new Target("jdbc:" + words[1], "jdbc:" + words[2], "http://" + words[4], Integer.parseInt(words[5])));
+        transfer = line.connect(new Target("jdbc:" + words[1], "jdbc:" + words[2],
+            "http://" + words[4].replace(",", ",http://"), Integer.parseInt(words[5]), words[6]));
         System.out.println("= ok");
+      } else if (words[0].equals("start")) {
+        start(transfer, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]));
       } else {
         runCallers(transfer, Integer.parseInt(words[1]), Double.parseDouble(words[2]), Integer.parseInt(words[3]));
       }
     }
+  }
+
+  private static void start(Transfer transfer, String id, int account, int databases) {
+    THREADS.execute(() -> {
+      String outcome = "committed";
+      try {
+        transfer.run(account, databases);
+      } catch (AbortedException | RefusedException | RollbackException e) {
+        outcome = "rolled-back " + e;
+      } catch (Exception e) {
+        outcome = "unknown " + e;
+      }
+      System.out.println("= " + id + " " + outcome.replace('\n', ' '));
+    });
   }
 
   private static void runCallers(Transfer transfer, int count, double seconds, int databases) throws Exception {
@@ -96,14 +115,19 @@ final class Worker {
   static Transfer newJtaTransfer(TransactionManager manager, DataSource a, DataSource b) {
     return (account, databases) -> {
       manager.begin();
-      try (Connection connection = a.getConnection()) {
-        add(connection, account, -1);
-        if (databases == 1) add(connection, account + 1, 1);
-      }
-      if (databases == 2) {
-        try (Connection connection = b.getConnection()) {
-          add(connection, account + 1, 1);
+      try {
+        try (Connection connection = a.getConnection()) {
+          add(connection, account, -1);
+          if (databases == 1) add(connection, account + 1, 1);
         }
+        if (databases == 2) {
+          try (Connection connection = b.getConnection()) {
+            add(connection, account + 1, 1);
+          }
+        }
+      } catch (SQLException | RuntimeException e) {
+        manager.rollback();
+        throw e;
       }
       manager.commit();
     };

@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { open } from "node:fs/promises";
 import { createInterface } from "node:readline";
-import { Gavel } from "@gavel-tx/client";
+import { AbortedError, Gavel, RefusedError } from "@gavel-tx/client";
 import pg from "pg";
 
 const log = await open("decisions", "a");
@@ -10,10 +10,15 @@ const log = await open("decisions", "a");
 let gavel;
 /** @type {pg.Pool[]} */
 let pools;
+/** @type {string[]} */
+let names;
 
-function connect(urls, http, max) {
-  gavel = new Gavel({ url: `http://${http}`, plainCommit: true });
+function connect(urls, http, max, nameB) {
+  names = ["bank_a", nameB];
+  gavel = new Gavel({ url: http.split(",").map((address) => `http://${address}`), plainCommit: true });
   pools = urls.map((connectionString) => new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 }));
+  // Without a listener, the loss of an idle connection terminates the process.
+  for (const pool of pools) pool.on("error", console.error);
 }
 
 function add(connection, account, amount) {
@@ -21,10 +26,10 @@ function add(connection, account, amount) {
 }
 
 function transferWithGavel(account, databases) {
-  return gavel.transaction(["bank_a", "bank_b"].slice(0, databases), async (tx) => {
+  return gavel.transaction(names.slice(0, databases), async (tx) => {
     const first = await tx.join("bank_a", pools[0]);
     await add(first, account, -1);
-    await add(databases === 2 ? await tx.join("bank_b", pools[1]) : first, account + 1, 1);
+    await add(databases === 2 ? await tx.join(names[1], pools[1]) : first, account + 1, 1);
   });
 }
 
@@ -46,8 +51,24 @@ async function transferByHand(account, databases) {
   for (const connection of connections) connection.release();
 }
 
+const transfer = process.argv[2] === "by-hand" ? transferByHand : transferWithGavel;
+
+/**
+ * @param {string} id
+ * @param {number} account
+ * @param {number} databases
+ */
+async function reportTransfer(id, account, databases) {
+  try {
+    await transfer(account, databases);
+    console.log(`= ${id} committed`);
+  } catch (error) {
+    const outcome = error instanceof AbortedError || error instanceof RefusedError ? "rolled-back" : "unknown";
+    console.log(`= ${id} ${outcome} ${JSON.stringify(String(error))}`);
+  }
+}
+
 async function runCallers(callers, seconds, databases) {
-  const transfer = process.argv[2] === "by-hand" ? transferByHand : transferWithGavel;
   const start = performance.now();
   let transfers = 0;
   await Promise.all(Array.from({ length: callers }, async (_, number) => {
@@ -62,8 +83,10 @@ async function runCallers(callers, seconds, databases) {
 for await (const command of createInterface({ input: process.stdin })) {
   const [verb, ...args] = command.split(" ");
   if (verb === "connect") {
-    connect(args.slice(0, 2), args[3], Number(args[4]));
+    connect(args.slice(0, 2), args[3], Number(args[4]), args[5]);
     console.log("= ok");
+  } else if (verb === "start") {
+    void reportTransfer(args[0], Number(args[1]), Number(args[2]));
   } else {
     console.log(`= ${await runCallers(Number(args[0]), Number(args[1]), Number(args[2]))}`);
   }

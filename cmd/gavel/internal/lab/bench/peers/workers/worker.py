@@ -14,7 +14,6 @@ import psycopg
 import gavel
 
 IS_BY_HAND = sys.argv[1] == "by-hand"
-NAMES = ("bank_a", "bank_b")
 
 
 def add(connection: psycopg.Connection, account: int, amount: int) -> None:
@@ -24,20 +23,22 @@ def add(connection: psycopg.Connection, account: int, amount: int) -> None:
 class Worker:
     """Each caller has a thread, and a connection to each database."""
 
-    def __init__(self, url_a: str, url_b: str, _grpc: str, http: str, pool: str) -> None:
-        self.client = gavel.Client([f"http://{http}"], plain_commit=True)
-        self.connections = [
-            [psycopg.connect(url, autocommit=IS_BY_HAND, gssencmode="disable") for url in (url_a, url_b)]
-            for _ in range(int(pool))
-        ]
+    def __init__(self, url_a: str, url_b: str, _grpc: str, http: str, pool: str, name_b: str) -> None:
+        self.client = gavel.Client([f"http://{address}" for address in http.split(",")], plain_commit=True)
+        self.names = ("bank_a", name_b)
+        self.urls = (url_a, url_b)
+        self.connections = [self.connect() for _ in range(int(pool))]
         self.threads = ThreadPoolExecutor(int(pool))
         self.log = os.open("decisions", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
+    def connect(self) -> list[psycopg.Connection]:
+        return [psycopg.connect(url, autocommit=IS_BY_HAND, gssencmode="disable") for url in self.urls]
+
     def transfer_with_gavel(self, connections: list[psycopg.Connection], account: int) -> None:
-        with self.client.transaction(*NAMES[: len(connections)]) as tx:
+        with self.client.transaction(*self.names[: len(connections)]) as tx:
             first = tx.join("bank_a", connections[0])
             add(first, account, -1)
-            add(tx.join("bank_b", connections[1]) if len(connections) == 2 else first, account + 1, 1)
+            add(tx.join(self.names[1], connections[1]) if len(connections) == 2 else first, account + 1, 1)
 
     def transfer_by_hand(self, connections: list[psycopg.Connection], account: int) -> None:
         for connection in connections:
@@ -54,6 +55,23 @@ class Worker:
         os.fdatasync(self.log)
         for connection in connections:
             connection.execute(f"COMMIT PREPARED '{name}'", prepare=False)
+
+    def report_transfer(self, number: int, account: int, databases: int) -> None:
+        connections = self.connections.pop()
+        try:
+            if any(connection.closed for connection in connections):
+                for connection in connections:
+                    connection.close()
+                connections = self.connect()
+            self.transfer_with_gavel(connections[:databases], account)
+            outcome = "committed"
+        except (gavel.Aborted, gavel.Refused) as error:
+            outcome = f"rolled-back {str(error)!r}"
+        except Exception as error:
+            outcome = f"unknown {error!r}"
+        self.connections.append(connections)
+        # One write keeps the lines of the threads apart.
+        os.write(sys.stdout.fileno(), f"= {number} {outcome}\n".encode())
 
     def run_callers(self, callers: int, seconds: float, databases: int) -> tuple[int, float]:
         transfer = self.transfer_by_hand if IS_BY_HAND else self.transfer_with_gavel
@@ -74,5 +92,7 @@ for command in sys.stdin:
     if verb == "connect":
         worker = Worker(*args)
         print("= ok", flush=True)
+    elif verb == "start":
+        worker.threads.submit(worker.report_transfer, *map(int, args))
     else:
         print("=", *worker.run_callers(int(args[0]), float(args[1]), int(args[2])), flush=True)

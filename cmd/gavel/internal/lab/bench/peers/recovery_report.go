@@ -1,0 +1,121 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+const recoveryHeading = `
+## Recovery after a crash
+
+One part fails while three transfers hold locks: one is prepared but undecided, one is decided, and
+one is not prepared yet. The "locked" columns show how long their rows stay locked in the healthy
+databases. The "standstill" columns show the longest wait of another application that uses only
+healthy databases. [Blocking](../internals/blocking.md) describes the method, and explains the long
+times.
+
+A restarted part is killed and started again immediately. Other parts return after at most %.0f s.
+**Return + 1.0 s** means that the wait lasted for the whole outage, and one second more. Each row
+ran once, with up to %d rows under load at a time. The balances were checked after each row.
+
+| part | fault | line | locked: undecided | locked: decided | locked: unprepared | ` +
+	`standstill: two databases | standstill: one database | notes |
+|---|---|---|---|---|---|---|---|---|
+`
+
+func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
+
+func (t *trial) formatRow() []string {
+	var notes []string
+	if t.probe != nil {
+		notes = append(notes, t.formatAdmission())
+	}
+	since := formatSeconds(t.ended.Sub(t.returned)) + " after the return"
+	if t.lockedAccounts > 0 {
+		notes = append(notes, fmt.Sprintf("**transfers still locked %s, and not checked: %d**",
+			since, t.lockedAccounts))
+	} else if t.fault != restarted && t.ended.Sub(t.loadStopped) > shortestOutage {
+		notes = append(notes, "the last branch or call ended "+since)
+	}
+	return []string{string(t.target), string(t.fault), t.line.name, t.formatLocks(undecided),
+		t.formatLocks(decided), t.formatLocks(unprepared), t.formatStandstill(t.global),
+		t.formatStandstill(t.local), strings.Join(notes, "; ")}
+}
+
+// formatWait takes a zero time for a wait that had not ended at the limit.
+func (t *trial) formatWait(from, to, limit time.Time) string {
+	switch {
+	case to.IsZero():
+		return "**not ended after " + formatSeconds(limit.Sub(from)) + "**"
+	case to.After(t.returned) && t.returned.Sub(from) > shortestOutage/2 && t.fault != restarted:
+		return "**return + " + formatSeconds(to.Sub(t.returned)) + "**"
+	}
+	return formatSeconds(to.Sub(from))
+}
+
+// formatLocks shows bankB separately if its time differs from the time of bankA by over a second.
+func (t *trial) formatLocks(s stage) string {
+	var served []time.Time
+	var remark string
+	for _, w := range t.waiters {
+		if w.stage == s {
+			served = append(served, w.served)
+			if !w.prepared.IsZero() {
+				remark = " (prepared after " + formatSeconds(w.prepared.Sub(t.failed)) + ")"
+			}
+		}
+	}
+	text := t.formatWait(t.failed, slices.MaxFunc(served, time.Time.Compare), t.ended)
+	if a, b := served[0], served[len(served)-1]; a.Sub(b).Abs() > time.Second {
+		text = fmt.Sprintf("A: %s, B: %s", t.formatWait(t.failed, a, t.ended),
+			t.formatWait(t.failed, b, t.ended))
+	}
+	return text + remark
+}
+
+func (t *trial) formatStandstill(s *stream) string {
+	from, to := s.findStandstill(t.failed, t.loadStopped)
+	text := t.formatWait(from, to, t.loadStopped)
+	if n := len(s.listFailures()); n > 0 {
+		text += fmt.Sprintf(" (%d failed)", n)
+	}
+	return text
+}
+
+func (t *trial) formatAdmission() string {
+	refused := t.probe.findEnd(t.failed, unavailable)
+	if refused.IsZero() {
+		return "new work at B was never refused"
+	}
+	text := "new work at B refused after " + formatSeconds(refused.Sub(t.failed))
+	// A transfer that starts just before the return may rightly commit.
+	admitted := slices.DeleteFunc(t.probe.list(), func(p *transfer) bool {
+		return p.started.Before(refused) || t.returned.Sub(p.started) < aftermath ||
+			p.has(unavailable)
+	})
+	if len(admitted) > 0 {
+		text += fmt.Sprintf(" (**%d later transfers were not refused**)", len(admitted))
+	}
+	accepted := t.probe.findEnd(t.returned, committed)
+	if accepted.IsZero() {
+		return text + ", **not accepted again**"
+	}
+	return text + ", accepted " + formatSeconds(accepted.Sub(t.returned)) + " after the return"
+}
+
+// writeTransfers saves a timeline next to the journals.
+func (t *trial) writeTransfers() error {
+	const clock = "15:04:05.000"
+	text := fmt.Appendf(nil, "fault at %s, return at %s\n", t.failed.Format(clock),
+		t.returned.Format(clock))
+	for _, each := range t.ledger.list() {
+		text = fmt.Appendf(text, "%s to %s, account %d to %s: %s %s\n", each.started.Format(clock),
+			each.ended.Format(clock), each.account, t.banks[each.creditedBank].name, each.outcome,
+			each.message)
+	}
+	return os.WriteFile(filepath.Join(t.journals, "transfers.journal"), text, 0o644)
+}

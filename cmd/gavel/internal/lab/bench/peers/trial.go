@@ -1,0 +1,240 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gavel-tx/gavel/internal/pause"
+)
+
+const (
+	// shortestOutage lets the lease and the timeout of a call to a database expire.
+	shortestOutage = 6 * time.Second
+	// aftermath is the least time for which the load continues after the return.
+	aftermath = 2 * time.Second
+	// longestAftermath ends a load that does not recover.
+	longestAftermath = time.Minute
+)
+
+// trial measures one scenario on its own deployment.
+type trial struct {
+	scenario
+	*deployment
+
+	// victim runs the held transfers. Other applications run the streams.
+	victim  *application
+	held    [stageCount]heldTransfer
+	waiters []*waiter
+	// global and local do not use bankB. probe uses bankB, and may be nil.
+	global, local, probe *stream
+
+	failed, returned, loadStopped, ended time.Time
+	// lockedAccounts could not be checked at the end.
+	lockedAccounts int
+}
+
+// run calls onFault when the set-up is over, and onIdle when only waiting remains.
+func (t *trial) run(ctx context.Context, onFault, onIdle func()) (err error) {
+	defer func() { err = errors.Join(err, t.close(ctx)) }()
+	var waiting errgroup.Group
+	defer func() { err = errors.Join(err, waiting.Wait()) }()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if err := t.setUp(ctx); err != nil {
+		return err
+	}
+	stopLoad := t.startLoad(ctx)
+	defer stopLoad()
+	o, err := t.injectFault(ctx)
+	if err != nil {
+		return err
+	}
+	for _, w := range t.waiters {
+		waiting.Go(func() error { return w.wait(ctx, t.held[w.stage].transfer) })
+	}
+	onFault()
+	if err := errors.Join(t.observeOutage(ctx), t.endOutage(ctx, o)); err != nil {
+		return err
+	}
+	err = pause.Until(ctx, pace, func() (bool, error) {
+		since := t.returned.Add(aftermath)
+		return haveCommitted(since, t.listStreams()...) ||
+			time.Since(t.returned) > longestAftermath, nil
+	})
+	if err != nil {
+		return err
+	}
+	stopLoad()
+	onIdle()
+	return t.awaitEnd(ctx)
+}
+
+func (t *trial) setUp(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	if err := t.start(ctx); err != nil {
+		return err
+	}
+	other, err := t.startApplication(ctx, t.line, bankC)
+	if err != nil {
+		return err
+	}
+	t.global, t.local = &stream{app: other, databases: 2}, &stream{app: other, databases: 1}
+	if t.hidesBankB() {
+		t.probe = &stream{databases: 2, overlaps: true}
+		if t.probe.app, err = t.startApplication(ctx, t.line, bankB); err != nil {
+			return err
+		}
+	}
+	if t.victim, err = t.startApplication(ctx, t.line, bankB); err != nil {
+		return err
+	}
+	healthy := []int{bankA, bankB}
+	if t.target == theDatabase {
+		healthy = []int{bankA}
+	}
+	for s := range stageCount {
+		for _, bank := range healthy {
+			w, err := t.openWaiter(ctx, s, bank)
+			if err != nil {
+				return err
+			}
+			t.waiters = append(t.waiters, w)
+		}
+	}
+	return nil
+}
+
+func (t *trial) listStreams() []*stream {
+	if t.probe == nil {
+		return []*stream{t.global, t.local}
+	}
+	return []*stream{t.global, t.local, t.probe}
+}
+
+func (t *trial) startLoad(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var streams sync.WaitGroup
+	for _, s := range t.listStreams() {
+		streams.Go(func() { s.run(ctx) })
+	}
+	return sync.OnceFunc(func() {
+		cancel()
+		streams.Wait()
+		t.loadStopped = time.Now()
+	})
+}
+
+// haveCommitted reports whether each stream has committed a transfer that started after a time.
+func haveCommitted(after time.Time, streams ...*stream) bool {
+	return !slices.ContainsFunc(streams,
+		func(s *stream) bool { return s.findEnd(after, committed).IsZero() })
+}
+
+// injectFault waits for a steady load, holds a transfer at each stage, and begins the outage.
+func (t *trial) injectFault(ctx context.Context) (o outage, err error) {
+	step, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	warm := time.Now().Add(5 * pace)
+	err = pause.Until(step, pollInterval,
+		func() (bool, error) { return haveCommitted(warm, t.listStreams()...), nil })
+	if err != nil {
+		return o, err
+	}
+	for s := range stageCount {
+		if t.held[s], err = t.holdTransfer(ctx, t.victim, s); err != nil {
+			return o, err
+		}
+	}
+	if o, err = t.planOutage(step); err != nil {
+		return o, err
+	}
+	for s, h := range t.held {
+		if err := t.awaitStage(step, h, stage(s)); err != nil {
+			return o, err
+		}
+	}
+	t.failed = time.Now()
+	err = o.begin()
+	for _, h := range t.held {
+		if !slices.Contains(o.links, h.trap.caughtAt.Load()) {
+			h.trap.release()
+		}
+	}
+	return o, err
+}
+
+func (t *trial) planOutage(ctx context.Context) (o outage, err error) {
+	o.fault = t.fault
+	switch database := t.partOf(t.banks[bankB].server); t.target {
+	case theApplication:
+		o.part = &t.victim.part
+	case theOwner:
+		o.part = t.parts[t.coordinators[0].GRPC]
+		if t.held[decided].trap.caughtAt.Load().from != o.part {
+			return o, errors.New("the owner changed before the fault")
+		}
+	case theSidecar:
+		o.part = t.parts[t.sidecar.GRPC]
+	case theDatabase:
+		o.part = database
+	case theLogServer:
+		o.part = t.partOf(t.logServer)
+	case theEtcdLeader:
+		o.part, err = t.findEtcdLeader(ctx)
+	case theRoute:
+		o.links = t.selectLinks(func(l *link) bool {
+			return l.to == database && l.from != &t.victim.part && l.from != &t.probe.app.part
+		})
+		return o, nil
+	}
+	o.links = t.selectLinks(func(l *link) bool { return l.from == o.part || l.to == o.part })
+	return o, err
+}
+
+func (t *trial) areRowsFree() bool {
+	return !slices.ContainsFunc(t.waiters, func(w *waiter) bool { return !isClosed(w.done) })
+}
+
+// observeOutage returns when nothing waits for the failed part, or the observation is over.
+func (t *trial) observeOutage(ctx context.Context) error {
+	if t.fault == restarted {
+		return nil
+	}
+	return pause.Until(ctx, pace, func() (bool, error) {
+		isSettled := t.areRowsFree() &&
+			haveCommitted(t.failed.Add(shortestOutage), t.global, t.local) &&
+			(t.probe == nil || !t.probe.findEnd(t.failed, unavailable).IsZero())
+		return isSettled || time.Since(t.failed) >= t.rig.observation, nil
+	})
+}
+
+func (t *trial) endOutage(ctx context.Context, o outage) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	t.returned = time.Now()
+	if err := o.end(ctx); err != nil {
+		return err
+	}
+	for _, h := range t.held {
+		h.trap.release()
+	}
+	return t.banks[bankB].reconnect(ctx)
+}
+
+// awaitEnd waits for the remaining locks, and checks the data.
+func (t *trial) awaitEnd(ctx context.Context) error {
+	deadline := t.returned.Add(t.rig.patience)
+	err := pause.Until(ctx, pace,
+		func() (bool, error) { return t.areRowsFree() || time.Now().After(deadline), nil })
+	if err == nil {
+		t.lockedAccounts, err = t.audit(ctx, deadline)
+	}
+	t.ended = time.Now()
+	return err
+}
