@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,7 +51,7 @@ func (d *deployment) startApplication(
 	if err := a.launch(ctx); err != nil {
 		return nil, err
 	}
-	d.onClose(a.close)
+	d.onClose(func(context.Context) error { return a.close(d.journals) })
 	first := a.start(d.ledger.newAccount(), 2)
 	if !first.await(ctx) {
 		return nil, fmt.Errorf("wait for the first transfer of %s: %w", l.name, ctx.Err())
@@ -75,14 +77,16 @@ func (a *application) stop() {
 	<-a.ended
 }
 
-func (a *application) close(context.Context) error {
+// close saves the standard error of the worker in a directory.
+func (a *application) close(journals string) error {
 	hasCrashed := !a.isKilled && isClosed(a.ended)
 	a.stop()
 	if hasCrashed {
 		return errors.Join(fmt.Errorf("%s has crashed\n%s", a.worker.name, &a.worker.stderr),
 			a.worker.answers.Err())
 	}
-	return nil
+	file := filepath.Join(journals, filepath.Base(a.worker.dir)+".journal")
+	return os.WriteFile(file, a.worker.stderr.Bytes(), 0o644)
 }
 
 // start may be called concurrently.

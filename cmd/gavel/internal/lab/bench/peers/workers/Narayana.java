@@ -60,9 +60,10 @@ final class Narayana implements Worker.Line {
   private DataSource openPool(String url, int size) throws SQLException {
     NarayanaTransactionIntegration integration = new NarayanaTransactionIntegration(
         manager, new TransactionSynchronizationRegistryImple(), "pool" + pools++, false, recovery);
-    // Recovery may keep one connection of the pool.
+    // Recovery opens its own connections. It would keep using a pooled connection that a crash has broken.
     return AgroalDataSource.from(new AgroalDataSourceConfigurationSupplier().connectionPoolConfiguration(pool -> pool
-        .initialSize(size).maxSize(size + 1).transactionIntegration(integration)
-        .connectionFactoryConfiguration(driver -> driver.connectionProviderClass(PGXADataSource.class).jdbcUrl(url))));
+        .initialSize(size).maxSize(size).transactionIntegration(integration)
+        .connectionFactoryConfiguration(driver -> driver.connectionProviderClass(PGXADataSource.class).jdbcUrl(url)
+            .poolRecovery(false))));
   }
 }
