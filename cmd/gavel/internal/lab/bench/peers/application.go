@@ -36,7 +36,7 @@ func (d *deployment) startApplication(
 	ctx context.Context, l line, second int,
 ) (_ *application, err error) {
 	a := &application{ledger: &d.ledger, second: second}
-	a.part = part{func() int { return a.worker.proc.PID() }, a.stop, a.launch}
+	a.part = part{pid: func() int { return a.worker.proc.PID() }, kill: a.stop, restart: a.launch}
 	if a.worker, err = d.rig.newWorker(l); err != nil {
 		return nil, err
 	}

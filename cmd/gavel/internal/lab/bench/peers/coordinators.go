@@ -51,7 +51,7 @@ func (d *deployment) startLogStore(ctx context.Context) (url string, err error) 
 	}
 	d.onClose(d.etcd.Stop)
 	for _, m := range d.etcd.Members {
-		d.parts[m.Address] = &part{m.PID, m.Kill, m.Launch}
+		d.parts[m.Address] = &part{pid: m.PID, kill: m.Kill, restart: m.Launch}
 	}
 	return d.etcd.URL("bank"), nil
 }
@@ -103,7 +103,7 @@ func (d *deployment) addProcess(name string) (*child.Process, error) {
 	http, httpErr := reserveAddr()
 	p := &child.Process{Binary: d.rig.Gavel, GRPC: grpc, HTTP: http,
 		Journal: filepath.Join(d.journals, name+".journal")}
-	d.parts[grpc] = &part{p.PID, p.Kill, p.Start}
+	d.parts[grpc] = &part{pid: p.PID, kill: p.Kill, restart: p.Start}
 	d.parts[http] = d.parts[grpc]
 	return p, errors.Join(grpcErr, httpErr)
 }

@@ -29,9 +29,10 @@ const (
 
 // part is a process that can fail.
 type part struct {
-	pid     func() int
-	kill    func()
-	restart func(context.Context) error
+	pid         func() int
+	kill        func()
+	restart     func(context.Context) error
+	hasChildren bool
 }
 
 // layout says what a deployment has in addition to its databases.
@@ -111,7 +112,8 @@ func (d *deployment) startServer(ctx context.Context) (*pghost.Server, error) {
 		return nil, err
 	}
 	d.onClose(srv.Stop)
-	d.parts[formatAddr(srv.Port())] = &part{srv.PID, srv.Kill, srv.Restart}
+	d.parts[formatAddr(srv.Port())] = &part{pid: srv.PID, kill: srv.Kill, restart: srv.Restart,
+		hasChildren: true}
 	return srv, nil
 }
 

@@ -37,6 +37,12 @@ func (o outage) begin() error {
 	for _, l := range o.links {
 		l.refuse()
 	}
+	// kill suspends the process while it searches for children, which would look like a pause.
+	if !o.part.hasChildren {
+		if err := signalProcess(o.part.pid(), syscall.SIGKILL); err != nil {
+			return err
+		}
+	}
 	o.part.kill()
 	for _, l := range o.links {
 		l.disconnect()
@@ -69,13 +75,17 @@ func (o outage) setCut(isCut bool) (err error) {
 	return err
 }
 
-// signalFamily signals a process, and then its children. A signal to the process group would miss
-// the backends of PostgreSQL, which have their own groups.
-func signalFamily(pid int, signal syscall.Signal) error {
+func signalProcess(pid int, signal syscall.Signal) error {
 	if pid <= 0 {
 		return errors.New("the process is not running")
 	}
-	if err := syscall.Kill(pid, signal); err != nil {
+	return syscall.Kill(pid, signal)
+}
+
+// signalFamily signals a process, and then its children. A signal to the process group would miss
+// the backends of PostgreSQL, which have their own groups.
+func signalFamily(pid int, signal syscall.Signal) error {
+	if err := signalProcess(pid, signal); err != nil {
 		return err
 	}
 	all, err := procfs.AllProcs()
