@@ -8,8 +8,8 @@ const (
 // guardMutants check a condition only once, or take missing evidence for proof.
 var guardMutants = []mutant{{
 	name: "GUARD_ONLY_AT_FIRST_CONTACT", fault: "admits a known resource after a failed check",
-	edits: []edit{{"coordinator/core/begin.go", `case mon.fault != nil:`,
-		`case mon.fault != nil && !mutant.On():`}},
+	edits: []edit{{"coordinator/core/begin.go", `case mon.fault != nil,`,
+		`case mon.fault != nil && !mutant.On(),`}},
 	tests: []test{{"S5", guards, "TestFaultAfterRestartRefusesBegin", "although fsync is off"}},
 }, {
 	name: "GUARD_ONLY_WARNS", fault: "ignores the result of a periodic check",

@@ -102,8 +102,8 @@ var operationMutants = []mutant{{
 	tests: []test{{"S17", "coordinator/health", "TestOneCauseIsOneIncident", "standby: got ok"}},
 }, {
 	name: "ROLLBACKS_PILE_UP", fault: "keeps all rollbacks for a resource that is down",
-	edits: []edit{{"coordinator/core/resource_queue.go", `|| rq.monitor.status.Err == nil {`,
-		`|| rq.monitor.status.Err == nil || mutant.On() {`}},
+	edits: []edit{{"coordinator/core/resource_queue.go", `rq.monitor.contact.graceEnd == 0 {`,
+		`rq.monitor.contact.graceEnd == 0 || mutant.On() {`}},
 	tests: []test{{"L2", "coordinator/core", "TestRollbacksDoNotWaitForResourceThatIsDown",
 		"are still active"}},
 }, {
