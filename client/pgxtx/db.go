@@ -209,7 +209,10 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	b.beginOpts = pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level),
 		ReadOnly: o.ReadOnly || db.readOnly, IdleTimeout: o.IdleTimeout, ID: o.ID,
 		Fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
-	b.server.SetUp(b.beginOpts, db.fences)
+	if err := b.server.SetUp(b.beginOpts, db.fences); err != nil {
+		conn.Release()
+		return nil, fmt.Errorf("pgxtx: %s: begin a branch: %w", db.resource, err)
+	}
 	b.server.Watch.Borrow = b.RunIfUnused
 	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
 	err = db.fences.Raise(ctx, &b.server, b.beginOpts)

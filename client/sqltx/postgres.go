@@ -40,7 +40,9 @@ func beginPostgres(
 		_ = conn.Raw(func(any) error { f(); return nil })
 	}
 	begin := o.postgresOptions()
-	s.SetUp(begin, db.fences)
+	if err := s.SetUp(begin, db.fences); err != nil {
+		return s, err
+	}
 	if err := db.fences.Raise(ctx, &s.Session, begin); err != nil {
 		return s, err
 	}
