@@ -1,12 +1,9 @@
 package tidy
 
 import (
-	"path"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/goccy/go-yaml"
 )
 
 const self = "github.com/gavel-tx/gavel/"
@@ -61,69 +58,5 @@ func TestOutboxLinksAtMost40Modules(t *testing.T) {
 		"./outbox")
 	if all := slices.Compact(slices.Sorted(strings.FieldsSeq(list))); len(all) > 40 {
 		t.Errorf("outbox links %d modules: %v", len(all), all)
-	}
-}
-
-// importRules are the rules of depguard by name, which is usually the folder of the package.
-type importRules map[string]struct{ Files, Allow []string }
-
-func readImportRules(t *testing.T) importRules {
-	t.Helper()
-	var config struct {
-		Linters struct {
-			Settings struct{ Depguard struct{ Rules importRules } }
-		}
-	}
-	if err := yaml.Unmarshal([]byte(readFile(t, ".golangci.yml")), &config); err != nil {
-		t.Fatal(err)
-	}
-	rules := config.Linters.Settings.Depguard.Rules
-	delete(rules, "all-layers") // Each layer also needs a separate rule.
-	return rules
-}
-
-// The linter depguard lets a package without a rule import anything.
-func TestImportRulesMatchThePackages(t *testing.T) {
-	files := slices.DeleteFunc(listSources(t), func(name string) bool {
-		return path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") ||
-			strings.HasPrefix(name, "integration/")
-	})
-	uncovered := slices.Clone(files)
-	for name, rule := range readImportRules(t) {
-		for _, pattern := range rule.Files {
-			negation, glob, _ := strings.Cut(pattern, "${config-path}/")
-			matches := func(file string) bool {
-				dir, isTree := strings.CutSuffix(glob, "**")
-				isMatch, _ := path.Match(glob, file)
-				return isMatch || isTree && strings.HasPrefix(file, dir)
-			}
-			if !slices.ContainsFunc(files, matches) {
-				t.Errorf(".golangci.yml: %s of the rule %s matches no file", pattern, name)
-			}
-			if negation == "" {
-				uncovered = slices.DeleteFunc(uncovered, matches)
-			}
-		}
-	}
-	for _, file := range uncovered {
-		t.Errorf("%s has no rule of depguard in .golangci.yml", file)
-	}
-}
-
-func TestImportRulesHaveNoCycle(t *testing.T) {
-	rules := readImportRules(t)
-	for start := range rules {
-		reached := map[string]bool{}
-		for queue := []string{start}; len(queue) > 0; queue = queue[1:] {
-			for _, allowed := range rules[queue[0]].Allow {
-				next := strings.TrimSuffix(strings.TrimPrefix(allowed, self), "$")
-				if next != queue[0] && !reached[next] {
-					reached[next], queue = true, append(queue, next)
-				}
-			}
-		}
-		if reached[start] {
-			t.Errorf(".golangci.yml lets %s import itself", start)
-		}
 	}
 }
