@@ -134,6 +134,15 @@ soak-race: ## all quick tests under the race detector, with a fresh seed
 	@echo SEED=$(SEED)
 	@CGO_ENABLED=1 RAPID_CHECKS=200 $(call run_tests,-race,$(QUICK))
 
+# Some rows of the contract: make soak-newest ROWS=commits/python
+ROWS ?=
+# The table of versions in docs is rewritten only in the copy.
+.PHONY: soak-newest
+soak-newest: ## the clients' contract on the newest release of each library, in a copy of the tree
+	@echo SEED=$(SEED) && scripts/pin-newest
+	@$(MAKE) -C build/_newest test PKG=./integration/clients EVENTS='$(abspath $(EVENTS))' \
+		TESTFLAGS='-tags=soak -timeout=4h -run "^TestContract\b/$(ROWS)" -rewrite'
+
 # More flags for the parts: make bench BENCH_ARGS='--rounds 9 --clients 8,32' SHARED_ARGS='-kills 5'
 # READS_ARGS='-before OLDER_GAVEL' ISOLATION_ARGS='-rounds 15' PGLOG_ARGS='-kills 5' PEERS_ARGS='-only python'
 BENCH_ARGS  ?=
@@ -233,7 +242,7 @@ cross:
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
+	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
 		$(PEERS)/workers/{*.sh,run}
 
 .PHONY: workflows
