@@ -3,6 +3,7 @@ package pgopening
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -23,15 +24,15 @@ func (l lead) precedesSnapshot() bool {
 	return !l.hasQuery || (l.locks || l.setsMode) && !l.commits
 }
 
-// takesSnapshot reports whether a statement with this first word does. The list is that of
-// PlannedStmtRequiresSnapshot in PostgreSQL, without the statements that end a transaction.
+// takesSnapshot reports whether a statement with this first word does.
 func takesSnapshot(word string) bool {
-	switch word {
-	case "SET", "RESET", "SHOW", "LOCK", "SAVEPOINT", "RELEASE", "ROLLBACK", "FETCH", "MOVE",
-		"LISTEN", "UNLISTEN", "NOTIFY", "CHECKPOINT":
-		return false
-	}
-	return true
+	return word != "ROLLBACK" && !slices.Contains(leadWords, word)
+}
+
+func isModeName(token string) bool {
+	return slices.ContainsFunc(modeNames, func(name string) bool {
+		return strings.HasPrefix(token, name)
+	})
 }
 
 // separator replaces the semicolon, which pgbranch.FirstWord would skip. SQL cannot contain it.
@@ -68,7 +69,7 @@ func endsTransaction(text string) bool {
 func (l *lead) add(tokens []string) {
 	text := strings.Join(tokens, " ")
 	switch first := tokens[0]; {
-	case pgbranch.Controls(text) != "":
+	case pgbranch.Controls(text) != "" && !slices.Contains(modeWords, first):
 		l.hasQuery, l.commits = true, true
 	case l.hasQuery || takesSnapshot(first):
 		l.hasQuery = true
@@ -76,8 +77,8 @@ func (l *lead) add(tokens []string) {
 		l.locks = true
 		l.assignsNumber = l.assignsNumber || !slices.Contains(tokens, "IN") ||
 			strings.Contains(text, " IN ACCESS EXCLUSIVE ")
-	case first == "SET" || first == "RESET":
-		l.setsMode = l.setsMode || strings.Contains(text, " TRANSACTION")
+	case slices.Contains(modeWords, first):
+		l.setsMode = l.setsMode || slices.ContainsFunc(tokens, isModeName)
 		l.hasQuery = strings.Contains(text, " TRANSACTION SNAPSHOT ")
 		l.setsUser = l.setsUser || strings.Contains(text, "AUTHORIZATION")
 	case first == "SHOW":
@@ -88,7 +89,8 @@ func (l *lead) add(tokens []string) {
 }
 
 // cutStatement returns the tokens of the first statement: words in capitals, and the first byte of
-// any other token. It assumes standard_conforming_strings.
+// any other token. A query can be very long, so it gets only two tokens. The text must follow
+// standard_conforming_strings.
 func cutStatement(text string) (tokens []string, rest string) {
 	for {
 		word, rest := pgbranch.FirstWord(text)
@@ -99,17 +101,22 @@ func cutStatement(text string) (tokens []string, rest string) {
 			rest = strings.TrimLeft(rest, "$") // Within a name, it quotes nothing.
 		case rest == "" || rest[:1] == separator:
 			return tokens, strings.TrimPrefix(rest, separator)
+		case rest[0] >= utf8.RuneSelf: // PostgreSQL takes any such byte for a letter.
+			word, rest = rest[:1], strings.TrimLeft(rest[1:], "$")
 		default:
 			word, rest = rest[:1], skipToken(rest)
 		}
-		tokens, text = append(tokens, word), rest
+		if len(tokens) < 2 || !takesSnapshot(tokens[0]) {
+			tokens = append(tokens, word)
+		}
+		text = rest
 	}
 }
 
 // skipToken skips a quoted text, or else one byte.
 func skipToken(text string) string {
 	quote := text[:1]
-	if quote == "$" && strings.IndexAny(text, "0123456789") != 1 {
+	if quote == "$" && !strings.ContainsAny(text[:min(2, len(text))], "0123456789") {
 		quote = text[:strings.Index(text[1:], "$")+2]
 	} else if quote != "'" && quote != `"` {
 		return text[1:]

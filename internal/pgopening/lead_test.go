@@ -1,25 +1,40 @@
 package pgopening
 
-import "testing"
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestLeadsMatchTheVectors(t *testing.T) {
+	t.Parallel()
+	type facts struct{ HasQuery, Locks, AssignsNumber, SetsMode bool }
+	var vectors struct {
+		Leads []struct {
+			facts
+			Text, Fill string
+			Times      int
+		}
+	}
+	file, err := os.ReadFile("../../clients/testdata/leads.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(file, &vectors); err != nil || len(vectors.Leads) == 0 {
+		t.Fatalf("read no vectors: %v", err)
+	}
+	for _, v := range vectors.Leads {
+		l := readLead([]string{strings.Replace(v.Text, "…", strings.Repeat(v.Fill, v.Times), 1)})
+		if got := (facts{l.hasQuery, l.locks, l.assignsNumber, l.setsMode}); got != v.facts {
+			t.Errorf("%s: %+v, want %+v", v.Text, got, v.facts)
+		}
+	}
+}
 
 func TestLeadEndsAtFirstQuery(t *testing.T) {
 	t.Parallel()
-	query, lock := lead{hasQuery: true}, lead{locks: true, assignsNumber: true}
 	for text, want := range map[string]lead{
-		"; -- nothing":                          {},
-		"SELECT 1; LOCK t":                      query,
-		"(SELECT 1); LOCK t":                    query,
-		"SET a.b = 1 /* c */ ; SELECT 1":        query,
-		`lock "in"`:                             lock,
-		"LOCK t in access /**/ exclusive mode":  lock,
-		"/* /* ; */ ' */ LOCK t -- ;SELECT":     lock,
-		`SET a.b = '\'; LOCK t`:                 lock,
-		`SET a.b = e'''\';x'; LOCK t`:           lock,
-		"SET a.b = $x$'$$;x$x$; LOCK t":         lock,
-		"SET a.b$$ = $$;x$$; LOCK t":            lock,
-		"SET a.b = '; LOCK t":                   {},
-		"SET a.b = $":                           {},
-		"SET transaction_isolation = 'x'":       {setsMode: true},
 		"SET SESSION AUTHORIZATION x":           {setsUser: true},
 		"SAVEPOINT s; ROLLBACK TO s; SHOW x":    {hasSavepoint: true, shows: true},
 		"LOCK t IN SHARE MODE; TABLE t; LOCK t": {locks: true, hasQuery: true},

@@ -311,3 +311,66 @@ STATE_WRONG_DATABASE = (
 STATE_NO_FINISHER = (
     "3F000"
 )
+
+#: Finds a semicolon, a line comment, or the start of a block comment or quote.
+DELIMITER_PATTERN = (
+    ";|--[^\\n\\r]*|/\\*|\"|'|(?<![^\\x00-/:-@\\[-^\\x60{-\\x7f])(?<!\\$)(?:[Ee]'|"
+    "\\$(?![0-9])[^\\x00-/:-@\\[-^\\x60{-\\x7f]*\\$)"
+)
+
+#: Matches the next part of the content of an E'' literal.
+ESCAPED_PATTERN = (
+    "(?:[^'\\\\]+|\\\\[\\s\\S]|''){1,64}"
+)
+
+#: Matches a statement that takes no snapshot.
+LEAD_PATTERN = (
+    "(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|UNLISTEN|"
+    "CHECKPOINT)\\b|ROLLBACK(?:\\s+\\w+)?\\s+TO\\b"
+)
+
+#: Matches a text whose first word shows that it has no lead.
+QUERY_PATTERN = (
+    "\\s*(?!(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|"
+    "UNLISTEN|CHECKPOINT|ROLLBACK)\\b)\\w"
+)
+
+#: Matches a statement that does not affect later statements.
+PASSIVE_PATTERN = (
+    "(?:NOTIFY|LISTEN|UNLISTEN|CHECKPOINT)\\b"
+)
+
+#: Matches a statement that may set a transaction mode.
+MODE_PATTERN = (
+    "(?:SET|RESET|BEGIN|START)\\b[^']*\\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)"
+)
+
+#: Matches a statement that may choose SERIALIZABLE.
+SERIALIZABLE_PATTERN = (
+    "(?:SET|RESET|BEGIN|START)\\b[\\s\\S]*\\bSERIALIZABLE\\b"
+)
+
+#: Matches a LOCK in ACCESS EXCLUSIVE mode.
+EXCLUSIVE_PATTERN = (
+    "LOCK\\b(?![\\s\\S]*\\bIN\\s+(?:ACCESS\\s+SHARE|ROW|SHARE|EXCLUSIVE)\\b[\\w\\s]*$)"
+)
+
+#: Matches a statement that moves a cursor.
+FETCH_PATTERN = (
+    "(?:FETCH|MOVE)\\b"
+)
+
+#: Matches a statement of a lead that cannot run twice.
+ONCE_PATTERN = (
+    "(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b"
+)
+
+#: Matches a mode that fails if it is set after a query.
+ONCE_MODE_PATTERN = (
+    "[^']*(?:DEFERRABLE|TRANSACTION\\s+SNAPSHOT)"
+)
+
+#: Matches a statement that ends the transaction.
+END_PATTERN = (
+    "(?:COMMIT|END|PREPARE\\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\\s+\\w+)?\\s+TO\\b))\\b"
+)

@@ -268,3 +268,54 @@ export const STATE_WRONG_DATABASE =
 /** From CHECK: the coordinator could not finish the branch. */
 export const STATE_NO_FINISHER =
   "3F000";
+
+/** Finds a semicolon, a line comment, or the start of a block comment or quote. */
+export const DELIMITER_PATTERN =
+  ";|--[^\\n\\r]*|/\\*|\"|'|(?<![^\\x00-/:-@\\[-^\\x60{-\\x7f])(?<!\\$)(?:[Ee]'|" +
+  "\\$(?![0-9])[^\\x00-/:-@\\[-^\\x60{-\\x7f]*\\$)";
+
+/** Matches the next part of the content of an E'' literal. */
+export const ESCAPED_PATTERN =
+  "(?:[^'\\\\]+|\\\\[\\s\\S]|''){1,64}";
+
+/** Matches a statement that takes no snapshot. */
+export const LEAD_PATTERN =
+  "(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|UNLISTEN|" +
+  "CHECKPOINT)\\b|ROLLBACK(?:\\s+\\w+)?\\s+TO\\b";
+
+/** Matches a text whose first word shows that it has no lead. */
+export const QUERY_PATTERN =
+  "\\s*(?!(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|" +
+  "UNLISTEN|CHECKPOINT|ROLLBACK)\\b)\\w";
+
+/** Matches a statement that does not affect later statements. */
+export const PASSIVE_PATTERN =
+  "(?:NOTIFY|LISTEN|UNLISTEN|CHECKPOINT)\\b";
+
+/** Matches a statement that may set a transaction mode. */
+export const MODE_PATTERN =
+  "(?:SET|RESET|BEGIN|START)\\b[^']*\\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)";
+
+/** Matches a statement that may choose SERIALIZABLE. */
+export const SERIALIZABLE_PATTERN =
+  "(?:SET|RESET|BEGIN|START)\\b[\\s\\S]*\\bSERIALIZABLE\\b";
+
+/** Matches a LOCK in ACCESS EXCLUSIVE mode. */
+export const EXCLUSIVE_PATTERN =
+  "LOCK\\b(?![\\s\\S]*\\bIN\\s+(?:ACCESS\\s+SHARE|ROW|SHARE|EXCLUSIVE)\\b[\\w\\s]*$)";
+
+/** Matches a statement that moves a cursor. */
+export const FETCH_PATTERN =
+  "(?:FETCH|MOVE)\\b";
+
+/** Matches a statement of a lead that cannot run twice. */
+export const ONCE_PATTERN =
+  "(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b";
+
+/** Matches a mode that fails if it is set after a query. */
+export const ONCE_MODE_PATTERN =
+  "[^']*(?:DEFERRABLE|TRANSACTION\\s+SNAPSHOT)";
+
+/** Matches a statement that ends the transaction. */
+export const END_PATTERN =
+  "(?:COMMIT|END|PREPARE\\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\\s+\\w+)?\\s+TO\\b))\\b";

@@ -35,13 +35,28 @@ func renderFiles() map[string]string {
 		"clients/python/gavel/_postgres/branch_sql.py":  renderPython(),
 		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),
 		java + "BranchSql.java":                         renderJava(),
+		"internal/pgopening/keywords.go":                renderGo(),
 	}
+}
+
+func listConstants() []branchsql.Constant {
+	return append(branchsql.Statements(), branchsql.Patterns()...)
+}
+
+// renderGo writes the keywords for the Go scanner, which cannot import package branchsql.
+func renderGo() string {
+	declare := func(name, words string) string {
+		return fmt.Sprintf("\nvar %s = []string{\n\t\"%s\",\n}\n", name,
+			strings.ReplaceAll(words, "|", "\",\n\t\""))
+	}
+	return "// " + header + "\n\npackage pgopening\n" + declare("leadWords", branchsql.LeadWords) +
+		declare("modeWords", branchsql.ModeWords) + declare("modeNames", branchsql.ModeNames)
 }
 
 func renderPython() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\"\"\"%s\"\"\"\n\n# fmt: off\n", header, summary)
-	for _, c := range branchsql.Statements() {
+	for _, c := range listConstants() {
 		fmt.Fprintf(&b, "\n#: %s\n%s = (\n    %s\n)\n", c.Doc, c.Name, quote(c.Text, "\n    "))
 	}
 	return b.String()
@@ -50,7 +65,7 @@ func renderPython() string {
 func renderTypeScript() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "// %s\n// %s\n", header, summary)
-	for _, c := range branchsql.Statements() {
+	for _, c := range listConstants() {
 		fmt.Fprintf(&b, "\n/** %s */\nexport const %s =\n  %s;\n", c.Doc, c.Name,
 			quote(c.Text, " +\n  "))
 	}
@@ -73,7 +88,7 @@ final class BranchSql {
   /** A text for a PreparedStatement, and the number of the argument, from 1, for each "?". */
   record Jdbc(String text, int... arguments) {}
 `, header, summary)
-	for _, c := range branchsql.Statements() {
+	for _, c := range listConstants() {
 		fmt.Fprintf(&b, "\n  /** %s */\n  static final String %s =\n      %s;\n", c.Doc, c.Name,
 			quote(c.Text, separator))
 		if c.Bindable {
@@ -86,11 +101,15 @@ final class BranchSql {
 	return b.String() + "}\n"
 }
 
-// quote splits ASCII text at spaces into string literals that all three languages accept.
+// quote splits ASCII text at spaces into string literals that all three languages accept. A
+// pattern has no spaces, and is split after its alternatives.
 func quote(text, separator string) string {
 	var lines []string
-	line := ""
-	for word := range strings.SplitAfterSeq(text, " ") {
+	line, boundary := "", " "
+	if !strings.Contains(text, boundary) {
+		boundary = "|"
+	}
+	for word := range strings.SplitAfterSeq(text, boundary) {
 		if len(line)+len(word) > lineWidth {
 			lines, line = append(lines, strconv.Quote(line)), ""
 		}

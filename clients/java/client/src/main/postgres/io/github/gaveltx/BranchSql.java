@@ -328,4 +328,55 @@ final class BranchSql {
   /** From CHECK: the coordinator could not finish the branch. */
   static final String STATE_NO_FINISHER =
       "3F000";
+
+  /** Finds a semicolon, a line comment, or the start of a block comment or quote. */
+  static final String DELIMITER_PATTERN =
+      ";|--[^\\n\\r]*|/\\*|\"|'|(?<![^\\x00-/:-@\\[-^\\x60{-\\x7f])(?<!\\$)(?:[Ee]'|"
+      + "\\$(?![0-9])[^\\x00-/:-@\\[-^\\x60{-\\x7f]*\\$)";
+
+  /** Matches the next part of the content of an E'' literal. */
+  static final String ESCAPED_PATTERN =
+      "(?:[^'\\\\]+|\\\\[\\s\\S]|''){1,64}";
+
+  /** Matches a statement that takes no snapshot. */
+  static final String LEAD_PATTERN =
+      "(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|UNLISTEN|"
+      + "CHECKPOINT)\\b|ROLLBACK(?:\\s+\\w+)?\\s+TO\\b";
+
+  /** Matches a text whose first word shows that it has no lead. */
+  static final String QUERY_PATTERN =
+      "\\s*(?!(?:SET|RESET|BEGIN|START|SHOW|LOCK|SAVEPOINT|RELEASE|FETCH|MOVE|NOTIFY|LISTEN|"
+      + "UNLISTEN|CHECKPOINT|ROLLBACK)\\b)\\w";
+
+  /** Matches a statement that does not affect later statements. */
+  static final String PASSIVE_PATTERN =
+      "(?:NOTIFY|LISTEN|UNLISTEN|CHECKPOINT)\\b";
+
+  /** Matches a statement that may set a transaction mode. */
+  static final String MODE_PATTERN =
+      "(?:SET|RESET|BEGIN|START)\\b[^']*\\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)";
+
+  /** Matches a statement that may choose SERIALIZABLE. */
+  static final String SERIALIZABLE_PATTERN =
+      "(?:SET|RESET|BEGIN|START)\\b[\\s\\S]*\\bSERIALIZABLE\\b";
+
+  /** Matches a LOCK in ACCESS EXCLUSIVE mode. */
+  static final String EXCLUSIVE_PATTERN =
+      "LOCK\\b(?![\\s\\S]*\\bIN\\s+(?:ACCESS\\s+SHARE|ROW|SHARE|EXCLUSIVE)\\b[\\w\\s]*$)";
+
+  /** Matches a statement that moves a cursor. */
+  static final String FETCH_PATTERN =
+      "(?:FETCH|MOVE)\\b";
+
+  /** Matches a statement of a lead that cannot run twice. */
+  static final String ONCE_PATTERN =
+      "(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b";
+
+  /** Matches a mode that fails if it is set after a query. */
+  static final String ONCE_MODE_PATTERN =
+      "[^']*(?:DEFERRABLE|TRANSACTION\\s+SNAPSHOT)";
+
+  /** Matches a statement that ends the transaction. */
+  static final String END_PATTERN =
+      "(?:COMMIT|END|PREPARE\\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\\s+\\w+)?\\s+TO\\b))\\b";
 }
