@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the client, its tests and its driver with tsc and eslint, and the package with publint and attw. It also rejects
-# import cycles. It works on a copy.
+# import cycles, and imports against the layers of eslint.config.mjs. It works on a copy.
 set -euo pipefail
 cd "$(dirname "$0")"
 tools=$(./install.sh tools)

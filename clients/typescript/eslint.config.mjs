@@ -1,6 +1,16 @@
 import { defineConfig } from "eslint/config";
 import typescript from "typescript-eslint";
 
+// The layers of src, from the bottom up. A layer imports only itself, lower layers and the modules of Node.js.
+const layers = ["base", "transport", "core", "postgres", "libraries"];
+
+function restrictImports(files, allowed, pathToSrc) {
+  const permitted = ["node:", ...allowed.map((layer) => `${pathToSrc}${layer}/`)].join("|").replaceAll(".", "\\.");
+  const sibling = pathToSrc === "./" ? "" : "|\\./\\w";
+  const patterns = [{ regex: `^(?!${permitted}${sibling})`, message: `This file may import only ${allowed.join(", ")} and node:*.` }];
+  return { files: [files], rules: { "no-restricted-imports": ["error", { patterns }] } };
+}
+
 export default defineConfig(
   { ignores: ["dist/"] },
   {
@@ -12,5 +22,8 @@ export default defineConfig(
       "@typescript-eslint/unified-signatures": ["error", { ignoreDifferentlyNamedParameters: true }],
     },
   },
+  layers.map((layer, i) => restrictImports(`src/${layer}/**/*.ts`, layers.slice(0, i + 1), "../")),
+  restrictImports("src/libraries/http/*.ts", ["base", "transport", "core"], "../../"),
+  restrictImports("src/legacy.ts", ["base", "core"], "./"),
   { files: ["driver/**/*.{js,ts}", "test/**/*.mjs"], extends: [typescript.configs.strict] },
 );

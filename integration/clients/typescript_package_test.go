@@ -105,13 +105,20 @@ func TestTypeScriptMistakes(t *testing.T) {
 }
 
 // TestTypeScriptApplications runs the client's tests of registered libraries and of services.
-func TestTypeScriptApplications(t *testing.T) {
+func TestTypeScriptApplications(t *testing.T) { runNodeTests(t, "applications.test.js") }
+
+// TestTypeScriptSeams removes each private name of a library in turn, and checks the patches.
+func TestTypeScriptSeams(t *testing.T) { runNodeTests(t, "seams.test.js") }
+
+// runNodeTests runs a test file in the driver's folder, with real servers.
+func runNodeTests(t *testing.T, file string) {
+	t.Helper()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
 	languages.LinkNodeLibraries(t, root, dir)
 	t.Log(languages.Output(t, "env", "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
 		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
 		"EXPRESS="+languages.NodeModules(t, root, "stock")+"/express",
-		"node", "--test-reporter=spec", filepath.Join(dir, "driver/applications.test.js")))
+		"node", "--test-reporter=spec", filepath.Join(dir, "driver", file)))
 }
 
 // TestTypeScriptRunners runs an application's tests in two workers of Jest and of Vitest, and the

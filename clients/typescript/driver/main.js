@@ -1,5 +1,5 @@
 // Runs the programs of integration/clients, whose package comment has the protocol. With the argument "traced", pg runs
-// under OpenTelemetry.
+// under OpenTelemetry. The variable TRACER names a tracer of the soak tests.
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
@@ -7,6 +7,7 @@ import { json } from "node:stream/consumers";
 // Programs may ask for the test mode.
 process.env.NODE_ENV = "test";
 if (process.argv[2] === "traced") await import("./tracing.js");
+if (process.env.TRACER) await (await import("./soak/tracers.js")).startTracer(process.env.TRACER);
 const { Program } = await import("./program.js");
 
 const packages = { drizzle: "drizzle-orm", prisma: "@prisma/client" };

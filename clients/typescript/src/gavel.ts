@@ -1,22 +1,27 @@
-import { InDoubtError, retryable, warn } from "./base/errors.js";
+import { InDoubtError, retryable } from "./base/errors.js";
 import { formatDuration, jitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { Attempt } from "./core/attempt.js";
 import { currentContext, runWith } from "./core/context.js";
+import type { Driver } from "./core/driver.js";
 import { LockLease } from "./core/lock.js";
 import type { Lock, LockOptions } from "./core/lock.js";
+import { Registry } from "./core/policy.js";
 import { PoolGate } from "./core/pool-gate.js";
-import type { Settings } from "./core/state.js";
+import type { Settings, State } from "./core/state.js";
+import { createLegacyPolicy } from "./legacy.js";
 import { watchPoolClass } from "./libraries/hidden-pool.js";
 import { fetchInContext } from "./libraries/http/fetch.js";
 import { createMiddleware } from "./libraries/http/middleware.js";
 import type { Middleware } from "./libraries/http/middleware.js";
-import { Registry } from "./libraries/registry.js";
+import { findRouting, leaseConnection } from "./libraries/index.js";
+import { Branch } from "./postgres/branch.js";
+import { STATE_ENDED_IN_BLOCK, STATE_STRAY_COMMIT } from "./postgres/branch-sql.js";
 import { watchClass } from "./postgres/locate.js";
 import type { PgModule } from "./postgres/pg.js";
 import { Fixture, TestMode } from "./testing.js";
 import type { Testing } from "./testing.js";
-import type { Transaction } from "./transaction.js";
+import { Transaction } from "./transaction.js";
 import { Coordinators } from "./transport/coordinators.js";
 import type { TLS } from "./transport/credentials.js";
 import { decode, encode } from "./transport/execute.js";
@@ -30,6 +35,14 @@ const maxRetry = 1000;
 // The coordinator has the same default and limit.
 const defaultTimeout = 30_000;
 const maxTimeout = 86_400_000;
+
+const driver: Driver<State> = {
+  sqlstates: { strayCommit: STATE_STRAY_COMMIT, endedInBlock: STATE_ENDED_IN_BLOCK },
+  leaseConnection,
+  createBranch: (resource, lease, state) => new Branch(resource, lease, state),
+};
+// Inner transactions get the same object as their outer transaction.
+const handles = new WeakMap<Attempt, Transaction>();
 
 /** Settings of a client. All times are milliseconds. */
 export interface Options {
@@ -97,11 +110,11 @@ export class Gavel {
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
   readonly #poolGate = new PoolGate();
-  #registry: Registry | undefined;
-  #hasWarnedOfNesting = false;
+  readonly #registry = new Registry(findRouting);
+  #policy = createLegacyPolicy();
   readonly #test = new TestMode(() => {
-    if (!this.#registry) throw new TypeError("a test can roll back only registered pools; call gavel.register first");
-    return new Fixture(this.#newAttempt({}), this.#registry, undefined);
+    if (!this.#policy.joinsByContext) throw new TypeError("a test can roll back only registered pools; call gavel.register first");
+    return new Fixture(this.#newAttempt({}), undefined);
   });
 
   constructor(options: Options = {}) {
@@ -134,10 +147,11 @@ export class Gavel {
   /**
    * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
    * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
+   * If a library runs on a pool of pg that you create, prefer to register that pool.
    */
   register(sources: Record<string, object>): this {
-    this.#registry ??= new Registry();
-    for (const [resource, source] of Object.entries(sources)) this.#registry.add(resource, source);
+    this.#policy = this.#registry;
+    for (const [resource, source] of Object.entries(sources)) this.#registry.addSource(resource, source);
     return this;
   }
 
@@ -162,13 +176,13 @@ export class Gavel {
   middleware({ isolation }: { isolation?: Isolation } = {}): Middleware {
     checkOptions(isolation ? { isolation } : {});
     return createMiddleware(({ id, timeout = defaultTimeout }) => {
-      if (!this.#registry) throw new TypeError("the service cannot join a transaction before it calls gavel.register");
+      if (!this.#policy.joinsByContext) throw new TypeError("the service cannot join a transaction before it calls gavel.register");
       if (this.#test.isOn) throw new TypeError("a service in test mode cannot join the transaction of a caller");
       const attempt = this.#newAttempt({
         partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
         canRetry: true,
       });
-      return new Ambient(attempt, this.#registry, isolation);
+      return new Ambient(attempt, isolation);
     });
   }
 
@@ -199,11 +213,11 @@ export class Gavel {
     }
     checkOptions(options);
     const outer = this.#findOuter(options);
-    if (outer) return await outer.runInner(work, isolation);
+    if (outer) return await outer.runInner(() => work(findHandle(outer)), isolation);
     // If each transaction schedules the next one, their contexts would keep all of them in memory.
     if (Ambient.current()) return await this.transaction(resources, work, { ...options, separate: true });
     const { fixture } = this.#test;
-    if (fixture) return await retry(options, () => fixture.runInner(work, isolation));
+    if (fixture) return await retry(options, () => fixture.runInner(() => work(findHandle(fixture)), isolation));
     const { locks } = currentContext();
     const isTest = this.#test.isOn;
     const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated);
@@ -215,11 +229,11 @@ export class Gavel {
       const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
       const attempt = new Attempt(this.#service, begun, {
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
-        hasRetries: Boolean(options.retries), canRetry, sources: this.#registry?.sources, isTest,
+        hasRetries: Boolean(options.retries), canRetry, policy: this.#policy, driver, isTest,
         poolGate: this.#poolGate, resources,
       });
-      const ambient = new Ambient(attempt, this.#registry, isolation);
-      return await attempt.run(ambient, () => work(ambient.tx));
+      const ambient = new Ambient(attempt, isolation);
+      return await attempt.run(ambient, () => work(findHandle(ambient)));
     });
   }
 
@@ -232,7 +246,7 @@ export class Gavel {
    */
   async lock<T>(name: string, work: (lock: Lock) => Promise<T>, options: LockOptions = {}): Promise<T> {
     const { scopes, locks } = currentContext();
-    if (scopes.some((scope) => scope.running) || Ambient.current()?.attempt.state.phase === "open") {
+    if (scopes.some((scope) => scope.running) || Ambient.current()?.isOpen) {
       throw new TypeError("the lock would end before the transaction commits; begin the transaction within the lock");
     }
     if (locks.some((lock) => lock.name === name && !lock.lost)) throw new TypeError(`lock ${name} is held by the caller`);
@@ -292,20 +306,14 @@ export class Gavel {
   /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
   #findOuter({ globalIsolation = "none" }: TransactionOptions): Ambient | undefined {
     const outer = Ambient.current();
-    if (!this.#registry && !outer?.registry) {
-      if (outer?.attempt.state.phase === "open" && !this.#hasWarnedOfNesting) {
-        this.#hasWarnedOfNesting = true;
-        warn("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
-      }
-      return undefined;
-    }
+    if (this.#policy.ignoresOuter(outer)) return undefined;
     if (!outer) {
       if (!currentContext().local?.running) return undefined;
       throw new TypeError(
         "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
       );
     }
-    if (outer.registry !== this.#registry) {
+    if (outer.policy !== this.#policy) {
       throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
     }
     if (needsBarriers(globalIsolation) && !outer.attempt.state.isIsolated && !this.#test.isOn) {
@@ -318,9 +326,15 @@ export class Gavel {
   #newAttempt(settings: Partial<Settings>): Attempt {
     return new Attempt(this.#service, undefined, {
       timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
-      sources: this.#registry?.sources, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
+      policy: this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
     });
   }
+}
+
+function findHandle({ attempt }: Ambient): Transaction {
+  const handle = handles.get(attempt) ?? new Transaction(attempt);
+  handles.set(attempt, handle);
+  return handle;
 }
 
 function checkOptions({ retries = 0, isolation }: TransactionOptions): void {

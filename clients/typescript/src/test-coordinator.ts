@@ -2,11 +2,12 @@
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { closeSync, existsSync, fstatSync, openSync, readSync, unlinkSync } from "node:fs";
-import { createRequire } from "node:module";
+import { closeSync, fstatSync, openSync, readSync, unlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+
+import { findPackageFile } from "./base/library.js";
 
 // In milliseconds.
 const startTimeout = 120_000;
@@ -61,7 +62,8 @@ class DevProcess {
 
   constructor(flags: string[], env: NodeJS.ProcessEnv) {
     const args = ["dev", "--grpc=127.0.0.1:0", "--http=127.0.0.1:0", "--watch-stdin", ...flags];
-    this.#child = spawn(findBinary(), args, { env, stdio: ["pipe", this.#output, this.#output] });
+    const binary = findPackageFile(`@gavel-tx/${binaryPackage}`, "bin/gavel") ?? "gavel";
+    this.#child = spawn(binary, args, { env, stdio: ["pipe", this.#output, this.#output] });
     this.#child.on("exit", (code, signal) => (this.#ending = `exited with status ${String(code ?? signal)}`));
     this.#child.on("error", ({ message }) => {
       this.#ending = `could not run (${message}); install the file gavel-tx-${binaryPackage}-*.tgz, or put gavel on the PATH`;
@@ -120,13 +122,4 @@ function openUnlinkedFile(): number {
   const file = openSync(path, "wx+", 0o600);
   unlinkSync(path);
   return file;
-}
-
-/** Searches from the working directory and from the main script, because this module may be linked or bundled. */
-function findBinary(): string {
-  const name = `@gavel-tx/${binaryPackage}`;
-  return ["package.json", ...process.argv.slice(1, 2)]
-    .flatMap((file) => createRequire(resolve(file)).resolve.paths(name) ?? [])
-    .map((modules) => join(modules, name, "bin", "gavel"))
-    .find(existsSync) ?? "gavel";
 }

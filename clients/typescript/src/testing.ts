@@ -3,13 +3,12 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { abortedBy, LockHeldError, LockLostError } from "./base/errors.js";
 import { endsWithin } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
-import { runWith } from "./core/context.js";
+import { runBlock, runWith } from "./core/context.js";
 import type { Block } from "./core/context.js";
 import type { Lock } from "./core/lock.js";
-import { fixtures, runBlock } from "./libraries/route.js";
+import { fixtures } from "./libraries/route.js";
 import { RUN_TRIGGERS } from "./postgres/branch-sql.js";
 import { testSavepointPrefix } from "./postgres/savepoints.js";
-import type { Transaction } from "./transaction.js";
 
 /** The test mode of a client. Turning it on throws a TypeError unless NODE_ENV is "test", as Jest and Vitest set it. */
 export interface Testing {
@@ -56,7 +55,7 @@ const innerQueue = new AsyncLocalStorage<Queue>();
 
 /** The transaction around one test. The application's transactions are savepoints in it, and run one at a time. */
 export class Fixture extends Ambient {
-  readonly #resources = [...(this.registry?.sources.keys() ?? [])];
+  readonly #resources = [...this.policy.sources.keys()];
   readonly #queue: Queue = { tail: Promise.resolve() };
   #savepoints = 0;
 
@@ -72,11 +71,11 @@ export class Fixture extends Ambient {
     await this.attempt.discard();
   }
 
-  override runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T> {
+  override runInner<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T> {
     const queue = innerQueue.getStore() ?? this.#queue;
-    const ambient = new TestTransaction(this.attempt, this.registry, isolation, this.tx);
+    const ambient = new TestTransaction(this.attempt, isolation);
     const result = queue.tail.then(async () => runBlock(await this.begin(), async () => {
-      const run = async () => await work(this.tx);
+      const run = async () => await work();
       const value = await innerQueue.run({ tail: Promise.resolve() }, () => runWith({ ambient }, run));
       if (ambient.failure) throw ambient.failure;
       return value;

@@ -1,5 +1,6 @@
 import { handled } from "./base/time.js";
 import type { Attempt } from "./core/attempt.js";
+import type { PgClient } from "./core/lease.js";
 import { encodeMessage } from "./core/message.js";
 import type { Message } from "./core/message.js";
 import type { DrizzleSource } from "./libraries/drizzle.js";
@@ -9,7 +10,7 @@ import type { PrismaSource } from "./libraries/prisma.js";
 import type { SequelizeSource } from "./libraries/sequelize.js";
 import type { TypeOrmSource } from "./libraries/typeorm.js";
 import { PUBLISH } from "./postgres/branch-sql.js";
-import type { PgClient, PgPool } from "./postgres/pg.js";
+import type { PgPool } from "./postgres/pg.js";
 import * as sql from "./postgres/statements.js";
 
 /** A transaction within the function of `Gavel.transaction`. */

@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import test from "node:test";
-import { promisify } from "node:util";
+import { inspect, promisify } from "node:util";
 
 import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
@@ -256,4 +256,22 @@ test("failure reports do not keep the process alive", async (t) => {
     assert(!process.getActiveResourcesInfo().includes("Timeout"));
     coordinators.notify("ReportFailures", {}, 3_600_000);`;
   await promisify(execFile)(process.execPath, ["-e", program], { cwd: new URL("../dist", import.meta.url), timeout: 120_000 });
+});
+
+test("errors do not show the credentials of a URL", async (t) => {
+  const address = new URL((await coordinator(t, lost)).url).host;
+  const hidesSecret = (error) => !inspect(error, { depth: null }).includes("s3cret");
+  for (const start of ["ftp://app:s3cret", "app:s3cret", "http://app:s3cret/", "http://app:s3cret,x"]) {
+    assert.throws(() => new Gavel({ url: `${start}@${address}` }), hidesSecret);
+  }
+  const url = `http://app:s3cret@${address}`;
+  assert.throws(() => new Gavel({ url, tls: {} }), hidesSecret);
+  await assert.rejects(new Gavel({ url }).wait(id, { patience: 0 }), hidesSecret);
+
+  const gavel = client(await coordinator(t, begun()));
+  const answerWithError = async () => ({ status: 500, headers: new Headers(), url });
+  for (const send of [fetch, answerWithError]) {
+    const failed = gavel.transaction(both, () => gavel.wrapFetch(send)(url).catch(() => undefined));
+    await assert.rejects(failed, (error) => error instanceof AbortedError && hidesSecret(error.message));
+  }
 });

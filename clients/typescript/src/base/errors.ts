@@ -1,5 +1,9 @@
+import { share } from "./shared.js";
+
 // The AbortedErrors that have taken the prototype of a library's error.
-const reclassified = new WeakSet();
+const reclassified = share("reclassifiedErrors", new WeakSet());
+// The exported name of each error class in each copy of the package, by prototype.
+const classNames = share("errorClassNames", new WeakMap<object, string>());
 
 /** What all errors of this package have in common. */
 export class GavelError extends Error {
@@ -21,7 +25,8 @@ export class GavelError extends Error {
   /** @internal */
   static override [Symbol.hasInstance](value: unknown): boolean {
     const subject: unknown = reclassified.has(value as object) ? Object.create(AbortedError.prototype) : value;
-    return Function.prototype[Symbol.hasInstance].call(this, subject);
+    const name = classNames.get(this.prototype);
+    return name ? inheritsClass(subject, name) : Function.prototype[Symbol.hasInstance].call(this, subject);
   }
 }
 
@@ -81,6 +86,14 @@ export class LockHeldError extends RefusedError {}
 
 /** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
 export class LockLostError extends AbortedError {}
+
+const classes = { AbortedError, CommittedError, GavelError, HeuristicError, InDoubtError, LockHeldError, LockLostError, RefusedError };
+for (const [name, { prototype }] of Object.entries(classes)) classNames.set(prototype, name);
+
+function inheritsClass(value: unknown, name: string): boolean {
+  const prototype = Object.getPrototypeOf(Object(value)) as object | null;
+  return prototype !== null && (classNames.get(prototype) === name || inheritsClass(prototype, name));
+}
 
 /** The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption. */
 export const lockLost = ["LOCKL", "LOCKO"];

@@ -1,28 +1,29 @@
-import type { Registry } from "../libraries/registry.js";
-import { runBlock } from "../libraries/route.js";
-import { Transaction } from "../transaction.js";
 import type { Attempt } from "./attempt.js";
-import { currentContext, runCallback } from "./context.js";
+import { currentContext, runBlock, runCallback } from "./context.js";
 import type { Block, Route, Router } from "./context.js";
+import type { Policy } from "./policy.js";
 
 /**
  * The transaction that the context carries. Inner blocks join it, and a failed inner block fails the whole transaction.
  * Savepoints would be unsafe here: concurrent blocks share a connection, so one rollback could undo the work of another.
  */
 export class Ambient implements Router {
-  constructor(
-    readonly attempt: Attempt,
-    readonly registry: Registry | undefined,
-    readonly isolation: string | undefined,
-    readonly tx = new Transaction(attempt),
-  ) {}
+  constructor(readonly attempt: Attempt, readonly isolation: string | undefined) {}
 
   static current(): Ambient | undefined {
     return currentContext().ambient as Ambient | undefined;
   }
 
+  get policy(): Policy {
+    return this.attempt.state.policy;
+  }
+
+  get isOpen(): boolean {
+    return this.attempt.state.phase === "open";
+  }
+
   routeTo(key: object): Route | undefined {
-    const resource = this.registry?.resources.get(key);
+    const resource = this.policy.resources.get(key);
     if (resource === undefined) return undefined;
     const { attempt } = this;
     return {
@@ -35,8 +36,8 @@ export class Ambient implements Router {
   }
 
   /** Runs the function of an inner `Gavel.transaction`. */
-  async runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T> {
-    return await runBlock(await this.begin(isolation), () => runCallback({}, async () => await work(this.tx)));
+  async runInner<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T> {
+    return await runBlock(await this.begin(isolation), () => runCallback({}, async () => await work()));
   }
 
   /** Makes the transaction roll back, and returns its error. */

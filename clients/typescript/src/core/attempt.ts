@@ -4,15 +4,13 @@ import {
   AbortedError, CommittedError, describe, findServerError, HeuristicError, nameOf, reclassify, retryable, sqlstate, warn,
 } from "../base/errors.js";
 import { formatDuration } from "../base/time.js";
-import { adapt } from "../libraries/index.js";
-import { Branch } from "../postgres/branch.js";
-import { STATE_STRAY_COMMIT } from "../postgres/branch-sql.js";
 import type { Answer, BranchAnswer } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
 import type { Service, Vote } from "../transport/service.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
+import type { Branch } from "./driver.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
 import type { PoolGate, PoolUser } from "./pool-gate.js";
 import { State } from "./state.js";
@@ -33,8 +31,7 @@ export class Attempt {
   readonly openBlocks = new Set<Block>();
   /** Why no further resource can join, if that is so. */
   joinRefusal: string | undefined;
-  readonly #sources: Settings["sources"];
-  // The result of each join, if the application has registered its pools.
+  // The result of each join, if the policy reuses joins.
   readonly #handles = new Map<string, { source: unknown; handle: Promise<unknown> }>();
   // Each request is a new part, so the branches of a repeated request have no vote.
   readonly #part: string | undefined;
@@ -61,7 +58,6 @@ export class Attempt {
     this.#service = service;
     this.#label = settings.label;
     this.#canRetry = settings.canRetry ?? false;
-    this.#sources = settings.sources;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
     this.#poolGate = settings.poolGate;
@@ -163,7 +159,7 @@ export class Attempt {
 
   /** Gives a rollback that a database has caused the class that the library's own commit would throw. */
   async withLibraryClass(error: unknown): Promise<unknown> {
-    if (!this.#sources || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
+    if (!this.state.policy.usesLibraryErrors || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
     const [lease, cause] = [this.#joined.get(error.resource)?.lease, findServerError(error)];
     if (lease && cause) reclassify(error, (await lease.wrapError?.(cause)) ?? cause);
     return error;
@@ -171,16 +167,16 @@ export class Attempt {
 
   /** Reports whether a resource is registered, and no other connection has joined in place of its pool. */
   canJoinImplicitly(resource: string): boolean {
-    const source = this.#sources?.get(resource);
+    const source = this.state.policy.sources.get(resource);
     return source !== undefined && (this.#handles.get(resource)?.source ?? source) === source;
   }
 
   /** Returns the library's object for the work at a resource. */
-  join(resource: string, source: unknown = this.#sources?.get(resource)): Promise<unknown> {
+  join(resource: string, source: unknown = this.state.policy.sources.get(resource)): Promise<unknown> {
     const earlier = this.#handles.get(resource);
     if (earlier && earlier.source === source && this.state.phase === "open") return this.state.race(earlier.handle);
     const handle = this.#join(resource, source);
-    if (this.#sources && !earlier) {
+    if (this.state.policy.reusesJoins && !earlier) {
       this.#handles.set(resource, { source, handle });
       handle.catch(() => this.#handles.delete(resource));
     }
@@ -197,8 +193,8 @@ export class Attempt {
       }
       if (this.joinRefusal) throw new TypeError(this.joinRefusal);
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
-      const acquire = () => adapt(source, this, (...pool) => this.#admit(resource, ...pool));
-      acquired = this.#sources ? runWith({ isAcquiring: true }, acquire) : acquire();
+      const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#admit(resource, ...pool));
+      acquired = this.state.policy.acquireConnection(acquire);
     } catch (error) {
       // A program that does not wait for join goes on with the connection, outside the transaction.
       throw this.state.failCall(resource, error);
@@ -262,7 +258,7 @@ export class Attempt {
   }
 
   #add(resource: string, lease: Lease): Branch {
-    const branch = new Branch(resource, lease, this.state);
+    const branch = this.state.driver.createBranch(resource, lease, this.state);
     this.#joined.set(resource, branch);
     const answer = this.#enlisted.get(resource);
     if (answer) branch.assign(answer);
@@ -286,7 +282,7 @@ export class Attempt {
     } catch (error) {
       this.#poolGate.leave(this.#poolUser, resource);
       void acquired.then(
-        (lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }),
+        (lease) => this.state.driver.createBranch(resource, lease, this.state).release({ kind: "rolled back", error }),
         () => undefined, // It is the same error, or it came after the failure.
       );
       this.#poolErrors.set(resource, error);
@@ -381,7 +377,7 @@ export class Attempt {
   }
 
   #recordCommitError({ lease }: Branch, error: unknown): void {
-    if (this.#sources) lease.onCommitError?.(findServerError(error));
+    if (this.state.policy.usesLibraryErrors) lease.onCommitError?.(findServerError(error));
   }
 
   /** Ends a failed transaction in this process. */
@@ -409,7 +405,7 @@ export class Attempt {
     }));
     await this.#abandon(thrown);
     // A library may have wrapped the advice in an error that does not show it.
-    const isStrayCommit = sqlstate(thrown) === STATE_STRAY_COMMIT && sqlstate(failure) === STATE_STRAY_COMMIT;
+    const isStrayCommit = [thrown, failure].every((error) => sqlstate(error) === state.driver.sqlstates.strayCommit);
     const isRemoteConflict = state.isCallFailure && retryable(failure);
     const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
     const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);

@@ -2,15 +2,15 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
-import type { PgClient, Query } from "../postgres/pg.js";
-import type { Admit } from "./lease.js";
+import { share } from "../base/shared.js";
+import type { Admit, PgClient } from "./lease.js";
 import type { LockLease } from "./lock.js";
 
 /** A branch, as its guard sees it. */
 export interface Owner {
   readonly guard: object | undefined;
   /** Runs a query of the program in its turn, or refuses it. */
-  accept(query: Query): void;
+  accept(query: object): void;
   /** Reports whether a context is that of the library which ends its record of this finished branch. */
   isEnding(context: Context): boolean;
   lose(error: Error): void;
@@ -79,10 +79,10 @@ export interface Context {
 }
 
 const outside: Context = { scopes: [], locks: [] };
-const storage = new AsyncLocalStorage<Context>();
+const storage = share("context", new AsyncLocalStorage<Context>());
 // Node.js holds a channel only weakly.
-const boundChannels = new Set<object>();
-let lastBlockId = 0;
+const boundChannels = share("boundChannels", new Set<object>());
+const blockIds = share("blockIds", { last: 0 });
 
 export function currentContext(): Context {
   return storage.getStore() ?? outside;
@@ -110,7 +110,7 @@ export function bindChannel(name: string, choose: (event: unknown) => Context | 
 
 /** Returns an id for an inner transaction. It is greater than all earlier ids. */
 export function newBlockId(): number {
-  return ++lastBlockId;
+  return ++blockIds.last;
 }
 
 /** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
@@ -123,6 +123,19 @@ export function runInBlock<T>(id: number | undefined, run: () => T): T {
 export function runCallback<T>(changes: Partial<Context>, run: () => T): T {
   const { ambient, blocks = [] } = currentContext();
   return runWith({ ...changes, blocks: ambient && [newBlockId(), ...blocks] }, run);
+}
+
+/** Runs a function, and then commits the block or rolls it back. */
+export async function runBlock<T>(block: Block, work: () => T | Promise<T>): Promise<T> {
+  let result: T;
+  try {
+    result = await work();
+  } catch (error) {
+    await block.rollBack(error);
+    throw error;
+  }
+  await block.commit();
+  return result;
 }
 
 /** Runs a function outside all transactions and locks. */

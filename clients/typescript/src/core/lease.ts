@@ -1,4 +1,11 @@
-import type { PgClient } from "../postgres/pg.js";
+/** A client of pg, or a wrapper that sends all statements to one such client. */
+export interface PgClient {
+  query(sql: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[]; rowCount: number | null }>;
+  /** TypeORM's DataSource has `query` too, and is no client. */
+  createQueryRunner?: never;
+  /** The same holds for Sequelize. */
+  getDialect?: never;
+}
 
 /** How a transaction has ended. It is unknown if it is in doubt or heuristic. */
 export type Outcome = { kind: "committed" } | { kind: "rolled back" | "unknown"; error: unknown };
@@ -35,44 +42,4 @@ export interface Lease {
   commitError?: Error | undefined;
   /** Returns the error that the library throws if pg reports this error for a COMMIT. */
   wrapError?(error: Error): object | undefined | Promise<object | undefined>;
-}
-
-/** Reports whether a value is an instance of a class with this name. No library is imported for `instanceof`. */
-export function isInstance(value: unknown, name: string): boolean {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype = Object.getPrototypeOf(value) as { constructor?: { name?: unknown } } | null;
-  return prototype !== null && (prototype.constructor?.name === name || isInstance(prototype, name));
-}
-
-/** Refuses a library whose database or driver is another one. */
-export function wrongDriver(library: string, got: unknown, use: string): TypeError {
-  return new TypeError(
-    `${library} can join only with PostgreSQL and ${use} (got ${String(got)}); MariaDB and MySQL need the SDK for Go`,
-  );
-}
-
-/** Refuses a transaction that the library would commit. */
-export function alreadyBegun(library: string, use: string): TypeError {
-  return new TypeError(`a transaction of ${library} cannot join; join ${use}, and use the transaction that join returns`);
-}
-
-const minimumVersions = { Drizzle: "0.45", Knex: "3", Kysely: "0.28", Prisma: "7", Sequelize: "6", TypeORM: "0.3" };
-type Library = keyof typeof minimumVersions;
-
-export function unsupportedVersion(library: Library, missing: string): TypeError {
-  return new TypeError(
-    `this version of ${library} cannot join, because it has no ${missing}: install ${library} ${minimumVersions[library]} ` +
-      "or newer; docs/reference/libraries.md lists the tested versions",
-  );
-}
-
-/** Returns the error of a query that must fail. */
-export function errorOf(query: PromiseLike<unknown>): PromiseLike<object | undefined> {
-  return query.then(() => undefined, (error: unknown) => error as object);
-}
-
-/** Refuses a version of a library that lacks a private part which its adapter uses. */
-export function checkParts(library: Library, owner: object, ...parts: string[]): void {
-  const missing = parts.find((part) => !(part in owner));
-  if (missing) throw unsupportedVersion(library, missing);
 }

@@ -1,12 +1,13 @@
 import {
   AbortedError, abortedBy, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn,
 } from "../base/errors.js";
-import { STATE_ENDED_IN_BLOCK } from "../postgres/branch-sql.js";
 import { DatabaseErrors } from "../transport/failures.js";
 import type { Service } from "../transport/service.js";
 import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
+import type { Driver } from "./driver.js";
 import type { LockLease } from "./lock.js";
+import type { Policy } from "./policy.js";
 import type { PoolGate } from "./pool-gate.js";
 
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
@@ -25,8 +26,8 @@ export interface Settings {
   readonly hasRetries: boolean;
   /** A retry may follow this run. In a part, the caller decides that. */
   readonly canRetry?: boolean;
-  /** The registered pools, if the application has opted in. */
-  readonly sources: ReadonlyMap<string, object> | undefined;
+  readonly policy: Policy;
+  readonly driver: Driver<State>;
   readonly poolGate: PoolGate;
   /** The resources that the transaction has named. */
   readonly resources?: readonly string[];
@@ -48,7 +49,8 @@ export class State {
   id: string;
   readonly isPart: boolean;
   readonly isTest: boolean;
-  readonly isRegistered: boolean;
+  readonly policy: Policy;
+  readonly driver: Driver<State>;
   /** The requests to other services that have no response yet. */
   pendingCalls = 0;
   /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
@@ -80,7 +82,8 @@ export class State {
     this.isPart = settings.partOf !== undefined;
     this.foreignWork = Number(this.isPart);
     this.isTest = settings.isTest;
-    this.isRegistered = settings.sources !== undefined;
+    this.policy = settings.policy;
+    this.driver = settings.driver;
     this.isIsolated = isIsolated;
     this.isolation = isolation;
     this.hasRetries = hasRetries;
@@ -150,7 +153,7 @@ export class State {
 
   failAt(resource: string, cause: unknown): Error {
     if (resource && findServerError(cause)) this.recordError(resource, cause);
-    if (sqlstate(cause) === STATE_ENDED_IN_BLOCK) return this.failHeuristically(resource, cause);
+    if (sqlstate(cause) === this.driver.sqlstates.endedInBlock) return this.failHeuristically(resource, cause);
     const error = abortedBy(this.id, resource, cause);
     return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
   }

@@ -1,9 +1,18 @@
-import { alreadyBegun, checkParts, errorOf, unsupportedVersion, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import { checkNames, unsupportedVersion } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { alreadyBegun, errorOf, wrongDriver } from "./errors.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { markLocal } from "./route.js";
-import type { Routing } from "./route.js";
+
+export const library = {
+  title: "Drizzle", packageName: "drizzle-orm", minimumVersion: "0.45",
+  names: {
+    database: ["session.client", "session.logger", "session.transaction"],
+  },
+} satisfies Library;
 
 /** A database of Drizzle, whose transactions have the type T. */
 export interface DrizzleSource<T> {
@@ -13,6 +22,7 @@ export interface DrizzleSource<T> {
 
 interface Drizzle {
   readonly session: Session;
+  transaction(run: () => unknown): unknown;
 }
 
 interface Session {
@@ -30,21 +40,23 @@ export function isDrizzle(source: object): source is Drizzle {
 }
 
 function checkDrizzle(db: Drizzle): void {
-  if (kindOf(db) === "PgDatabase") throw unsupportedVersion("Drizzle", "NodePgDatabase");
+  if (kindOf(db) === "PgDatabase") throw unsupportedVersion(library, "NodePgDatabase");
   if (kindOf(db) === "NodePgTransaction") throw alreadyBegun("Drizzle", "the database");
   if (kindOf(db) !== "NodePgDatabase") throw wrongDriver("Drizzle", kindOf(db), "drizzle-orm/node-postgres");
-  checkParts("Drizzle", db, "session");
-  checkParts("Drizzle", db.session, "client", "logger", "transaction");
+  checkNames(library, "database", db);
 }
 
 export function routeDrizzle(db: Drizzle): Routing {
   checkDrizzle(db);
   const { session } = db;
   if (!isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
-  const transaction = session.transaction.bind(session);
-  // The adapter's own sessions inherit from this session, so the database gets the wrapper.
-  Object.assign(db, { transaction: (run: () => unknown, config?: object) => transaction(markLocal(run), config) });
-  return routePool(session.client);
+  const routing = routePool(session.client);
+  const install = () => {
+    // The adapter's own sessions inherit from this session, so the database gets the wrapper.
+    patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal(run)));
+    routing.install();
+  };
+  return { key: routing.key, install };
 }
 
 export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> {
@@ -65,7 +77,7 @@ async function createTransaction(original: Session, handle: PgClient): Promise<u
   session.client = { query: () => Promise.resolve({ rows: [], rowCount: 0 }) };
   session.logger = { logQuery: () => undefined };
   const tx = await session.transaction((tx) => tx);
-  if ((tx as Partial<Drizzle>).session !== session) throw unsupportedVersion("Drizzle", "reusable session");
+  if ((tx as Partial<Drizzle>).session !== session) throw unsupportedVersion(library, "reusable session");
   session.client = handle;
   delete session.logger;
   return tx;

@@ -1,5 +1,6 @@
 // Kysely and Prisma keep their pool of pg private, and may create it at the first statement. So the request passes the gate
 // within the pool's `connect`.
+import { patchMethod } from "../base/patch.js";
 import { currentContext, runWith } from "../core/context.js";
 import type { Admit } from "../core/lease.js";
 import { listLoadedPrototypes } from "../postgres/locate.js";
@@ -9,7 +10,6 @@ interface Pool {
   connect: (this: Pool, ...args: unknown[]) => unknown;
 }
 
-const watched = new WeakSet();
 const knownLibraries = new WeakSet();
 
 /** Runs a function that takes one connection from a library's private pool. */
@@ -21,12 +21,10 @@ export function admitAtPool<T>(library: object, admit: Admit, take: () => T): T 
 
 /** Makes the pools of a class wait for the admission in the context. Other calls pass through. */
 export function watchPoolClass(prototype: unknown): void {
-  const connect = (prototype as Partial<Pool> | undefined)?.connect;
-  if (typeof connect !== "function" || watched.has(prototype as Pool)) return;
-  watched.add(prototype as Pool);
-  (prototype as Pool).connect = function (...args) {
+  if (typeof (prototype as Partial<Pool> | undefined)?.connect !== "function") return;
+  patchMethod(prototype as Pool, "connect", (connect, [callback], pool) => {
     // A new socket inherits the context, so only the first call may use the admission.
-    const admit = args[0] === undefined ? currentContext().admissions?.pop() : undefined;
-    return admit ? admit(this, sizeOf(this)).then(() => connect.call(this)) : connect.apply(this, args);
-  };
+    const admit = callback === undefined ? currentContext().admissions?.pop() : undefined;
+    return admit ? admit(pool, sizeOf(pool)).then(() => connect()) : connect();
+  });
 }

@@ -1,12 +1,11 @@
-import { alreadyBegun } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
 import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
+import { alreadyBegun } from "./errors.js";
 import { adaptKnex, isKnex, routeKnex } from "./knex.js";
 import { adaptKysely, isKysely, routeKysely } from "./kysely.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { adaptPrisma, isPrisma, routePrisma } from "./prisma.js";
-import type { Routing } from "./route.js";
 import { adaptSequelize, isSequelize, routeSequelize } from "./sequelize.js";
 import { adaptTypeOrm, isDataSource, routeTypeOrm } from "./typeorm.js";
 
@@ -14,7 +13,7 @@ import { adaptTypeOrm, isDataSource, routeTypeOrm } from "./typeorm.js";
  * Takes a connection from what the program has passed to `join`. Throws a TypeError at once for what cannot join. This
  * only chooses the adapter: the branch proves that the connection is one client of pg.
  */
-export function adapt(source: unknown, transaction: object, admit: Admit): Lease | Promise<Lease> {
+export function leaseConnection(source: unknown, transaction: object, admit: Admit): Lease | Promise<Lease> {
   if (source instanceof Promise) throw new TypeError("a promise cannot join; await the connection first");
   if ((typeof source === "object" && source !== null) || typeof source === "function") {
     if (isPrisma(source)) return adaptPrisma(source, admit);
@@ -36,7 +35,7 @@ export function adapt(source: unknown, transaction: object, admit: Admit): Lease
 }
 
 /** Returns the routing for what the program has passed to `register`. */
-export function routingOf(source: object): Routing {
+export function findRouting(source: object): Routing {
   if (Object(source) === source) {
     if (isPrisma(source)) return routePrisma(source);
     if (isKnex(source)) return routeKnex(source);

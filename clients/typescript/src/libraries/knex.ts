@@ -1,9 +1,24 @@
-import { alreadyBegun, checkParts, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import { checkNames } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
+import { share } from "../base/shared.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { alreadyBegun, wrongDriver } from "./errors.js";
 import { borrowClient } from "./pg.js";
 import { findRoute, markLocal, watchClient } from "./route.js";
-import type { Routing } from "./route.js";
+
+export const library = {
+  title: "Knex", packageName: "knex", minimumVersion: "3",
+  names: {
+    instance: ["transactionProvider", "client.driverName", "client.acquireConnection", "client.releaseConnection"],
+    registered: ["client.transaction", "client.initializePool", "client.config"],
+    pooled: ["client.pool"],
+  },
+  optionalNames: {
+    instance: ["client.pool.max"],
+  },
+} satisfies Library;
 
 /** An instance of Knex, whose transactions have the type T. */
 export interface KnexSource<T> {
@@ -14,9 +29,11 @@ interface Knex {
   readonly isTransaction?: boolean;
   readonly client: {
     readonly driverName?: string;
+    readonly config: { readonly connection?: unknown; readonly pool?: { readonly max?: number } };
     readonly pool?: { readonly max?: number };
     transaction: (this: Knex["client"], run: () => unknown, ...rest: unknown[]) => unknown;
     acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
+    initializePool(): unknown;
     releaseConnection(connection: PgClient): Promise<void>;
   };
   transaction(config: { connection: object }): Promise<KnexTransaction>;
@@ -28,34 +45,61 @@ interface KnexTransaction {
   rollback(error: unknown): Promise<unknown>;
 }
 
+const registeredClients = share("knex.registeredClients", new WeakSet());
+const clientsByPool = share("knex.clientsByPool", new WeakMap<object, Set<Knex["client"]>>());
+
 export function isKnex(source: object): source is Knex {
   return typeof source === "function" && "queryBuilder" in source && "client" in source;
 }
 
 function checkKnex(knex: Knex): void {
   if (knex.isTransaction) throw alreadyBegun("Knex", "the instance of Knex");
+  checkNames(library, "instance", knex);
   if (knex.client.driverName !== "pg") throw wrongDriver("Knex", knex.client.driverName, 'client: "pg"');
-  checkParts("Knex", knex, "transactionProvider");
 }
 
 /** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
 export function routeKnex(knex: Knex): Routing {
   checkKnex(knex);
+  checkNames(library, "registered", knex);
   const { client } = knex;
+  // An instance without connection settings gets its pool later.
+  if (client.config.connection && client.config.pool?.max !== 0) checkNames(library, "pooled", knex);
   const install = () => {
-    const prototype = Object.getPrototypeOf(client) as Knex["client"];
-    const { acquireConnection, transaction } = prototype;
-    const isRegistered = ({ pool }: Knex["client"]) => pool !== undefined && pool === client.pool;
-    prototype.acquireConnection = function () {
-      if (!isRegistered(this)) return acquireConnection.call(this);
-      const route = findRoute(client);
-      return route ? borrowClient(route) : acquireConnection.call(this).then((connection) => watchClient(client, connection));
-    };
-    prototype.transaction = function (run, ...rest) {
-      return transaction.call(this, isRegistered(this) ? markLocal(run) : run, ...rest);
-    };
+    registeredClients.add(client);
+    recordPool(client);
+    patchClientClass(Object.getPrototypeOf(client) as Knex["client"]);
   };
   return { key: client, install };
+}
+
+/** The class outlives its instances, so its patches must not refer to any instance. */
+function patchClientClass(prototype: Knex["client"]): void {
+  patchMethod(prototype, "acquireConnection", (acquireConnection, _, client) => {
+    const keys = listRegistered(client);
+    const route = keys.map(findRoute).find(Boolean);
+    if (route) return borrowClient(route);
+    const [key] = keys;
+    return key ? acquireConnection().then((connection) => watchClient(key, connection)) : acquireConnection();
+  });
+  patchMethod(prototype, "transaction", (transaction, [run], client) =>
+    listRegistered(client).length > 0 ? transaction(markLocal(run)) : transaction());
+  patchMethod(prototype, "initializePool", (initializePool, _, client) => {
+    const result = initializePool();
+    recordPool(client);
+    return result;
+  });
+}
+
+function recordPool(client: Knex["client"]): void {
+  const { pool } = client;
+  if (pool && registeredClients.has(client)) clientsByPool.set(pool, (clientsByPool.get(pool) ?? new Set()).add(client));
+}
+
+/** Returns the registered clients that have the same pool as a client. */
+function listRegistered(client: Knex["client"]): object[] {
+  recordPool(client); // The program may have assigned another pool.
+  return [...((client.pool && clientsByPool.get(client.pool)) ?? [])].filter(({ pool }) => pool === client.pool);
 }
 
 export function adaptKnex(knex: Knex, admit: Admit): Promise<Lease> {
@@ -74,8 +118,8 @@ async function acquire(knex: Knex, admit: Admit): Promise<Lease> {
     connection,
     open: async (handle) => {
       const send = handle.query.bind(handle) as (...args: unknown[]) => unknown;
-      const query = (config: unknown, done: (error: null, result: object) => void) => {
-        if (isSending) return send(config, done);
+      const query = (config: unknown, done: (error: null, result: object) => void, ...rest: unknown[]) => {
+        if (isSending) return send(config, done, ...rest);
         done(null, { rows: [] });
         return undefined;
       };

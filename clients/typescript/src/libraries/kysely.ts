@@ -1,11 +1,26 @@
-import { currentContext, newBlockId, runInBlock } from "../core/context.js";
+import { checkNames } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
+import { share } from "../base/shared.js";
+import { currentContext, newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import { alreadyBegun, checkParts, isInstance, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { alreadyBegun, wrongDriver } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
 import { BlockInterceptor, findRoute, markLocal } from "./route.js";
-import type { Routing } from "./route.js";
+
+// The methods that derive one executor from another.
+const derivations = ["withConnectionProvider", "withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"] as const;
+
+export const library = {
+  title: "Kysely", packageName: "kysely", minimumVersion: "0.28",
+  names: {
+    instance: ["startTransaction", "getExecutor"],
+    executor: ["adapter", "provideConnection"],
+    registeredExecutor: ["executeQuery", "stream", ...derivations],
+  },
+} satisfies Library;
 
 /** An instance of Kysely, whose controlled transactions have the type T. */
 export interface KyselySource<T> {
@@ -20,10 +35,11 @@ interface Kysely extends KyselySource<ControlledTransaction> {
 interface Connection {
   executeQuery(query: { sql: string; parameters: unknown[] }): Promise<unknown>;
   streamQuery(...args: unknown[]): unknown;
+  // Kysely 0.29 aborts a query with these methods.
+  collectSessionInfo?: ((...args: unknown[]) => unknown) | undefined;
+  cancelQuery?: Connection["collectSessionInfo"];
+  killSession?: Connection["collectSessionInfo"];
 }
-
-// The methods that derive one executor from another.
-const derivations = ["withConnectionProvider", "withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"] as const;
 
 interface Executor extends Record<(typeof derivations)[number], (this: Executor, argument?: unknown) => Executor> {
   readonly adapter: object;
@@ -39,13 +55,24 @@ interface ControlledTransaction extends Kysely {
   rollback(): { execute(): Promise<void> };
 }
 
+const registeredAdapters = share("kysely.registeredAdapters", new WeakSet());
+const branchConnections = share("kysely.branchConnections", new WeakMap<Kysely, Connection>());
+
 export function isKysely(source: object): source is Kysely {
   return "isTransaction" in source && "selectFrom" in source;
 }
 
+/** Reports whether a value is an instance of a class with this name. No library is imported for `instanceof`. */
+function isInstance(value: unknown, name: string): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype = Object.getPrototypeOf(value) as { constructor?: { name?: unknown } } | null;
+  return prototype !== null && (prototype.constructor?.name === name || isInstance(prototype, name));
+}
+
 function checkKysely(db: Kysely): void {
   if (db.isTransaction) throw alreadyBegun("Kysely", "the instance of Kysely");
-  checkParts("Kysely", db, "startTransaction", "getExecutor");
+  checkNames(library, "instance", db);
+  checkNames(library, "executor", db.getExecutor());
   const { adapter } = db.getExecutor();
   if (isInstance(adapter, "MysqlAdapter")) throw wrongDriver("Kysely", "MysqlDialect", "PostgresDialect");
 }
@@ -53,48 +80,61 @@ function checkKysely(db: Kysely): void {
 /** `withSchema` and `withPlugin` copy the executor, so the class is patched for all executors with the same adapter. */
 export function routeKysely(db: Kysely): Routing {
   checkKysely(db);
-  const { adapter } = db.getExecutor();
+  const executor = db.getExecutor();
+  checkNames(library, "registeredExecutor", executor);
   const install = () => {
-    const prototype = Object.getPrototypeOf(db.getExecutor()) as Executor;
-    // The executors that already have their connection.
-    const pinned = new WeakSet<Executor>();
-    for (const method of derivations) {
-      const derive = prototype[method];
-      prototype[method] = function (argument) {
-        const derived = derive.call(this, argument);
-        if (method === "withConnectionProvider" || pinned.has(this)) pinned.add(derived);
-        return derived;
-      };
-    }
-    const { provideConnection } = prototype;
-    // Whether the program has taken a connection outside a transaction.
-    const isUnjoined = new WeakMap<Connection, boolean>();
-    prototype.provideConnection = function (use) {
-      if (this.adapter !== adapter) return provideConnection.call(this, use);
-      const route = findRoute(adapter);
-      if (pinned.has(this)) {
-        return provideConnection.call(this, (connection) =>
-          route && isUnjoined.get(connection) ? Promise.reject(route.refuseUnjoined()) : use(connection));
-      }
-      if (route) return borrowConnection(route).then(markLocal(use));
-      return provideConnection.call(this, (connection) => {
-        isUnjoined.set(connection, !currentContext().isAcquiring);
-        return markLocal(use)(connection);
-      });
-    };
+    registeredAdapters.add(executor.adapter);
+    patchExecutorClass(Object.getPrototypeOf(executor) as Executor);
   };
-  return { key: adapter, install };
+  return { key: executor.adapter, install };
+}
+
+/** The class outlives its instances, so its patches must not refer to any instance. */
+function patchExecutorClass(prototype: Executor): void {
+  // The executors that already have their connection.
+  const pinned = new WeakSet<Executor>();
+  for (const method of derivations) {
+    patchMethod(prototype, method, (derive, _, executor) => {
+      const derived = derive();
+      const isPinned = method === "withConnectionProvider" || pinned.has(executor);
+      if (isPinned && registeredAdapters.has(executor.adapter)) pinned.add(derived);
+      return derived;
+    });
+  }
+  // Whether the program has taken a connection outside a transaction.
+  const isUnjoined = new WeakMap<Connection, boolean>();
+  patchMethod(prototype, "provideConnection", (provide, [use], executor) => {
+    if (!registeredAdapters.has(executor.adapter)) return provide();
+    const route = findRoute(executor.adapter);
+    if (pinned.has(executor)) {
+      return provide((...args: [Connection]) =>
+        route && isUnjoined.get(args[0]) ? Promise.reject(route.refuseUnjoined()) : use(...args));
+    }
+    if (route) return borrowConnection(route).then(markLocal(use));
+    return provide((...args: [Connection]) => {
+      isUnjoined.set(args[0], !currentContext().isAcquiring);
+      return markLocal(use)(...args);
+    });
+  });
 }
 
 async function borrowConnection(route: Route): Promise<Connection> {
-  const executor = ((await route.join()) as Kysely).getExecutor().withoutPlugins();
+  const trx = (await route.join()) as Kysely;
+  const executor = trx.getExecutor().withoutPlugins();
+  const real = branchConnections.get(trx);
+  // A cancel request needs a second connection of the pool.
+  const delegate = (method: Connection["cancelQuery"]) =>
+    method && ((...args: unknown[]) => runWith({ isAcquiring: true }, () => method.apply(real, args)));
   const block = new BlockInterceptor(route);
   // Kysely sends BEGIN within the callback, whose id must be the greater one.
   block.id = newBlockId();
   return {
-    executeQuery: (query) =>
-      block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? runInBlock(block.id, () => executor.executeQuery(query)),
+    executeQuery: (query, ...rest) =>
+      block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? runInBlock(block.id, () => executor.executeQuery(query, ...rest)),
     streamQuery: (...args) => executor.stream(...args),
+    collectSessionInfo: delegate(real?.collectSessionInfo),
+    cancelQuery: delegate(real?.cancelQuery),
+    killSession: delegate(real?.killSession),
   };
 }
 
@@ -108,7 +148,10 @@ async function begin(db: Kysely): Promise<Lease> {
   const isEnded = () => trx.isCommitted || trx.isRolledBack;
   const query = (sql: string) =>
     // This goes past the plugins, which expect a syntax tree.
-    trx.getExecutor().provideConnection((connection) => connection.executeQuery({ sql, parameters: [] }));
+    trx.getExecutor().provideConnection((connection) => {
+      branchConnections.set(trx, connection);
+      return connection.executeQuery({ sql, parameters: [] });
+    });
   return {
     connection: { query } as PgClient,
     isBegun: true,

@@ -1,11 +1,12 @@
 import { AsyncResource } from "node:async_hooks";
 
+import { patchMethod } from "../base/patch.js";
 import { runInBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient, PgPool } from "../postgres/pg.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import type { PgPool } from "../postgres/pg.js";
 import { BlockInterceptor, findRoute, watchClient } from "./route.js";
-import type { Routing } from "./route.js";
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
 
@@ -40,17 +41,14 @@ export function isPool(source: object): source is PgPool {
 /** `pool.query` calls `connect` too. */
 export function routePool(pool: PgPool): Routing {
   const install = () => {
-    const connect: (callback?: Callback) => unknown = pool.connect.bind(pool);
-    Object.assign(pool, {
-      connect: (callback?: Callback) => {
-        const route = findRoute(pool);
-        if (route) return deliver(borrowClient(route), callback, () => undefined);
-        if (!callback) return (connect() as Promise<object>).then((client) => watchClient(pool, client));
-        // The pool would run the callback in the context of the code that has released a client.
-        return connect(AsyncResource.bind((error: unknown, client: unknown, ...rest: unknown[]) => {
-          callback(error, client && watchClient(pool, client), ...rest);
-        }));
-      },
+    patchMethod(pool as { connect(callback?: Callback): Promise<object> }, "connect", (connect, [callback]) => {
+      const route = findRoute(pool);
+      if (route) return deliver(borrowClient(route), callback, () => undefined);
+      if (!callback) return connect().then((client) => watchClient(pool, client));
+      // The pool would run the callback in the context of the code that has released a client.
+      return connect(AsyncResource.bind((error: unknown, client: unknown, ...rest: unknown[]) => {
+        callback(error, client && watchClient(pool, client), ...rest);
+      }));
     });
   };
   return { key: pool, install };

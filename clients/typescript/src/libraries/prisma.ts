@@ -1,11 +1,28 @@
-import { currentContext, runWith } from "../core/context.js";
+import { checkNames } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
+import { currentContext, runBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import { alreadyBegun, checkParts, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { alreadyBegun, wrongDriver } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
-import { findRoute, markLocal, runBlock } from "./route.js";
-import type { Routing } from "./route.js";
+import { findRoute, markLocal } from "./route.js";
+
+export const library = {
+  title: "Prisma", packageName: "@prisma/client", minimumVersion: "7",
+  names: {
+    client: ["_engineConfig"],
+    registered: ["_originalClient", "_createPrismaPromise"],
+    root: [
+      "_transactionWithCallback", "_transactionWithArray", "_createItxClient", "_requestHandler.request",
+      "_requestHandler.dataloader.options.batchBy",
+    ],
+  },
+  optionalNames: {
+    client: ["_engineConfig.adapter.adapterName"],
+  },
+} satisfies Library;
 
 /** A PrismaClient, whose transaction clients have the type T. */
 export interface PrismaSource<T> {
@@ -46,64 +63,59 @@ export function isPrisma(source: object): source is Prisma {
 
 function checkPrisma(prisma: Prisma): void {
   if (!prisma.$connect) throw alreadyBegun("Prisma", "the PrismaClient");
-  checkParts("Prisma", prisma, "_engineConfig");
+  checkNames(library, "client", prisma);
   const adapter = prisma._engineConfig.adapter?.adapterName;
   if (adapter !== "@prisma/adapter-pg") throw wrongDriver("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg");
 }
 
 export function routePrisma(prisma: Prisma): Routing {
   checkPrisma(prisma);
-  checkParts("Prisma", prisma, "_originalClient", "_requestHandler", "_createPrismaPromise");
+  checkNames(library, "registered", prisma);
   const root = prisma._originalClient;
-  checkParts("Prisma", root, "_transactionWithCallback", "_transactionWithArray", "_createItxClient");
-  checkParts("Prisma", root._requestHandler, "dataloader");
+  checkNames(library, "root", root);
   const install = () => {
-    const unjoined = trackUnjoined(root);
-    // Below this method, Prisma batches the requests of different contexts.
-    const send = root._requestHandler.request.bind(root._requestHandler);
-    root._requestHandler.request = async (request) => {
-      const [route, { transaction }] = [findRoute(root), request];
-      if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
-      return await send(route && !transaction ? { ...request, transaction: await transactionOf(route) } : request);
-    };
-    // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
-    const { options } = root._requestHandler.dataloader;
-    const { batchBy } = options;
-    options.batchBy = (request) => (request.transaction?.kind === "itx" && currentContext().blocks ? undefined : batchBy(request));
+    routeRequests(root);
     routeTransactions(root);
   };
   return { key: root, install };
 }
 
-/** Returns the set of Prisma's transactions that the program begins outside gavel's transactions. */
-function trackUnjoined(root: Prisma): WeakSet<object> {
-  const [unjoined, create] = [new WeakSet(), root._createItxClient];
-  root._createItxClient = function (transaction, ...rest) {
-    if (this.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
-    return create.call(this, transaction, ...rest);
-  };
-  return unjoined;
+function routeRequests(root: Prisma): void {
+  // Prisma's transactions that the program begins outside gavel's transactions.
+  const unjoined = new WeakSet();
+  patchMethod(root, "_createItxClient", (create, [transaction], client) => {
+    if (client.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
+    return create();
+  });
+  // Below this method, Prisma batches the requests of different contexts.
+  patchMethod(root._requestHandler, "request", async (send, [request]) => {
+    const [route, { transaction }] = [findRoute(root), request];
+    if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
+    return await send(route && !transaction ? { ...request, transaction: await transactionOf(route) } : request);
+  });
+  // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
+  patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) =>
+    request.transaction?.kind === "itx" && currentContext().blocks ? undefined : batchBy());
 }
 
 /** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */
 function routeTransactions(root: Prisma): void {
-  const { _transactionWithCallback: withCallback, _transactionWithArray: withArray } = root;
-  root._transactionWithCallback = async function (call) {
-    const route = this.$connect ? findRoute(root) : undefined;
+  patchMethod(root, "_transactionWithCallback", async (proceed, [call], client) => {
+    const route = client.$connect ? findRoute(root) : undefined;
     const callback = markLocal(call.callback);
-    if (!route) return await withCallback.call(this, { ...call, callback });
+    if (!route) return await proceed({ ...call, callback });
     return await runBlock(await route.begin(call.options?.isolationLevel), async () =>
-      await callback(this._createItxClient(await transactionOf(route), "gavel", { stack: ["gavel"] })));
-  };
-  root._transactionWithArray = async function (call) {
+      await callback(client._createItxClient(await transactionOf(route), "gavel", { stack: ["gavel"] })));
+  });
+  patchMethod(root, "_transactionWithArray", async (proceed, [call]) => {
     const route = findRoute(root);
-    if (!route) return await withArray.call(this, call);
+    if (!route) return await proceed();
     return await runBlock(await route.begin(call.options?.isolationLevel), async () => {
       const results = [];
       for (const query of call.promises) results.push(await query);
       return results;
     });
-  };
+  });
 }
 
 /** Returns Prisma's record of the branch's transaction. */

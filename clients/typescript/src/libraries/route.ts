@@ -1,19 +1,13 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
+import { share } from "../base/shared.js";
 import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
 import { Guard } from "../postgres/guard.js";
+import { split } from "../postgres/opening.js";
 import { isClient, textOf } from "../postgres/pg.js";
 
-/** How one pool or instance of a library is routed. */
-export interface Routing {
-  /** Identifies the pool. Objects that share a pool have the same key. */
-  readonly key: object;
-  /** Patches the library. It is called once for each key. */
-  install(): void;
-}
-
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
-export const fixtures = new Set<Router>();
+export const fixtures = share("fixtures", new Set<Router>());
 
 /** Returns the route for work on a registered pool, or undefined outside a transaction. */
 export function findRoute(key: object): Route | undefined {
@@ -31,7 +25,9 @@ export function watchClient<C extends object>(key: object, client: C): C {
   if (!isClient(client)) return client;
   Guard.of(client).checkUnjoined ??= (query) => {
     const route = findRoute(key);
-    return route && !endStatement.test(textOf(query, client) ?? "") ? route.refuseUnjoined() : undefined;
+    if (!route) return undefined;
+    // A tracer may have added a comment.
+    return endStatement.test([...split(textOf(query, client) ?? "")].join(";")) ? undefined : route.refuseUnjoined();
   };
   return client;
 }
@@ -60,19 +56,6 @@ export function markLocal<A extends unknown[], R>(callback: (...args: A) => R): 
       else end();
     }
   };
-}
-
-/** Runs a function, and then commits the block or rolls it back. */
-export async function runBlock<T>(block: Block, work: () => T | Promise<T>): Promise<T> {
-  let result: T;
-  try {
-    result = await work();
-  } catch (error) {
-    await block.rollBack(error);
-    throw error;
-  }
-  await block.commit();
-  return result;
 }
 
 const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;

@@ -1,11 +1,27 @@
+import { checkNames } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
 import { handled } from "../base/time.js";
-import { newBlockId } from "../core/context.js";
+import { newBlockId, runBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import { checkParts, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
-import { bindToBlock, findRoute, markLocal, runBlock, watchClient } from "./route.js";
-import type { Routing } from "./route.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { wrongDriver } from "./errors.js";
+import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
+
+export const library = {
+  title: "Sequelize", packageName: "sequelize", minimumVersion: "6",
+  names: {
+    instance: ["connectionManager.getConnection", "connectionManager.releaseConnection", "Sequelize.Transaction"],
+    registered: ["Sequelize._clsRun", "dialect.Query.prototype.formatError"],
+    transaction: ["_afterCommitHooks", "options"],
+  },
+  optionalNames: {
+    instance: ["connectionManager.config.pool.max"],
+    endedTransaction: ["connection", "finished"],
+    classWithCLS: ["_cls"],
+  },
+} satisfies Library;
 
 /** An instance of Sequelize, whose transactions have the type T. */
 export interface SequelizeSource<T> {
@@ -55,29 +71,26 @@ export function isSequelize(source: object): source is Sequelize {
 
 function checkSequelize(sequelize: Sequelize): void {
   if (sequelize.getDialect() !== "postgres") throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
-  checkParts("Sequelize", sequelize, "connectionManager");
-  checkParts("Sequelize", sequelize.Sequelize, "Transaction");
+  checkNames(library, "instance", sequelize);
 }
 
 export function routeSequelize(sequelize: Sequelize): Routing {
   checkSequelize(sequelize);
+  checkNames(library, "registered", sequelize);
   const install = () => {
-    const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
-    const pool = sequelize.connectionManager;
-    const getConnection = pool.getConnection.bind(pool);
-    pool.getConnection = async (options) => watchClient(sequelize, await getConnection(options));
-    sequelize.query = async (sql, options) => {
+    patchMethod(sequelize.connectionManager, "getConnection", async (connect) => watchClient(sequelize, await connect()));
+    patchMethod(sequelize, "query", async (query, [sql, options]) => {
       // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
       const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
       const route = !isExplicit && findRoute(sequelize);
       return await query(sql, route ? { ...options, transaction: await route.join() } : options);
-    };
-    sequelize.transaction = (first, second) => {
+    });
+    patchMethod(sequelize, "transaction", (transaction, [first, second]) => {
       const [options, callback] = typeof first === "function" ? [undefined, first] : [first, second];
       const route = !options?.transaction && findRoute(sequelize);
       const run = callback && markLocal(callback);
       return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
-    };
+    });
   };
   return { key: sequelize, install };
 }
@@ -99,7 +112,7 @@ async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?:
 export function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Lease> {
   checkSequelize(sequelize);
   const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
-  checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
+  checkNames(library, "transaction", transaction);
   return acquire(sequelize, transaction, admit);
 }
 

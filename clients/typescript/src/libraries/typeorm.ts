@@ -1,13 +1,32 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import { checkNames } from "../base/library.js";
+import type { Library } from "../base/library.js";
+import { patchMethod } from "../base/patch.js";
+import { share } from "../base/shared.js";
 import { newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
-import { checkParts, errorOf, wrongDriver } from "../core/lease.js";
-import type { Admit, Lease } from "../core/lease.js";
-import type { PgClient } from "../postgres/pg.js";
+import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { errorOf, wrongDriver } from "./errors.js";
 import { sizeOf } from "./pg.js";
 import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
-import type { Routing } from "./route.js";
+
+// `broadcast` ignores an event for which it has no method.
+const broadcastMethods = ["Start", "Commit", "Rollback"].flatMap((step) =>
+  ["Before", "After"].map((time) => `broadcaster.broadcast${time}Transaction${step}Event`));
+
+export const library = {
+  title: "TypeORM", packageName: "typeorm", minimumVersion: "0.3",
+  names: {
+    source: ["initialize", "subscribers"],
+    registered: ["driver.obtainMasterConnection"],
+    runner: ["broadcaster.broadcast", "transactionDepth", "isTransactionActive", ...broadcastMethods],
+  },
+  optionalNames: {
+    source: ["driver.master"],
+  },
+} satisfies Library;
 
 /** A DataSource of TypeORM, whose entity managers have the type T. */
 export interface TypeOrmSource<T> {
@@ -37,9 +56,9 @@ interface QueryRunner {
 }
 
 // Only subscribers may use the runner during its join, and with a spare connection after the transaction.
-const subscriberContext = new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>();
+const subscriberContext = share("typeorm.subscriberContext", new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>());
 // The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
-const sharedRunners = new WeakMap<DataSource, WeakMap<object, QueryRunner>>();
+const sharedRunners = share("typeorm.runners", new WeakMap<DataSource, WeakMap<object, QueryRunner>>());
 const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 
 export function isDataSource(source: object): source is DataSource {
@@ -47,29 +66,29 @@ export function isDataSource(source: object): source is DataSource {
 }
 
 function checkTypeOrm(source: DataSource): void {
-  checkParts("TypeORM", source, "initialize");
+  checkNames(library, "source", source);
   if (source.options.type !== "postgres") throw wrongDriver("TypeORM", source.options.type, 'type: "postgres"');
 }
 
 /** Repositories, managers and query builders all get their runner from the source, also for a replica. */
 export function routeTypeOrm(source: DataSource): Routing {
   checkTypeOrm(source);
+  checkNames(library, "registered", source);
   const install = () => {
-    const { manager, driver } = source;
-    const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
-    sharedRunners.set(source, new WeakMap());
-    source.createQueryRunner = (mode) => {
+    if (!sharedRunners.has(source)) sharedRunners.set(source, new WeakMap());
+    patchMethod(source, "createQueryRunner", (create) => {
       const route = findRoute(source);
-      return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
-    };
+      return route ? borrowRunner(runnerOf(source, route.transaction, () => create("master")), route) : create();
+    });
     // A callback has its block in the context, so it gets the shared runner's own manager.
-    const mark = (run: (manager: Manager) => unknown) => markLocal(({ queryRunner }: Manager) => run(queryRunner.manager));
-    manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg)));
-    const obtain = driver.obtainMasterConnection.bind(driver);
-    driver.obtainMasterConnection = async () => {
-      const [client, release] = await obtain();
-      return [watchClient(source, client), release];
-    };
+    const mark = (run: (...args: unknown[]) => unknown) =>
+      markLocal(({ queryRunner }: Manager, ...rest: unknown[]) => run(queryRunner.manager, ...rest));
+    patchMethod(source.manager, "transaction", (transaction, args) =>
+      transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
+    patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
+      const [client, ...rest] = await obtain();
+      return [watchClient(source, client), ...rest];
+    });
   };
   return { key: source, install };
 }
@@ -127,7 +146,7 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
 export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
   checkTypeOrm(source);
   const runner = runnerOf(source, transaction, () => source.createQueryRunner());
-  checkParts("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
+  checkNames(library, "runner", runner);
   return acquire(source, runner, admit);
 }
 

@@ -1,17 +1,18 @@
 import { abortedBy, describe, InDoubtError, sqlstate, warn } from "../base/errors.js";
+import { checkNames } from "../base/library.js";
 import { endsWithin, formatDuration, handled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
-import type { Lease, Outcome } from "../core/lease.js";
+import type { Lease, Outcome, PgClient } from "../core/lease.js";
 import type { State } from "../core/state.js";
-import type { BranchAnswer } from "../transport/api.js";
+import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 import { Guard } from "./guard.js";
 import { locate } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
-import { canPipeline, textOf } from "./pg.js";
-import type { Client, PgClient, Query } from "./pg.js";
+import { canPipeline, library, textOf } from "./pg.js";
+import type { Client, Query } from "./pg.js";
 import { isWrite, SavepointTracker } from "./savepoints.js";
 import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
@@ -55,7 +56,7 @@ function adviceFor(error: Error, isLateMode: boolean): string | undefined {
 export class Branch implements Owner {
   guard: Guard | undefined;
   /** Set when the branch is prepared. */
-  evidence: sql.Evidence | undefined;
+  evidence: Evidence | undefined;
   /** The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others. */
   isReader = false;
   /** The time from the join to the prepare, as the API writes it. */
@@ -105,6 +106,7 @@ export class Branch implements Owner {
     return this.#enqueue(async () => {
       try {
         if (!this.#isPinned) await this.#state.race(pinned);
+        this.#checkVersion();
         const enlisted = this.#state.failure ? undefined : enlist();
         if (enlisted) await this.#state.race(enlisted);
         if (!this.#session.isIdle) await this.#state.race(this.#session.idle());
@@ -298,6 +300,7 @@ export class Branch implements Owner {
     });
     if (probing) await probing;
     if (clients.size === 0) {
+      if ("connectionParameters" in this.lease.connection) checkNames(library, "client", this.lease.connection);
       throw new TypeError(
         "the connection does not lead to a client of pg 8 or newer. For another driver, use beginStatements and " +
           "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })",
@@ -312,6 +315,15 @@ export class Branch implements Owner {
     this.#isPinned = !this.#finished;
   }
 
+  #checkVersion(): void {
+    try {
+      this.guard?.session.checkVersion();
+    } catch (error) {
+      this.#isPinned = false; // Nothing was sent, and a rollback would need the missing name.
+      throw error;
+    }
+  }
+
   async #open(): Promise<void> {
     if (this.#session.status === undefined) await this.#run([""]);
     const isOpen = this.#session.status !== "I";
@@ -319,7 +331,7 @@ export class Branch implements Owner {
     // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
     const canRestart = !isOpen || this.lease.isBegun === true;
     if (!canRestart) this.#history = "queries";
-    if (this.#state.isRegistered && !canRestart) {
+    if (!this.#state.policy.adoptsOpenTransactions && !canRestart) {
       // The transaction belongs to the program, so it is neither committed nor rolled back.
       this.#isPinned = false;
       throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
@@ -426,9 +438,9 @@ export class Branch implements Owner {
     }
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     const handleReadyForQuery = query.handleReadyForQuery.bind(query);
-    query.handleReadyForQuery = (connection) => {
+    query.handleReadyForQuery = (...args) => {
       barrier.endStatement();
-      handleReadyForQuery(connection);
+      handleReadyForQuery(...args);
     };
     try {
       await this.#execute(query);
@@ -490,7 +502,7 @@ export class Branch implements Owner {
       return;
     }
     const handleError = query.handleError.bind(query);
-    query.handleError = (error, connection) => {
+    query.handleError = (error, ...rest) => {
       const advice = adviceFor(error, isLateMode);
       if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
       // The program can react to the error before the report is complete.
@@ -498,7 +510,7 @@ export class Branch implements Owner {
       if (sqlstate(error)) this.#state.recordError(this.resource, error);
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
-      handleError(this.#state.copyFailure() ?? error, connection);
+      handleError(this.#state.copyFailure() ?? error, ...rest);
     };
     const wasHealthy = this.#session.status !== "E";
     const report = await this.#state.watch(this.resource, this.#session.send(query, prefix));
@@ -523,7 +535,7 @@ export class Branch implements Owner {
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    if (this.#state.isRegistered) this.#savepoints.record(tags, textOf(query, this.guard?.client) ?? "");
+    if (this.#state.policy.checksSavepoints) this.#savepoints.record(tags, textOf(query, this.guard?.client) ?? "");
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

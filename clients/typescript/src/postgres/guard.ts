@@ -1,14 +1,15 @@
 import { EventEmitter } from "node:events";
 
+import { share } from "../base/shared.js";
 import { handled } from "../base/time.js";
 import { currentContext, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { takeProbe } from "./locate.js";
-import { answerLocally } from "./pg.js";
+import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
 import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
 
-const guards = new WeakMap<Client, Guard>();
+const guards = share("guards", new WeakMap<Client, Guard>());
 
 /**
  * Decides whose statement a client of pg gets. It stays with the client from its first join, because the statements of
@@ -41,10 +42,11 @@ export class Guard {
       this.#owner?.lose(error);
       return this.#owner !== undefined;
     });
-    client._pulseQueryQueue = () => {
-      takeProbe(client);
-      for (const query of this.session.takeArrivals()) this.#admit(query);
-      this.session.pulse();
+    client._pulseQueryQueue = (...args) => {
+      let taken = takeProbe(client);
+      for (const query of this.session.takeArrivals()) taken = this.#admit(query) ? undefined : query;
+      this.session.pulse(...args);
+      if (taken) displayQuery(client, taken);
     };
     this.#rememberPromises();
     if (client.release) this.#watchPool(client.release);
@@ -83,7 +85,8 @@ export class Guard {
     if (query instanceof EventEmitter) query.on("error", () => undefined);
   }
 
-  #admit(query: Query): void {
+  /** Gives a query to its branch, refuses it or leaves it to pg. Reports whether pg has it. */
+  #admit(query: Query): boolean {
     this.#lastArrival = query;
     const context = currentContext();
     const owner = this.#senderOf(context) ?? this.#owner;
@@ -91,7 +94,9 @@ export class Guard {
       const refusal = this.checkUnjoined?.(query);
       if (refusal) this.refuse(query, refusal);
       else this.session.pass(query);
-    } else if (owner.isEnding(context)) {
+      return !refusal;
+    }
+    if (owner.isEnding(context)) {
       if (context.ending?.commitError) this.refuse(query, context.ending.commitError);
       else answerLocally(query, this.client);
     } else {
@@ -101,6 +106,7 @@ export class Guard {
       query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks, request, step }, () => callback?.apply(query, results));
       owner.accept(query);
     }
+    return false;
   }
 
   /** A handle is bound to its branch. The context counts only for a client that the program has lent. */
@@ -115,6 +121,7 @@ export class Guard {
     client.query = (...args) => {
       // A tracer may patch the class later.
       const result = (own ?? (Object.getPrototypeOf(client) as Client).query).apply(client, args);
+      withdrawQuery();
       if (this.#lastArrival && result instanceof Promise) this.#promises.set(this.#lastArrival, result);
       this.#lastArrival = undefined;
       return result;

@@ -5,17 +5,21 @@ import { createRequire } from "node:module";
 import { sep } from "node:path";
 import { types } from "node:util";
 
+import { patchMethod } from "../base/patch.js";
+import { share } from "../base/shared.js";
 import { endsWithin } from "../base/time.js";
-import { answerLocally, isClient, queueOf } from "./pg.js";
-import type { Client, PgClient, Query } from "./pg.js";
+import type { PgClient } from "../core/lease.js";
+import { answerLocally, displayQuery, isClient, queueOf, withdrawQuery } from "./pg.js";
+import type { Client, Query } from "./pg.js";
 
 // How long the first probe waits for the second, in milliseconds. A pool may have to connect for it.
 const probeTimeout = 1000;
 
-const probes = new Map<string, (client: Client, query: Query) => void>();
+type OnArrival = (client: Client, answer: () => void) => void;
+
+const probes = share("probes", new Map<string, OnArrival>());
 // Clients whose wrapper sends one statement at a time, so that wait is in vain.
 const serialized = new WeakSet<Client>();
-const watched = new WeakSet();
 let isWatching = false;
 
 /**
@@ -36,29 +40,41 @@ export function locate(connection: PgClient, count: number, found: (client: Clie
   });
 }
 
-/** Takes a probe from the end of a client's queue, if there is one. */
-export function takeProbe(client: Client): void {
-  if (probes.size === 0 || !isClient(client)) return;
-  const query = queueOf(client).at(-1);
-  if (typeof query?.text !== "string") return;
-  for (const [mark, found] of probes) {
-    // A tracer may have added a comment.
-    if (!query.text.includes(mark)) continue;
-    queueOf(client).pop();
-    found(client, query);
-  }
+/** Takes a probe from the end of a client's queue, if there is one, and returns it. */
+export function takeProbe(client: Client): Query | undefined {
+  withdrawQuery();
+  const query = probes.size > 0 && isClient(client) ? queueOf(client).at(-1) : undefined;
+  const onArrival = findProbe(query?.text);
+  if (!query || !onArrival) return undefined;
+  queueOf(client).pop();
+  onArrival(client, () => answerLocally(query, client));
+  return query;
 }
 
 /** Has the clients of a class report probes, and reports whether the class is new. */
 export function watchClass(prototype: unknown): boolean {
-  const pulse = (prototype as Partial<Client> | undefined)?._pulseQueryQueue;
-  if (typeof pulse !== "function" || watched.has(prototype as Client)) return false;
-  watched.add(prototype as Client);
-  (prototype as Client)._pulseQueryQueue = function (this: Client) {
-    takeProbe(this);
-    pulse.call(this);
-  };
-  return (isWatching = true);
+  if (typeof (prototype as Partial<Client> | undefined)?._pulseQueryQueue !== "function") return false;
+  isWatching = true;
+  // This keeps the usual probe from the tracers of the class. Other probes, as through a bound `query`, reach the queue.
+  patchMethod(prototype as Client, "query", (proceed, args, client) => {
+    if (probes.size === 0 || args.some((arg) => typeof arg === "function")) return proceed();
+    const { text = args[0], callback, submit } = Object(args[0]) as Record<string, unknown>;
+    const onArrival = findProbe(text);
+    if (!onArrival || callback || submit || !isClient(client)) return proceed();
+    const result = { command: null, rowCount: null, rows: [], fields: [] };
+    return new Promise((resolve) => onArrival(client, () => setImmediate(resolve, result)));
+  });
+  return patchMethod(prototype as Client, "_pulseQueryQueue", (proceed, _, client) => {
+    const query = takeProbe(client);
+    proceed();
+    if (query) displayQuery(client, query);
+  });
+}
+
+function findProbe(text: unknown): OnArrival | undefined {
+  // A wrapper may have added a comment.
+  for (const [mark, onArrival] of probes) if (typeof text === "string" && text.includes(mark)) return onArrival;
+  return undefined;
 }
 
 function watchLoadedClasses(): boolean {
@@ -78,17 +94,21 @@ async function probe(connection: PgClient, count: number, found: (client: Client
   let arrived = 0;
   let complete = (): void => undefined;
   const completed = new Promise<void>((resolve) => (complete = resolve));
-  probes.set(mark, (client, query) => {
+  probes.set(mark, (client, answer) => {
     if (++arrived === count || serialized.has(client)) complete();
-    if (count === 1) answerLocally(query, client);
+    if (count === 1) answer();
     else void endsWithin(probeTimeout, completed).then((isComplete) => {
       if (!isComplete) serialized.add(client);
-      answerLocally(query, client);
+      answer();
     });
     found(client);
   });
   try {
-    await Promise.all(Array.from({ length: count }, () => connection.query(mark)));
+    await Promise.all(Array.from({ length: count }, () => {
+      const answered = connection.query(mark);
+      withdrawQuery();
+      return answered;
+    }));
   } finally {
     probes.delete(mark);
   }

@@ -3,14 +3,26 @@ import type { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 
-/** A client of pg, or a wrapper that sends all statements to one such client. */
-export interface PgClient {
-  query(sql: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[]; rowCount: number | null }>;
-  /** TypeORM's DataSource has `query` too, and is no client. */
-  createQueryRunner?: never;
-  /** The same holds for Sequelize. */
-  getDialect?: never;
-}
+import type { Library } from "../base/library.js";
+import { share } from "../base/shared.js";
+import type { PgClient } from "../core/lease.js";
+
+export const library = {
+  title: "pg", packageName: "pg", minimumVersion: "8",
+  names: {
+    client: [
+      "_pulseQueryQueue", "_queryQueue|queryQueue", "_queryable", "_connected", "_ending", "processID", "secretKey",
+      "connection.stream", "connection.ssl", "connection.query", "connection.sync", "connection.parsedStatements",
+    ],
+    connectedClient: ["readyForQuery"],
+    events: ["readyForQuery", "commandComplete", "errorMessage", "notice", "parseComplete", "dataRow"],
+  },
+  optionalNames: {
+    client: ["_sentQueryQueue", "_ended", "connection.sslNegotiation"],
+    pool: ["options.max"],
+    query: ["requiresPreparation"],
+  },
+} satisfies Library;
 
 /** A pool of pg. */
 export interface PgPool {
@@ -59,13 +71,14 @@ export interface Client extends EventEmitter {
   readonly secretKey: number | null;
   readonly readyForQuery?: boolean;
   readonly _queryable: boolean;
+  readonly _connected: boolean;
   readonly _ending: boolean;
   readonly _queryQueue?: Query[];
   /** The name of `_queryQueue` in older versions. */
   readonly queryQueue: Query[];
   readonly _sentQueryQueue?: Query[];
   /** Sends the next query if the server is ready. pg calls it after each `query` and each answer. */
-  _pulseQueryQueue: () => void;
+  _pulseQueryQueue: (...args: unknown[]) => void;
   query: (...args: unknown[]) => unknown;
   /** A pool sets it at each checkout. */
   release?: (...args: unknown[]) => void;
@@ -73,7 +86,27 @@ export interface Client extends EventEmitter {
   end(ended: () => void): void;
 }
 
+const displayed = share<{ queue: Query[]; query: Query }[]>("displayedQueries", []);
+
+/**
+ * Puts a query that this package has taken back into the queue, until `client.query` has returned. A tracer such as dd-trace
+ * looks for it there, and would otherwise never end its span. pg does not send it, because each pulse withdraws it first.
+ */
+export function displayQuery(client: Client, query: Query): void {
+  const queue = queueOf(client);
+  queue.push(query);
+  displayed.push({ queue, query });
+  void Promise.resolve().then(withdrawQuery);
+}
+
+/** Undoes `displayQuery`. */
+export function withdrawQuery(): void {
+  const entry = displayed.pop();
+  if (entry?.queue.includes(entry.query)) entry.queue.splice(entry.queue.indexOf(entry.query), 1);
+}
+
 export function queueOf(client: Client): Query[] {
+  withdrawQuery();
   return client._queryQueue ?? client.queryQueue;
 }
 
@@ -89,10 +122,10 @@ export function canPipeline(query: Query): boolean {
 
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export function isClient(value: object): value is Client {
-  const client = value as Partial<Client>;
+  const client = value as Partial<Omit<Client, "connection">> & { connection?: Partial<Connection> };
   return (
     typeof client._pulseQueryQueue === "function" && typeof client._queryable === "boolean" &&
-    Object.hasOwn(client, "connection") && typeof client.connection?.stream.destroy === "function" &&
+    Object.hasOwn(client, "connection") && typeof client.connection?.stream?.destroy === "function" &&
     Array.isArray(queueOf(value as Client))
   );
 }

@@ -1,9 +1,10 @@
 import { warn } from "../base/errors.js";
+import { checkNames } from "../base/library.js";
 import { endsWithin } from "../base/time.js";
 import { runOutside } from "../core/context.js";
 import { STANDBY_WAIT_ROUTINE } from "./branch-sql.js";
 import { cancel } from "./cancel.js";
-import { queueOf } from "./pg.js";
+import { library, queueOf } from "./pg.js";
 import type { Client, Connection, Query } from "./pg.js";
 import { PlanCache } from "./plans.js";
 import { inline } from "./statements.js";
@@ -39,9 +40,12 @@ export class Session {
   callsOut: boolean | undefined;
   readonly plans: PlanCache;
   readonly #client: Client;
-  readonly #pulse: () => void;
+  readonly #pulse: (...args: unknown[]) => void;
   readonly #ended: Promise<unknown>;
   readonly #sent = new WeakSet<Query>();
+  // The messages that pg itself listens for. They are unknown if the client joins before it has connected.
+  readonly #events: object | undefined;
+  #isSupported = false;
   #lost: Error | undefined;
   #report: Report | undefined;
   #waiting: (() => void)[] = [];
@@ -49,6 +53,7 @@ export class Session {
   /** `onLoss` reports whether a transaction has taken note of the error. */
   constructor(client: Client, onLoss: (error: Error) => boolean) {
     this.#client = client;
+    if (client._connected) this.#events = Object.fromEntries(client.connection.eventNames().map((name) => [name, true]));
     this.plans = new PlanCache(client.connection);
     this.#pulse = client._pulseQueryQueue.bind(client);
     this.status = client.getTransactionStatus?.() ?? undefined;
@@ -73,6 +78,15 @@ export class Session {
     return this.#lost;
   }
 
+  /** Throws if pg lacks a required name. It must not run in the callback of `connect`, where the client is incomplete. */
+  checkVersion(): void {
+    if (this.#isSupported) return;
+    checkNames(library, "client", this.#client);
+    if (this.#client._connected) checkNames(library, "connectedClient", this.#client);
+    if (this.#events) checkNames(library, "events", this.#events);
+    this.#isSupported = true;
+  }
+
   /** Removes the queries from the client's queue that the program has added since the last call, and returns them. */
   takeArrivals(): Query[] {
     const queue = queueOf(this.#client);
@@ -86,8 +100,8 @@ export class Session {
     queueOf(this.#client).push(query);
   }
 
-  pulse(): void {
-    this.#pulse();
+  pulse(...args: unknown[]): void {
+    this.#pulse(...args);
     if (this.isIdle) this.#wake();
   }
 
@@ -204,12 +218,12 @@ export class Session {
 /** Makes a query send statements before its own messages, in the same write. */
 function addPrefix(query: Query, encodePrefix: () => Buffer): void {
   const submit = query.submit.bind(query);
-  query.submit = (connection) => {
+  query.submit = (connection, ...rest) => {
     query.submit = submit;
     connection.stream.cork();
     try {
       connection.stream.write(encodePrefix());
-      const invalid = submit(connection) as Error | null;
+      const invalid = submit(connection, ...rest) as Error | null;
       if (!invalid) return;
       // pg has sent nothing for the query, but the prefix needs its Sync.
       query.handleReadyForQuery = () => query.handleError(invalid, connection);

@@ -1,5 +1,5 @@
 // Fills in the generated SQL of a branch, which docs/internals/clients.md explains.
-import type { BranchAnswer } from "../transport/api.js";
+import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
@@ -14,13 +14,6 @@ export interface Fence {
   readonly token: bigint;
   /** The log that has granted it, or "" if its coordinator does not say. */
   readonly log: string;
-}
-
-/** What a vote carries, as the API writes it. */
-export interface Evidence {
-  xid: string;
-  identity: { system: string; database: number };
-  position: { timeline: number; lsn: string };
 }
 
 /** What the program may have run that no guard has checked. */

@@ -23,6 +23,13 @@ export interface BranchAnswer {
   at?: { identity?: { system?: string; database?: number } };
 }
 
+/** What a vote carries, as the API writes it. */
+export interface Evidence {
+  xid: string;
+  identity: { system: string; database: number };
+  position: { timeline: number; lsn: string };
+}
+
 export interface TransactionAnswer {
   transactionId: string;
   outcome?: string;

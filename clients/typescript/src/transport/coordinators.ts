@@ -54,7 +54,10 @@ export class Coordinators {
   #current = 0;
 
   constructor(urls: string[], tls: TLS | undefined, token: Token | undefined) {
-    const [first, ...others] = urls.map((url) => addressOf(parseUrl(url, tls === undefined ? ["http:", "https:"] : ["https:"])));
+    const protocols = tls === undefined ? ["http:", "https:"] : ["https:"];
+    // A comma in a password splits a URL, so any entry may hold a part of the password.
+    const hasCredentials = urls.join().includes("@");
+    const [first, ...others] = urls.map((url) => addressOf(parseUrl(url, protocols, hasCredentials)));
     if (!first) throw new TypeError("url must name a coordinator");
     this.#addresses = [first, ...others];
     this.#secure = new SecurePool(tls);
@@ -220,12 +223,13 @@ function addressOf(url: URL): Address {
   return { hostname, port, auth, origin: url.origin, prefix: url.pathname.replace(/\/$/, ""), isSecure: url.protocol === "https:" };
 }
 
-function parseUrl(text: string, protocols: string[]): URL {
+function parseUrl(text: string, protocols: string[], hasCredentials: boolean): URL {
   try {
     const url = new URL(text);
     if (protocols.includes(url.protocol)) return url;
   } catch {
     // The text is no URL.
   }
-  throw new TypeError(`url must be like ${String(protocols.at(0))}//HOST:PORT (got ${JSON.stringify(text)})`);
+  const got = hasCredentials ? "a value with credentials; percent-encode their special characters" : JSON.stringify(text);
+  throw new TypeError(`url must be like ${String(protocols.at(0))}//HOST:PORT (got ${got})`);
 }

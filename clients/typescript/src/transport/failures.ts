@@ -1,6 +1,7 @@
 // Reports the transactions that a database's error has ended. The coordinator cannot see their cause.
 import { debuglog } from "node:util";
 
+import { runInBackground } from "../base/background.js";
 import { lockLost, sqlstate } from "../base/errors.js";
 import type { Coordinators } from "./coordinators.js";
 
@@ -82,7 +83,7 @@ export class FailureReporter {
   }
 
   #schedule(): void {
-    this.#timer ??= setTimeout(() => void this.#flush(), batchDelay).unref();
+    this.#timer ??= runInBackground(() => setTimeout(() => void this.#flush(), batchDelay).unref());
   }
 
   #flush(): Promise<void> {

@@ -1,9 +1,9 @@
 // Shows the coordinator that this process lives, and finds the calls whose connections are dead.
 
-import { AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { runInBackground } from "../base/background.js";
 import { warn } from "../base/errors.js";
 import { handled, parseDuration } from "../base/time.js";
 import { CallError, isBegun } from "./api.js";
@@ -19,9 +19,6 @@ const overdueAge = 500;
 // How long a transaction counts as open after a failed attempt to end it.
 const retryPeriod = 5000;
 const maxCalls = 1000;
-
-// The calls must not inherit the trace or the transaction of the request that happens to start them.
-const rootContext = new AsyncResource("gavel.KeepAlive");
 
 /** One attempt of a call. */
 export interface CallAttempt {
@@ -97,7 +94,7 @@ export class KeepAlive {
   #start(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    void rootContext.runInAsyncScope(() => this.#run());
+    void runInBackground(() => this.#run());
   }
 
   async #run(): Promise<void> {

@@ -1,3 +1,4 @@
+import { runInBackground } from "../base/background.js";
 import { formatDuration, parseDuration } from "../base/time.js";
 import type { Answer } from "./api.js";
 import type { Coordinators } from "./coordinators.js";
@@ -92,7 +93,7 @@ export class Prefetcher {
 
   /** The timer keeps the process alive, so a program that ends normally leaves no transaction open. */
   #schedule(): void {
-    this.#timer ??= setTimeout(() => {
+    this.#timer ??= runInBackground(() => setTimeout(() => {
       this.#timer = undefined;
       const now = performance.now();
       for (const { entries } of this.#queues.values()) {
@@ -102,7 +103,7 @@ export class Prefetcher {
         }
         if (entries.length > 0) this.#schedule();
       }
-    }, maxAge / 2);
+    }, maxAge / 2));
   }
 
   async #giveBack({ answer: { transactionId } }: Entry): Promise<void> {

@@ -3,9 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { AbortedError, HeuristicError, InDoubtError, isRetryable, RefusedError, warn } from "../base/errors.js";
 import { formatDuration, parseDuration, pause } from "../base/time.js";
-import type { Evidence } from "../postgres/statements.js";
 import { barrierRefusals, CallError, isBegun } from "./api.js";
-import type { Answer, Method, TransactionAnswer } from "./api.js";
+import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
 import type { Coordinators, Hints } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
 import { Prefetcher } from "./prefetch.js";

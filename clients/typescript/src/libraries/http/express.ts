@@ -2,8 +2,28 @@
 // calls a route's handlers.
 import type { IncomingMessage } from "node:http";
 
+import { checkNames } from "../../base/library.js";
+import type { Library } from "../../base/library.js";
+import { patchMethod } from "../../base/patch.js";
+import { share } from "../../base/shared.js";
 import { currentContext, runIn } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
+
+// The alternatives are the names in Express 4 and 5.
+export const library = {
+  title: "Express", packageName: "express", minimumVersion: "4.16",
+  names: {
+    app: ["_router.stack|router.stack"],
+    layer: ["handle", "handle_request|handleRequest", "handle_error|handleError"],
+    route: ["stack"],
+  },
+} satisfies Library;
+
+export interface ExpressListeners {
+  readonly onError: (error: unknown) => void;
+  /** Must fail the transaction. */
+  readonly onUnsupported: (error: unknown) => void;
+}
 
 type Handler = (...args: unknown[]) => unknown;
 
@@ -18,7 +38,7 @@ interface Router {
 
 interface Request extends IncomingMessage {
   // In Express 4, reading `router` throws.
-  app?: { _router?: Router; router?: Router };
+  app?: { _router?: Router; router?: Router; request?: object };
   route?: Router;
   params?: unknown;
 }
@@ -26,11 +46,11 @@ interface Request extends IncomingMessage {
 /** Calls a route's handler for any request. */
 type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 
-// The names in Express 5 and 4. The last parameters of each method are the request, the response and `next`.
-const layerMethods = ["handleRequest", "handleError", "handle_request", "handle_error"];
-const patched = new WeakSet();
-const latestSteps = new WeakMap<object, Context>();
-const errorListeners = new WeakMap<object, (error: unknown) => void>();
+// The position of the request among the parameters of each method. The response and `next` follow it.
+const layerMethods = { handleRequest: 0, handleError: 1, handle_request: 0, handle_error: 1 };
+const patchedClasses = new WeakSet();
+const latestSteps = share("express.latestSteps", new WeakMap<object, Context>());
+const errorListeners = share("express.errorListeners", new WeakMap<object, (error: unknown) => void>());
 // `next` treats every other truthy argument as an error.
 const skipSignals: unknown[] = ["route", "router"];
 
@@ -38,9 +58,16 @@ const skipSignals: unknown[] = ["route", "router"];
  * Patches Express as the request reaches it. Route handlers then run through `runHandler`. `next` keeps the context, and
  * passes its errors to `onError`.
  */
-export function watchExpress(request: Request, runHandler: RunHandler, onError: (error: unknown) => void): void {
-  errorListeners.set(request, onError);
+export function watchExpress(request: Request, runHandler: RunHandler, listeners: ExpressListeners): void {
+  errorListeners.set(request, listeners.onError);
   watchProperty(request, "route", () => {
+    try {
+      // A program may assign its own value, which lacks the methods of a Route.
+      if (isExpress(request) && "all" in Object(request.route)) checkNames(library, "route", request.route);
+    } catch (error) {
+      // Express may have continued in a callback, where an exception would end the process.
+      listeners.onUnsupported(error);
+    }
     for (const layer of layersOf(request.route)) wrapHandler(layer, runHandler);
   });
   watchProperty(request, "params", () => patchLayers(request));
@@ -62,33 +89,44 @@ function layersOf(router: Router | undefined): Layer[] {
 }
 
 function wrapHandler(layer: Layer, runHandler: RunHandler): void {
-  const { handle } = layer;
-  if (patched.has(layer) || typeof handle !== "function" || handle.length > 3) return;
-  patched.add(layer);
-  layer.handle = (request, response, next) => runHandler(request, () => handle(request, response, next));
+  if (typeof layer.handle !== "function" || layer.handle.length > 3) return;
+  patchMethod(layer, "handle", (handle, [request]) => runHandler(request, () => handle()));
 }
 
-/** Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. */
-export function patchLayers({ app }: Request): void {
+/** Express documents `app.request` as the prototype of its requests. */
+function isExpress(request: Request): boolean {
+  return request.app?.request === Object.getPrototypeOf(request);
+}
+
+/**
+ * Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. Throws if Express
+ * lacks a required name, because a handler could then run outside its transaction.
+ */
+export function patchLayers(request: Request): void {
+  const { app } = request;
   const [layer] = layersOf(app?._router ?? app?.router);
-  const prototype = layer && (Object.getPrototypeOf(layer) as Record<string, Handler | undefined>);
-  if (!prototype || patched.has(prototype)) return;
-  patched.add(prototype);
-  for (const name of layerMethods) {
-    const method = prototype[name];
-    if (!method) continue;
-    prototype[name] = function (this: Layer, ...args) {
-      const [request, next] = [args.at(-3) as object, args.at(-1) as Handler];
-      return runStep(request, findContext(request), () => {
-        const { step } = currentContext();
-        const boundNext: Handler = (...reason) => {
-          if (reason[0] && !skipSignals.includes(reason[0])) errorListeners.get(request)?.(reason[0]);
-          return runStep(request, findContext(request, step), () => next(...reason));
-        };
-        return method.call(this, ...args.slice(0, -1), boundNext);
-      });
-    };
+  const prototype = layer && (Object.getPrototypeOf(layer) as Record<string, Handler>);
+  if (prototype && patchedClasses.has(prototype)) return;
+  if (isExpress(request)) checkNames(library, layer ? "layer" : "app", layer ?? app);
+  if (!prototype) return;
+  patchedClasses.add(prototype);
+  for (const [name, position] of Object.entries(layerMethods)) {
+    if (name in prototype) patchLayerMethod(prototype, name, position);
   }
+}
+
+function patchLayerMethod(prototype: Record<string, Handler>, name: string, position: number): void {
+  patchMethod(prototype, name, (proceed, args) => {
+    const [request, next] = [args[position] as object, args[position + 2] as Handler];
+    return runStep(request, findContext(request), () => {
+      const { step } = currentContext();
+      const boundNext: Handler = (...reason) => {
+        if (reason[0] && !skipSignals.includes(reason[0])) errorListeners.get(request)?.(reason[0]);
+        return runStep(request, findContext(request, step), () => next(...reason));
+      };
+      return proceed(...args.slice(0, position + 2), boundNext);
+    });
+  });
 }
 
 /** Runs the next middleware or handler of a request, and saves its context for `findContext`. */

@@ -2,6 +2,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { IncomingMessage } from "node:http";
 
+import { share } from "../../base/shared.js";
 import { bindChannel, currentContext } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 import { Handlers, hasForeignContext } from "./handlers.js";
@@ -16,12 +17,12 @@ interface HandlerCall {
 
 const prefix = "tracing:fastify.request.handler:";
 const onEnd = new WeakMap<HandlerCall, () => void>();
-let isWatching = false;
+const channels = share("fastify.channels", { isWatched: false });
 
 /** Tracks the handlers of all Fastify servers in this process. */
 export function watchFastify(): void {
-  if (isWatching) return;
-  isWatching = true;
+  if (channels.isWatched) return;
+  channels.isWatched = true;
   const on = (event: string, listener: (call: HandlerCall) => unknown) =>
     subscribe(prefix + event, (call) => void listener(call as HandlerCall));
   bindChannel(prefix + "start", (call) => startHandler(call as HandlerCall));
@@ -42,9 +43,9 @@ function startHandler(call: HandlerCall): Context | undefined {
   onEnd.set(call, end);
   // Fastify does not announce the end of a handler that takes over the raw response.
   const hijack = call.reply.hijack.bind(call.reply);
-  call.reply.hijack = () => {
+  call.reply.hijack = (...args) => {
     end();
-    return hijack();
+    return hijack(...args);
   };
   return context;
 }

@@ -34,12 +34,17 @@ export async function fetchInContext(send: typeof fetch, input: string | URL | R
     return response;
   } catch (error) {
     cancel.abort(error);
-    ambient.fail(new Error(`a request to a service failed: ${describe(error)}`, { cause: error }));
+    ambient.fail(new Error(`a request to a service failed: ${removeCredentials(describe(error))}`, { cause: error }));
     throw error;
   } finally {
     state.pendingCalls--;
     state.foreignWork++;
   }
+}
+
+/** Removes the user and password from the URLs in a text. */
+function removeCredentials(text: string): string {
+  return text.replace(/:\/\/[^/]*@/g, "://");
 }
 
 /** Returns a controller, with a signal that the program's signal also aborts. */
@@ -56,7 +61,7 @@ function recordResponse(ambient: Ambient, { status, headers, url }: Response): v
   const { attempt } = ambient;
   const votes: Vote[] | undefined = attempt.state.isTest ? [] : decodeVotes(attempt.state.id, headers.get(votesHeader) ?? "");
   const veto = votes?.find(({ vote }) => vote === "VOTE_NO");
-  const answered = `${url ? url.replace(/\?.*/, "") : "the service"} answered ${String(status)}`;
+  const answered = `${url ? removeCredentials(url).replace(/\?.*/, "") : "the service"} answered ${String(status)}`;
   if (status >= 400 || veto) {
     const failure = ambient.fail(Object.assign(new Error(answered + (veto?.reason ? `: ${veto.reason}` : "")), { code: veto?.sqlstate }));
     if (status < 400) throw failure;

@@ -2,17 +2,18 @@ import { IncomingMessage } from "node:http";
 import type { ServerResponse } from "node:http";
 import { Http2ServerRequest } from "node:http2";
 
+import { share } from "../../base/shared.js";
 import { currentContext, runIn } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 import { runStep, watchExpress } from "./express.js";
+import type { ExpressListeners } from "./express.js";
 
-interface Listeners {
-  onError(error: unknown): void;
+interface Listeners extends ExpressListeners {
   /** Must fail the transaction. */
   onLostContext(): void;
 }
 
-const byRequest = new WeakMap<IncomingMessage, Handlers>();
+const byRequest = share("handlers", new WeakMap<IncomingMessage, Handlers>());
 
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 export class Handlers {
@@ -37,7 +38,7 @@ export class Handlers {
       if (event !== "finish" && event !== "close") return;
       for (const end of this.#findContext().handlerEnds ?? this.#releases) end();
     });
-    watchExpress(request, runHandler, (error) => listeners.onError(error));
+    watchExpress(request, runHandler, listeners);
   }
 
   /** Counts a handler as running until `end` is called, and returns its context. */

@@ -69,7 +69,7 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   const { votes, failure } = await attempt.runPart(part, async () => {
     // Until the head is written, a framework turns an error into a status.
     const onError = (error: unknown) => response.headersSent && failHandler(error);
-    const handlers = new Handlers(request, response, { onLostContext, onError });
+    const handlers = new Handlers(request, response, { onLostContext, onError, onUnsupported: (error) => part.fail(error) });
     await Promise.race([runHandler(handlers), buffer.ended]);
     if (buffer.status < 400) await attempt.state.race(handlers.waitForEnd());
     if (buffer.status >= 400) {

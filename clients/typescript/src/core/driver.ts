@@ -1,0 +1,31 @@
+// What the core needs of a database. postgres/branch.ts implements and explains the steps of a branch.
+import type { BranchAnswer, Evidence } from "../transport/api.js";
+import type { Admit, Lease, Outcome, PgClient } from "./lease.js";
+
+/** The work of one transaction on one connection. */
+export interface Branch {
+  readonly resource: string;
+  readonly lease: Lease;
+  readonly evidence: Evidence | undefined;
+  readonly isReader: boolean;
+  readonly working: string;
+  readonly statementError: Error | undefined;
+  begin(enlist: () => Promise<unknown> | undefined): Promise<void>;
+  assign(answer: BranchAnswer): void;
+  handle(): PgClient;
+  client(): PgClient;
+  drain(): Promise<unknown>;
+  prepare(): Promise<void>;
+  commitPlainly(): Promise<void>;
+  finish(): Promise<void>;
+  release(outcome: Outcome): Promise<void>;
+}
+
+/** Connects the core to the layers above it. */
+export interface Driver<State> {
+  /** The SQLSTATEs for a COMMIT that the guard has stopped, and for a branch that the program has ended. */
+  readonly sqlstates: { readonly strayCommit: string; readonly endedInBlock: string };
+  /** Takes a connection from what the program has passed to `join`. Throws a TypeError at once for what cannot join. */
+  leaseConnection(source: unknown, transaction: object, admit: Admit): Lease | Promise<Lease>;
+  createBranch(resource: string, lease: Lease, state: State): Branch;
+}

@@ -1,0 +1,25 @@
+import { warn } from "./base/errors.js";
+import type { Policy } from "./core/policy.js";
+
+/** Returns the behaviour of 0.3.0, for a client that has not called `register`: only explicit joins belong to a transaction. */
+export function createLegacyPolicy(): Policy {
+  let hasWarnedOfNesting = false;
+  return {
+    sources: new Map(),
+    resources: new Map(),
+    joinsByContext: false,
+    reusesJoins: false,
+    usesLibraryErrors: false,
+    adoptsOpenTransactions: true,
+    checksSavepoints: false,
+    acquireConnection: (acquire) => acquire(),
+    ignoresOuter(outer) {
+      if (outer?.policy.joinsByContext) return false;
+      if (outer?.isOpen && !hasWarnedOfNesting) {
+        hasWarnedOfNesting = true;
+        warn("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
+      }
+      return true;
+    },
+  };
+}

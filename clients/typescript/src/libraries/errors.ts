@@ -1,0 +1,16 @@
+/** Refuses a library whose database or driver is another one. */
+export function wrongDriver(library: string, got: unknown, use: string): TypeError {
+  return new TypeError(
+    `${library} can join only with PostgreSQL and ${use} (got ${String(got)}); MariaDB and MySQL need the SDK for Go`,
+  );
+}
+
+/** Refuses a transaction that the library would commit. */
+export function alreadyBegun(library: string, use: string): TypeError {
+  return new TypeError(`a transaction of ${library} cannot join; join ${use}, and use the transaction that join returns`);
+}
+
+/** Returns the error of a query that must fail. */
+export function errorOf(query: PromiseLike<unknown>): PromiseLike<object | undefined> {
+  return query.then(() => undefined, (error: unknown) => error as object);
+}

@@ -1,0 +1,29 @@
+//go:build soak
+
+package clients
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+// TestTypeScriptTracers checks what each tracer records, and runs the basic behaviours under it.
+func TestTypeScriptTracers(t *testing.T) {
+	t.Setenv("SOAK_MODULES", languages.NodeModules(t, root, "soak"))
+	for _, tracer := range []string{"datadog", "opentelemetry", "sentry"} {
+		t.Run(tracer, func(t *testing.T) {
+			t.Setenv("TRACER", tracer)
+			t.Run("traces", func(t *testing.T) { runNodeTests(t, "soak/traces.test.js") })
+			newWorld(t).runRows(t, basicBehaviours(), func(l *library, b behaviour) bool {
+				return slices.Contains(typeScript.libraries, l) && l.driver == "" && l.can(b)
+			})
+		})
+	}
+}
+
+func TestKyselyCancellation(t *testing.T) {
+	t.Setenv("SOAK_MODULES", languages.NodeModules(t, root, "soak"))
+	runNodeTests(t, "soak/kysely.test.js")
+}
