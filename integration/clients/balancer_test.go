@@ -79,14 +79,20 @@ func (c *trial) addressOf(p *testproc.Process) string {
 	return p.HTTP
 }
 
-// useBalancer connects a new client through a relay, and fills its pool with idle connections.
-func (c *trial) useBalancer(owner *testproc.Process) *proxy.Relay {
-	relay, err := proxy.Listen(c.addressOf(owner))
+// useRelay connects a new client through a relay.
+func (c *trial) useRelay(target string) *proxy.Relay {
+	relay, err := proxy.Listen(target)
 	if err != nil {
 		panic(err) // Loopback has no free port.
 	}
 	c.t.Cleanup(func() { relay.Close() })
 	c.settings.Coordinators, c.settings.GRPC = []string{"http://" + relay.Addr()}, relay.Addr()
+	return relay
+}
+
+// useBalancer also fills the client's pool with idle connections.
+func (c *trial) useBalancer(owner *testproc.Process) *proxy.Relay {
+	relay := c.useRelay(c.addressOf(owner))
 	c.expectMove("the first transaction")
 	if c.library != goLibrary {
 		var calls sync.WaitGroup
@@ -221,8 +227,11 @@ func droppedResponse(c *trial) {
 		case 2:
 			cannedReply{401, `{"code":"unauthenticated"}`}.ServeHTTP(out, r)
 		default:
-			time.Sleep(2 * time.Second) // The client must not abandon a second attempt.
-			g.owner.ServeHTTP(out, r)
+			select {
+			case <-r.Context().Done():
+			case <-time.After(2 * time.Second): // The client must wait for this slow proxy.
+				g.owner.ServeHTTP(out, r)
+			}
 		}
 	})
 	if c.expectDebit(c.attemptOnly(execute(c.update(bankA, -30)))); g.attempts.Load() != 3 {

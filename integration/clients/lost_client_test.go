@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -64,14 +65,18 @@ func (c *trial) waitForRow() {
 
 // slowClient: a living client may block other sessions, even if a proxy closes its connections.
 func slowClient(c *trial) {
-	owner, _ := c.findOwner()
-	relay := c.useBalancer(owner)
+	var ended atomic.Int32
+	relay := c.useKeepAliveGateway(func(int32) { ended.Add(1) })
 	resume := c.halfPrepared()
 	var waiter sync.WaitGroup
 	waiter.Go(c.waitForRow)
 	for range 4 { // Together, these exceed the limits for death and for silence.
+		ended.Store(0)
 		relay.Cut()
-		time.Sleep(2 * time.Second)
+		if !testmain.Poll(c.limit, func() bool { return ended.Load() >= 5 }) {
+			c.errorf("the client has stopped its KeepAlive calls")
+			break
+		}
 	}
 	o, err := resume()
 	c.must(err)
@@ -101,7 +106,7 @@ func killedClient(c *trial) {
 	killed := make(chan struct{})
 	c.useKeepAliveGateway(func(otherCalls int32) {
 		if otherCalls > 0 && isDoomed.Swap(false) {
-			c.driver.Kill()
+			c.must(c.driver.Signal(syscall.SIGKILL))
 			close(killed)
 		}
 	})
@@ -119,7 +124,7 @@ func killedClient(c *trial) {
 }
 
 // useKeepAliveGateway calls onEnd after each KeepAlive call.
-func (c *trial) useKeepAliveGateway(onEnd func(otherCalls int32)) {
+func (c *trial) useKeepAliveGateway(onEnd func(otherCalls int32)) *proxy.Relay {
 	owner, _ := c.findOwner()
 	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.addressOf(owner)})
 	var protocols http.Protocols
@@ -138,5 +143,5 @@ func (c *trial) useKeepAliveGateway(onEnd func(otherCalls int32)) {
 	})
 	s.Config.Protocols = &protocols
 	s.Start()
-	c.settings.Coordinators, c.settings.GRPC = []string{s.URL}, s.Listener.Addr().String()
+	return c.useRelay(s.Listener.Addr().String())
 }
