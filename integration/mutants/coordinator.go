@@ -351,7 +351,7 @@ var coordinatorMutants = []mutant{{
 			m.startRollback(t)
 			return
 		}`}},
-	tests: []test{world("S1", "delegate, the client seems dead", "XXX")},
+	tests: []test{world("S1", "delegate, the client seems dead", "presumed abort")},
 }, {
 	name: "GIVES_UP", fault: "stops asking a resource that has failed some times",
 	edits: []edit{{"coordinator/core/resource_queue.go", `return act.Lasting() && `,
