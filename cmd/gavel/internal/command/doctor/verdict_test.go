@@ -86,8 +86,8 @@ func TestDoctorStartsWithTheVerdict(t *testing.T) {
 
 func TestFaultIsExplainedOnceWithOrWithoutAVerdict(t *testing.T) {
 	const grant = `GRANT "gavel_owner" TO "stranger";`
-	sql(t, "CREATE ROLE stranger LOGIN")
-	defer sql(t, "DROP ROLE stranger")
+	sql(t, "CREATE ROLE stranger LOGIN; GRANT CONNECT ON DATABASE postgres TO stranger")
+	defer sql(t, "DROP OWNED BY stranger; DROP ROLE stranger")
 	t.Setenv("BANK", srv.DSN("postgres")+"&user=stranger&gavel_owner_role=gavel_owner")
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "bank=env:BANK",
 		"--call-timeout=1m")
