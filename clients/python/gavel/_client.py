@@ -16,8 +16,10 @@ from ._core.source import Registry
 from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import Refused
 from ._execute import Executed, Statement
+from ._legacy import LegacyPolicy
 from ._libraries.find_adapter import find_adapter
 from ._libraries.pools import find_source
+from ._policy import Policy
 from ._postgres.barrier import GlobalIsolation, needs_barriers
 from ._postgres.statements import Isolation
 from ._scope import current_scope
@@ -69,7 +71,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
-        self._registry = Registry(find_adapter)
+        self._registry = Registry(find_adapter, LegacyPolicy())
 
     def __enter__(self) -> Client:
         return self
@@ -97,6 +99,7 @@ class Client:
         source = find_source(pool, bind)
         source.resource = resource
         self._registry.sources[resource] = source
+        self._registry.policy = Policy()
 
     def join(self, resource: str) -> Any:
         """Is `Transaction.join(resource)` of the current transaction. With asyncio, await the result."""
@@ -152,8 +155,7 @@ class Client:
         `retries` times. The timeout is that of each attempt. The other options are those of `transaction`. With
         retries, `join` refuses a connection or session that has uncommitted changes.
         """
-        if self._registry.sources and (inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work)):
-            raise TypeError("a generator would run after the transaction: pass a function that returns a list")
+        self._registry.policy.check_work(work)
         retries = 0 if self._joins_outer(separate) else retries
 
         def attempt() -> T:
@@ -246,7 +248,7 @@ class Client:
 
     def _joins_outer(self, separate: bool) -> bool:
         scope = current_scope()
-        return not separate and scope is not None and scope.is_registered
+        return not separate and scope is not None and scope.policy.is_ambient
 
     def _needs_barriers(self, level: GlobalIsolation | None) -> bool:
         return self._is_isolated if level is None else needs_barriers(level)

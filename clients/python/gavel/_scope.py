@@ -19,6 +19,7 @@ from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
 
 from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
+from ._policy import Policy
 from ._tasks import bind_context, run_in_thread
 from ._transport.coordinators import Coordinators
 from ._transport.failures import DatabaseErrors
@@ -74,8 +75,7 @@ class Scope:
         self.connect_timeout = 0.0
         #: The Committer.
         self.owner: Any = None
-        #: The client has registered pools. That turns on all behaviour that differs from version 0.3.0.
-        self.is_registered = False
+        self.policy = Policy()
         self.is_test_mode = False
         #: Another service has begun the transaction, and decides it.
         self.is_part = False
@@ -105,7 +105,7 @@ class Scope:
     @property
     def allows_takeover(self) -> bool:
         """Reports whether a join may commit the work of a library's outer block."""
-        return not (self.is_registered or self.is_test_mode)
+        return self.policy.joins_within_outer_block and not self.is_test_mode
 
     def enter(self) -> None:
         self.open = True
@@ -113,7 +113,7 @@ class Scope:
 
     def refuse_rest_of_block(self) -> None:
         """Puts a transaction that has rolled back into the context again. Later work would otherwise commit alone."""
-        if self.is_registered:
+        if self.policy.is_ambient:
             _entered.set((*_entered.get(), self))
 
     def leave(self) -> None:
@@ -306,7 +306,7 @@ def detached() -> Iterator[None]:
 def _close_inherited_scopes() -> None:
     """A block in a child process must not join its parent's transaction, which would never commit the block's work."""
     for scope in _entered.get():
-        scope.open &= not scope.is_registered
+        scope.open &= not scope.policy.is_ambient
 
 
 if hasattr(os, "register_at_fork"):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import abc
 
 from .._errors import Aborted
-from .._legacy import Takeover
 from .._postgres.branch import Branch
 from .._postgres.driver import Driver
 from .._scope import Scope
@@ -79,7 +78,7 @@ class DriverAdapter(Adapter):
             self._watch_outer_block(self._branch.scope, self._branch.resource)
 
     def _watch_outer_block(self, scope: Scope, resource: str) -> None:
-        Takeover(self._driver.key, scope, resource)  # The driver sees the end of its own blocks.
+        scope.policy.watch_outer_block(self._driver.key, scope, resource)
 
     def native_error(self, aborted: Aborted) -> Exception | None:
         return self._driver.native_error(aborted)

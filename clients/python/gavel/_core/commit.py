@@ -48,7 +48,7 @@ class Committer:
     ) -> None:
         self.scope = Scope(service.coordinators, held_locks.get(), asynchronous)
         self.scope.is_isolated, self.scope.connect_timeout = options.is_isolated, service.connect_timeout
-        self.scope.owner, self.scope.is_registered = self, bool(options.registry.sources)
+        self.scope.owner, self.scope.policy = self, options.registry.policy
         if options.registry.is_test_mode:
             self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
         #: The objects that have joined, by resource.
@@ -203,13 +203,13 @@ class Committer:
     def add_native_class(self, error: Aborted) -> Aborted:
         """Returns the error of a rollback with the library's class too, if the client has registered pools."""
         adapter = self._joined.get(error.resource) or next(iter(self._adapters), None)
-        native = adapter.native_error(error) if adapter and self.scope.is_registered else None
+        native = adapter.native_error(error) if adapter and self.scope.policy.adds_native_classes else None
         return error if native is None else combine_errors(error, native)
 
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
-        if self.scope.is_registered and resource in self.handles and self.handles[resource] is target:
+        if self.scope.policy.allows_repeated_join and resource in self.handles and self.handles[resource] is target:
             return _do_nothing()
         if resource in self._joined or resource in self._manual:
             raise ValueError(f"a connection to {resource} has joined already")

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
 import threading
 from typing import get_args
 
-from .._errors import log
 from .._postgres.statements import Isolation
 from .._scope import current_scope
 from .commit import Committer
@@ -21,9 +19,9 @@ def find_outer(options: Options) -> Committer | None:
     scope = current_scope()
     if scope is None or options.separate:
         return None
-    if not (scope.is_registered or options.registry.sources):
+    if not (scope.policy.is_ambient or options.registry.policy.is_ambient):
         if scope.open:
-            _warn_of_nesting()
+            scope.policy.note_nesting()
         return None
     scope.check()
     outer: Committer = scope.owner
@@ -42,7 +40,7 @@ def refuse_discarded_context(options: Options) -> None:
     The worker then discards its copy of the context, so the handler's blocks would commit separately.
     """
     worker = type(threading.current_thread())
-    if options.separate or not options.registry.sources or not worker.__module__.startswith("anyio."):
+    if options.separate or not options.registry.policy.is_ambient or not worker.__module__.startswith("anyio."):
         return
     frame = inspect.currentframe()
     while frame and frame.f_back:
@@ -56,14 +54,6 @@ def refuse_discarded_context(options: Options) -> None:
 
 def _rank_isolation(options: Options) -> int:
     return _LEVELS.index(options.isolation or "read committed")
-
-
-@functools.cache
-def _warn_of_nesting() -> None:
-    log.warning(
-        "a transaction within another one commits separately, even if the outer one rolls back: call client.register "
-        "to make it join, or pass separate=True"
-    )
 
 
 class InnerBlock:

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
 from .._errors import Aborted, Error, Refused, is_retryable, log, sqlstate
+from .._policy import Policy
 from .._postgres.statements import Isolation
 from .._scope import current_scope
 from .._tasks import bind_context, run_blocking, run_in_thread
@@ -95,7 +96,7 @@ class Part(Committer):
         super().__init__(client._service, BeginRequest((), timeout, ""), options, asynchronous=False)
         scope = self.scope
         scope.id, scope.deadline = id, time.monotonic() + timeout
-        scope.is_part = scope.is_registered = True
+        scope.is_part, scope.policy = True, Policy()
         # A repeated request gets new branches. The caller has the votes of only one request, so it cannot commit.
         self._name = uuid.uuid4().hex
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .._errors import Refused
+from .._policy import Policy
 from .._scope import Scope, current_scope
 from .adapter import Adapter
 from .pool_gate import PoolGate, PoolLimit
@@ -91,6 +92,7 @@ class Registry:
 
     #: Returns the adapter for the target, the transaction and the `bind` argument of a join.
     find_adapter: Callable[[Any, Scope, object], Adapter]
+    policy: Policy
     sources: dict[str, Source] = field(default_factory=dict)
     is_test_mode: bool = False
     #: By process id, because the transactions of a parent never end in the child of a fork.

@@ -64,7 +64,7 @@ class Transaction:
         # A signal handler can raise just before or after the block, and so skip __exit__. Later blocks of the thread
         # must not join a transaction that nothing will commit.
         committer = vars(self).get("_committer")
-        if not committer or not committer.scope.is_registered or self._inner or committer.scope.asynchronous:
+        if not committer or not committer.scope.policy.is_ambient or self._inner or committer.scope.asynchronous:
             return
         if committer.active:
             committer.scope.fail("its block was abandoned")
@@ -87,7 +87,7 @@ class Transaction:
                 committer.scope.leave()  # Another thread may have ended the transaction.
                 self._awaits_exit = False
                 return
-            if committer.scope.is_registered and current_scope() is None:
+            if committer.scope.policy.is_ambient and current_scope() is None:
                 _warn_of_lost_context()
             if error is None:
                 self.commit()
@@ -380,7 +380,7 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
         committer.has_calls and isinstance(error, Exception) and scope.has_failed() and scope.error().retryable
     )
     await committer.rollback(f"the block raised {type(error).__name__}", error=error)
-    if isinstance(error, Aborted) and scope.is_registered:
+    if isinstance(error, Aborted) and scope.policy.adds_native_classes:
         raise committer.add_native_class(error) from error.__cause__
     if cancelled or is_stray or can_retry_call:
         failure = scope.error()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import sys
 import weakref
 from collections.abc import Callable
 from types import TracebackType
@@ -19,10 +20,12 @@ from django import db
 from django.apps import apps
 from django.db import connections, transaction
 
-from .._core.adapter import Adapter
+from .._core.adapter import Adapter, DriverAdapter
 from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
 from .._errors import Aborted, sqlstate
+from .._legacy import Takeover
+from .._policy import Policy
 from .._postgres.branch import Branch
 from .._postgres.driver import ENDED, Status, require_attributes, require_version
 from .._scope import Scope, current_scope, detached, is_claimed
@@ -63,19 +66,19 @@ def get_resource(database: Any) -> str:
     return str(database.settings_dict.get("GAVEL_RESOURCE", database.alias))
 
 
-def check_supported(database: Any, *, is_registered: bool) -> None:
+def check_supported(database: Any, policy: Policy) -> None:
     if database.vendor == "mysql":
         raise TypeError(MYSQL)
     if database.vendor != "postgresql":
         raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL")
-    require_version("Django", django.__version__, "4.2" if is_registered else "3.2")
+    require_version("Django", django.__version__, "4.2" if policy.manages_django else "3.2")
     require_attributes("Django", database, "run_on_commit", "run_and_clear_commit_hooks", "savepoint_ids")
     require_attributes("Django", database, *_SAVEPOINT_METHODS)
 
 
 def check_can_enter(database: Any, registry: Registry) -> None:
     """Connects, and raises if the database's transaction belongs to other code."""
-    check_supported(database, is_registered=bool(registry.sources))
+    check_supported(database, registry.policy)
     with detached():  # Receivers of connection_created may run queries.
         database.ensure_connection()
     if database.autocommit:
@@ -103,6 +106,17 @@ def is_in_test_case(database: Any) -> bool:
     """Reports whether the innermost atomic block belongs to a TestCase."""
     blocks = getattr(database, "atomic_blocks", None)
     return bool(blocks and blocks[-1]._from_testcase)
+
+
+def find_database_adapter(database: Any, scope: Scope) -> Adapter:
+    """Returns the adapter of a connection that the program passes to `join`."""
+    if scope.policy.manages_django:
+        return enter_database(database, scope)
+    if database.vendor == "mysql":
+        raise TypeError(MYSQL)
+    if not database.in_atomic_block:
+        raise TypeError(f'a connection of Django cannot join: write `with gavel.django.atomic("{database.alias}", …)`')
+    return _TakeoverAdapter(database)
 
 
 def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
@@ -217,7 +231,7 @@ class DatabaseAdapter(Adapter):
         with detached():
             block.__enter__()
             self._block, database.gavel_adapter = block, self
-        if self.scope.is_registered:
+        if self.scope.policy.manages_django:
             watch_statements(database)
             vars(database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
 
@@ -227,8 +241,8 @@ class DatabaseAdapter(Adapter):
             return
         database, scope = self.database, self.scope
         database.validate_no_broken_transaction()
-        with database.wrap_database_errors if scope.is_registered else contextlib.nullcontext():
-            run_blocking(scope.owner.join(self._resource, database if scope.is_registered else self, None))
+        with database.wrap_database_errors if scope.policy.adds_native_classes else contextlib.nullcontext():
+            run_blocking(scope.owner.join(self._resource, database if scope.policy.manages_django else self, None))
 
     def record_statement(self, sql: object) -> None:
         if self.scope.inner_blocks and not _READ_OR_SAVEPOINT.match(str(sql)):
@@ -426,3 +440,24 @@ class Savepoints:
         scope = self._scope
         has_calls = scope.pending_calls or scope.finished_calls > self._earlier_calls
         return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > len(self._databases))
+
+
+class _TakeoverAdapter(DriverAdapter):
+    """A connection of Django within its own atomic block."""
+
+    def __init__(self, database: Any) -> None:
+        super().__init__(find_driver(database.connection))
+        self._driver.is_enclosed = True
+        self._driver.is_in_savepoint = any(database.savepoint_ids)
+        # django.db.connection is a proxy, whose methods are bound to the real connection.
+        self._database = database.get_autocommit.__self__
+
+    def _watch_outer_block(self, scope: Scope, resource: str) -> None:
+        takeover = Takeover(self._database, scope, resource)
+        takeover.call_after(self._database, "rollback", lambda: takeover.report_rollback(sys.exc_info()[1]))
+        for name in "commit", "close":
+            takeover.call_after(self._database, name, takeover.end)
+
+    async def before_prepare(self) -> None:
+        if self._database.needs_rollback:
+            raise self._branch.scope.fail("Django has marked the block for rollback", resource=self._branch.resource)

@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Awaitable
 from typing import Any
 
 from .._errors import is_from_close, is_from_function, log, sqlstate
-from .._legacy import warn_of_takeover
 from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
 from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
@@ -88,7 +87,7 @@ class Branch(Guard):
                 self.is_enclosed = driver.is_enclosed
                 raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
         if driver.is_enclosed:
-            warn_of_takeover()
+            self.scope.policy.note_takeover()
             self._may_have_outer_work = not (fresh or must_be_unchanged)
         if self.scope.locks:
             if not fresh:

@@ -171,14 +171,17 @@ class Atomic:
                 scope = tx._blocking().scope
                 for database in databases:
                     adapter = enter_database(database, scope)
-                    adapter.transaction = None if scope.is_registered else tx
+                    adapter.transaction = None if scope.policy.is_ambient else tx
                     if not self._is_lazy:
                         adapter.join()
                 yield tx
-                if scope.is_registered and scope.open and any(a.database.needs_rollback for a in list_adapters(scope)):
+                is_marked = any(adapter.database.needs_rollback for adapter in list_adapters(scope))
+                if is_marked and scope.open and scope.policy.manages_django:
                     tx.rollback("Django has marked the block for rollback")
         except Committed as error:
-            raise (_add_hook_class(error) if client._registry.sources else error) from error.__cause__
+            if client._registry.policy.adds_native_classes:
+                raise _add_hook_class(error) from error.__cause__
+            raise
         finally:
             _finish_interrupted(tx)
 

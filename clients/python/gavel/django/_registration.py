@@ -9,6 +9,7 @@ from django.db.backends.signals import connection_created
 
 from .._client import Client, default_client
 from .._libraries.django import DatabaseSource, check_supported, get_resource, list_aliases, watch_statements
+from .._policy import Policy
 
 _client: Client | None = None
 
@@ -23,7 +24,7 @@ def register(client: Client, *aliases: str) -> None:
         raise TypeError('register needs the aliases of the databases: write register(client, "default", "billing")')
     for alias in aliases:
         database = connections[alias]
-        check_supported(database, is_registered=True)
+        check_supported(database, Policy())
         if alias not in list_aliases(client._registry):  # Tests that change INSTALLED_APPS call ready() again.
             client.register(get_resource(database), DatabaseSource(alias))
         watch_statements(database)

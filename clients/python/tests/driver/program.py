@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import gavel.testing
-from gavel._core import nesting
+from gavel._legacy import warn_of_nesting
 
 from .library import BANKS, Library, run_blocking
 
@@ -133,7 +133,7 @@ class Program:
     async def do_warnings(self, step: Step, tx: Any) -> None:
         records: list[logging.LogRecord] = []
         collect: Any = records.append
-        nesting._warn_of_nesting.cache_clear()
+        warn_of_nesting.cache_clear()
         logging.getLogger("gavel").addFilter(collect)
         try:
             await self.steps(step, tx)

@@ -22,7 +22,6 @@ from sqlalchemy.orm import session as session_module
 
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
-from ..._legacy import warn_of_takeover
 from ..._postgres.branch import Branch
 from ..._postgres.driver import Driver, Status, require_attributes, require_version
 from ..._postgres.guard import STRAY_COMMIT, STRAY_ROLLBACK
@@ -72,7 +71,7 @@ class _Adapter(Adapter):
         self._claim = self._claim or _Claim(scope, self._target, self)
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        if not scope.is_registered:
+        if not scope.policy.aligns_library_events:
             return await self._run(self._attach, resource, bind)
         token = _attaching.set(self)
         try:
@@ -86,7 +85,7 @@ class _Adapter(Adapter):
 
     def defer_listeners(self, target: Any, name: str) -> None:
         """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
-        if self._scope.is_registered and (listeners := getattr(target.dispatch, name)):
+        if self._scope.policy.aligns_library_events and (listeners := getattr(target.dispatch, name)):
             setattr(target.dispatch, name, lambda *args: self._deferred_events.append(partial(listeners, *args)))
             self._muted_events.callback(setattr, target.dispatch, name, listeners)
 
@@ -106,7 +105,7 @@ class _Adapter(Adapter):
     async def before_prepare(self) -> None:
         for link in self._links:
             await self._run(link.announce_commit)
-        if self._scope.is_registered:
+        if self._scope.policy.is_ambient:
             self._check_nothing_unsent()
 
     def _check_nothing_unsent(self) -> None:
@@ -132,7 +131,7 @@ class _Adapter(Adapter):
             for link in self._links:
                 await self._run(link.release)
         finally:
-            if not committed and self._scope.may_have_committed and self._scope.is_registered:
+            if not committed and self._scope.may_have_committed and self._scope.policy.aligns_library_events:
                 with self._skip_calls("_rollback_impl"):
                     await self._run(self._forget)
             elif not committed and not self._is_left_to_outer_block():
@@ -217,12 +216,12 @@ class ConnectionAdapter(_Adapter):
         elif not connection.in_transaction():
             self.defer_listeners(connection, "begin")
             connection.begin()
-        elif self._scope.is_registered:
+        elif not self._scope.policy.joins_within_outer_block:
             self._refuse_outer_block()
         elif connection._trans_context_manager:
             self._outer_block = find_outermost_block(connection)
         else:  # A bare begin() looks like the automatic begin before a statement.
-            warn_of_takeover()
+            self._scope.policy.note_takeover()
         return self._link(connection, resource, is_enclosed=self._is_enclosed)
 
     def _get_transaction(self) -> Any:
@@ -267,7 +266,8 @@ class _SessionAdapter(_Adapter):
         is_enclosed = is_borrowed and self._scope.is_test_mode
         if not self._links and _has_block(session):
             self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), not session._is_clean()
-            if self._scope.is_registered or (self._has_unsent_outer_work and not self._scope.allows_takeover):
+            can_take_work = self._scope.allows_takeover or not self._has_unsent_outer_work
+            if not (self._scope.policy.joins_within_outer_block and can_take_work):
                 self._refuse_outer_block()
         outer_transaction = bind.get_transaction() if is_borrowed and not is_enclosed else None
         if outer_transaction and (not self._scope.allows_takeover or _needs_savepoint(session, bind)):
