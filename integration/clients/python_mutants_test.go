@@ -97,9 +97,9 @@ var pythonMutants = []mutant{
 		new:  "if not self.has_cursor and not lead.statements and first",
 		says: "the balances changed by -30 and +0"},
 	{behaviour: "statement-lists", library: "psycopg", file: "gavel/_core/transaction.py",
-		old: "run_blocking(self._blocking().enlist_manual(resource))\n" +
+		old: "run_blocking(self._require_blocking().enlist_manual(resource))\n" +
 			"        return [*statements.modes(), *map(str, statements.set_guard())]",
-		new: "run_blocking(self._blocking().enlist_manual(resource))\n" +
+		new: "run_blocking(self._require_blocking().enlist_manual(resource))\n" +
 			"        return [statements.mark()]",
 		says: "the balances changed by -30 and +0"},
 	{behaviour: "late-statement", library: "asyncpg", file: "gavel/_scope.py", sampled: true,
@@ -173,7 +173,7 @@ var pythonMutants = []mutant{
 		says: "no answer from"},
 	{behaviour: "in-doubt", library: "psycopg", file: "gavel/_transport/service.py",
 		old: "            if not failure.is_final:\n" +
-			"                raise _in_doubt(id, str(failure), failure.reason)",
+			"                raise _create_in_doubt(id, str(failure), failure.reason)",
 		new: "            if not failure.is_final:\n" +
 			"                raise Aborted(str(failure))",
 		says: "ended with {Kind:aborted"},
@@ -265,7 +265,7 @@ var pythonMutants = []mutant{
 		new:  "pass",
 		says: "before its first statement"},
 	{behaviour: "soft-time-limit", library: "psycopg", file: "gavel/_core/commit.py",
-		old:  "raise self._interrupted_outcome(error) from error",
+		old:  "raise self._describe_interruption(error) from error",
 		new:  "raise Aborted(\"\") from error",
 		says: "ended as aborted"},
 	{behaviour: "test-mode", library: "psycopg", file: "gavel/_core/commit.py",
@@ -301,7 +301,7 @@ var pythonMutants = []mutant{
 		new:  "if not",
 		says: "want one of [400]"},
 	{behaviour: "callee-killed", library: "psycopg", file: "gavel/_core/part.py",
-		old:  "votes + self._other_votes()",
+		old:  "votes + self._list_other_votes()",
 		new:  "[]",
 		says: "the balances changed by +0 and +0"},
 	{behaviour: "plain-commit", library: "psycopg", file: "gavel/_core/commit.py",

@@ -163,7 +163,7 @@ class Client:
                 *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
                 separate=separate,
             ) as tx:  # fmt: skip
-                with tx._blocking().attempt(has_retries=retries > 0):
+                with tx._require_blocking().attempt(has_retries=retries > 0):
                     result = work(tx)
                 if inspect.iscoroutine(result):
                     result.close()

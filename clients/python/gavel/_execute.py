@@ -33,7 +33,7 @@ class Statement:
         if isinstance(self.args, (str, bytes)):
             raise TypeError(f"args must be a list or a tuple (got {self.args!r})")
         out: dict[str, Any] = {
-            "resource": self.resource, "sql": self.sql, "args": [_encode(value) for value in self.args],
+            "resource": self.resource, "sql": self.sql, "args": [_encode_value(value) for value in self.args],
         }  # fmt: skip
         if self.expect_rows is not None:
             out["expectRows"] = self.expect_rows
@@ -69,14 +69,14 @@ class Executed:
             Result(
                 int(result.get("rowsAffected", 0)),
                 tuple(result.get("columns", ())),
-                [tuple(_decode(value) for value in row.get("values", ())) for row in result.get("rows", ())],
+                [tuple(_decode_value(value) for value in row.get("values", ())) for row in result.get("rows", ())],
             )
             for result in answer.get("results", ())
         ]
         return cls(answer["transaction"].get("transactionId", ""), results, tuple(answer.get("pendingResources", ())))
 
 
-def _encode(value: Value) -> dict[str, Any]:
+def _encode_value(value: Value) -> dict[str, Any]:
     if value is None:
         return {}
     if isinstance(value, bool):
@@ -94,7 +94,7 @@ def _encode(value: Value) -> dict[str, Any]:
     raise TypeError(f"a {type(value).__name__} cannot be a parameter; pass it as text, in the database's notation")
 
 
-def _decode(value: Mapping[str, Any]) -> Any:
+def _decode_value(value: Mapping[str, Any]) -> Any:
     for kind, content in value.items():
         if kind == "int64":
             return int(content)

@@ -123,7 +123,7 @@ class Scope:
     def fail(self, why: str, *, resource: str = "", cause: BaseException | None = None, **about: Any) -> Error:
         """Lets the transaction only roll back from now on. Returns the error of its first failure."""
         if not self._failures:
-            self._failures.append(self._aborted(why, resource, cause, **about))
+            self._failures.append(self._create_aborted(why, resource, cause, **about))
         return self.error()
 
     def refuse(self, why: str) -> Error:
@@ -145,10 +145,10 @@ class Scope:
         if self.hazard or self.has_caused(error):
             return self.error()
         # An earlier failure may be a mere consequence: a library rolls back before it raises the error of a flush.
-        self._failures.insert(0, self._aborted(str(error) or repr(error), resource, error))
+        self._failures.insert(0, self._create_aborted(str(error) or repr(error), resource, error))
         return self.error()
 
-    def _aborted(self, why: str, resource: str, cause: BaseException | None, **about: Any) -> Aborted:
+    def _create_aborted(self, why: str, resource: str, cause: BaseException | None, **about: Any) -> Aborted:
         about.setdefault("sqlstate", sqlstate(cause))
         about.setdefault("retryable", cause is not None and retryable(cause))
         if about["sqlstate"] in LOCK_LOST_STATES:

@@ -44,19 +44,19 @@ class Middleware:
             return
         # A server can pass the context of a request on to the next request of the connection.
         with contextlib.nullcontext() if id and not part else detached():
-            await (self._serve(part, scope, receive, send) if part else self._app(scope, receive, send))
+            await (self._serve_part(part, scope, receive, send) if part else self._app(scope, receive, send))
 
-    async def _serve(self, part: Part, scope: Any, receive: Any, send: Any) -> None:
+    async def _serve_part(self, part: Part, scope: Any, receive: Any, send: Any) -> None:
         response = _Response()
         part.enter()
         try:
             await self._app(scope, receive, response.record)
         except BaseException as error:
-            verdict = await _finish(part, response, error)
+            verdict = await _finish_part(part, response, error)
             if isinstance(error, Exception):
                 await response.send(send, verdict, should_close=True)
             raise
-        await response.send(send, await _finish(part, response, None))
+        await response.send(send, await _finish_part(part, response, None))
 
 
 class _Response:
@@ -90,7 +90,7 @@ class _Response:
             await send(message)
 
 
-async def _finish(part: Part, response: _Response, error: BaseException | None) -> Verdict:
+async def _finish_part(part: Part, response: _Response, error: BaseException | None) -> Verdict:
     async def finish() -> Verdict:
         ending = part.finish(response.status, _get_header(response.start, "Content-Type") or "", error)
         if part.scope.asynchronous:

@@ -49,12 +49,12 @@ def coordinator(
         raise TypeError(f"applications must be a list of roles: write [{applications!r}]")
     if client and any(source.pinned is not None for source in client._registry.sources.values()):
         raise RuntimeError("the client is within a rollback fixture, whose transactions cannot use a coordinator")
-    with run_dev(resources, applications) as url, _redirect(client, url) if client else contextlib.nullcontext():
+    with run_dev(resources, applications) as url, _redirect_client(client, url) if client else contextlib.nullcontext():
         yield url
 
 
 @contextlib.contextmanager
-def _redirect(client: Client, url: str) -> Iterator[None]:
+def _redirect_client(client: Client, url: str) -> Iterator[None]:
     coordinators, registry = client._coordinators, client._registry
     before = coordinators.endpoints, registry.is_test_mode
     client.close()  # Prefetched transactions belong to the coordinator that began them.

@@ -68,10 +68,10 @@ class _Response:
 
     def record(self, app: _Application, environ: dict[str, Any]) -> int:
         """Runs the application, and returns its status."""
-        chunks = app(environ, self._start)
+        chunks = app(environ, self._start_response)
         try:
             for chunk in chunks:
-                self._write(chunk)
+                self._write_chunk(chunk)
         finally:
             if hasattr(chunks, "close"):
                 chunks.close()
@@ -83,16 +83,18 @@ class _Response:
     def send(self, start_response: Any, verdict: Verdict) -> list[bytes]:
         if verdict.status:
             status = f"{verdict.status} {HTTPStatus(verdict.status).phrase}"
-            self._start(status, [("Content-Type", "text/plain; charset=utf-8")])(verdict.body)
+            self._start_response(status, [("Content-Type", "text/plain; charset=utf-8")])(verdict.body)
         headers = [header for header in self._headers if header[0].lower() != VOTES_HEADER.lower()]
         start_response(self._status, [*headers, (VOTES_HEADER, verdict.votes)])
         return [bytes(self._body)]
 
-    def _start(self, status: str, headers: list[tuple[str, str]], exc_info: object = None) -> Callable[[bytes], None]:
+    def _start_response(
+        self, status: str, headers: list[tuple[str, str]], exc_info: object = None
+    ) -> Callable[[bytes], None]:
         self._status, self._headers = status, headers
         self._body.clear()
-        return self._write
+        return self._write_chunk
 
-    def _write(self, chunk: bytes) -> None:
+    def _write_chunk(self, chunk: bytes) -> None:
         check_response_size(len(self._body) + len(chunk))
         self._body += chunk

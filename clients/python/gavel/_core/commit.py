@@ -111,7 +111,7 @@ class Committer:
         self._record_branches(response)
         scope.id = response["transactionId"]
 
-    async def _promote(self, *more: str) -> None:
+    async def _promote_transaction(self, *more: str) -> None:
         """Begins a running transaction at the coordinator."""
         request, elapsed = self._request, time.monotonic() - self._begun_at
         resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
@@ -120,7 +120,7 @@ class Committer:
         begun = list(self._statements)
         await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
         self._check_open()
-        for branch in self._branches():
+        for branch in self._list_branches():
             if branch.resource in begun:
                 await branch.promote()
 
@@ -142,7 +142,7 @@ class Committer:
         await scope.acquire(self._enlist_mutex)
         try:
             if not scope.id:
-                await self._promote()
+                await self._promote_transaction()
             if scope.is_isolated:
                 await scope.call(self._service.announce_calls, scope.id)
             self.has_calls = True
@@ -221,7 +221,7 @@ class Committer:
             raise
         self._joined[resource], self.handles[resource] = adapter, target
         self.add_adapter(adapter)
-        return self._attach(adapter, resource, bind)
+        return self._attach_adapter(adapter, resource, bind)
 
     def add_adapter(self, adapter: Adapter) -> None:
         """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
@@ -237,9 +237,11 @@ class Committer:
     def has_manual_branches(self) -> bool:
         return bool(self._manual)
 
-    async def _attach(self, adapter: Adapter, resource: str, bind: object) -> None:
+    async def _attach_adapter(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
-            statements = await self._enlist(resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode)
+            statements = await self._enlist_resource(
+                resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode
+            )
             with self.scope.database_errors.watch_connect(resource):
                 branch = await adapter.attach(self.scope, resource, bind)
             await branch.begin(statements, self._barriers)
@@ -256,7 +258,7 @@ class Committer:
             raise RuntimeError("only connections that join check the token of a lock: use tx.join")
         if self.scope.is_isolated:
             raise RuntimeError('global_isolation must see every statement: use tx.join, or global_isolation="none"')
-        statements = await self._enlist(resource, can_be_plain=False)
+        statements = await self._enlist_resource(resource, can_be_plain=False)
         self._manual.add(resource)
         if preparing:
             await self._await_slots([resource])
@@ -267,7 +269,7 @@ class Committer:
         self._check_open()
         if resource in self.options.registry.sources:
             await self.join_registered(resource)
-        for branch in self._branches():
+        for branch in self._list_branches():
             if branch.resource == resource:
                 await self._joined[resource].before_submit(branch)
                 await branch.driver.submit(statement)
@@ -312,11 +314,11 @@ class Committer:
 
     async def commit(self) -> None:
         try:
-            await self._commit()
+            await self._prepare_and_commit()
         except Aborted as error:
             raise self.add_native_class(error) from error.__cause__
 
-    async def _commit(self) -> None:
+    async def _prepare_and_commit(self) -> None:
         votes: list[Vote] = []
         try:
             await self._prepare(votes)
@@ -339,18 +341,18 @@ class Committer:
             raise
         except BaseException as error:  # A lost connection or a signal handler's error must not look like a rollback.
             if isinstance(error, Exception):
-                raise self._interrupted_outcome(error) from error
-            raise error from self._interrupted_outcome(error)
+                raise self._describe_interruption(error) from error
+            raise error from self._describe_interruption(error)
 
     async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
-        votes = votes + self._other_votes()
+        votes = votes + self._list_other_votes()
         self.pending = await self.scope.call(
             self._service.commit, self.scope.id, votes, self._next_request, self.has_calls
         )
 
     async def _commit_plainly(self) -> None:
         """Commits the only branch or, in test mode, each branch in turn."""
-        branches = [branch for branch in self._branches() if not branch.is_enclosed]
+        branches = [branch for branch in self._list_branches() if not branch.is_enclosed]
         for branch in branches:
             try:
                 await self._commit_branch(branch)
@@ -383,7 +385,7 @@ class Committer:
             self._service.failures.record(failure, has_id=bool(scope.id))
         return str(failure or "")
 
-    def _interrupted_outcome(self, error: BaseException) -> Error:
+    def _describe_interruption(self, error: BaseException) -> Error:
         scope = self.scope
         if self.committed:
             message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
@@ -394,7 +396,7 @@ class Committer:
     async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
         """Raises Heuristic if something may remain."""
         scope = self.scope
-        for branch in self._branches():
+        for branch in self._list_branches():
             branch.record_hidden_error(error)
         scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
         scope.may_have_committed = False
@@ -414,7 +416,7 @@ class Committer:
             scope.check()
             await self._run_hooks_before()
             scope.open = False
-            branches = self._branches()
+            branches = self._list_branches()
             self._check_nothing_pending(branches)
             for branch in branches:
                 branch.check_finished()
@@ -506,7 +508,7 @@ class Committer:
 
     async def _release_all(self) -> None:
         self.pool_user.leave()
-        for branch in reversed(self._branches()):
+        for branch in reversed(self._list_branches()):
             await branch.end(self.committed)
         while self._unreleased:
             await self._release_adapter(self._unreleased.pop())
@@ -534,10 +536,10 @@ class Committer:
             raise RuntimeError(NOT_OPEN)
         self.scope.check()
 
-    def _branches(self) -> list[Branch]:
+    def _list_branches(self) -> list[Branch]:
         return [claim for claim in self.scope.claims.values() if isinstance(claim, Branch)]
 
-    async def _enlist(self, resource: str, *, can_be_plain: bool) -> Statements:
+    async def _enlist_resource(self, resource: str, *, can_be_plain: bool) -> Statements:
         scope = self.scope
         if scope.id and resource in self._statements:
             return self._statements[resource]
@@ -547,7 +549,7 @@ class Committer:
             if not scope.id and can_be_plain:
                 self._statements[resource] = Statements(scope, {}, self.options.isolation)
             elif not scope.id:
-                await self._promote(resource)
+                await self._promote_transaction(resource)
             if resource not in self._statements:
                 await self._call_enlist({"resources": [resource]})
         finally:
@@ -573,7 +575,7 @@ class Committer:
                 known.assign(branch)
         self._needs_slots = self._needs_slots or bool(response.get("ask"))
 
-    def _other_votes(self) -> list[Vote]:
+    def _list_other_votes(self) -> list[Vote]:
         """Returns the votes of called services and of branches that have not joined."""
         votes = list(self.remote_votes.values())
         for resource, known in self._statements.items():

@@ -62,20 +62,20 @@ class Lock:
     def __enter__(self) -> Lock:
         self._check_unused()
         try:
-            self._acquire()
+            self._acquire_lock()
         except BaseException as error:
             if _may_be_granted(error):
-                self._release()
+                self._release_lock()
             raise
-        return self._enter()
+        return self._enter_block()
 
     def __exit__(self, *_: object) -> None:
-        self._leave()
-        self._release()
+        self._leave_block()
+        self._release_lock()
 
     async def __aenter__(self) -> Lock:
         self._check_unused()
-        acquired, release = run_in_thread(bind_context(self._acquire)), bind_context(self._release)
+        acquired, release = run_in_thread(bind_context(self._acquire_lock)), bind_context(self._release_lock)
         try:
             await asyncio.wrap_future(acquired)
         except BaseException as error:
@@ -83,13 +83,13 @@ class Lock:
             if _may_be_granted(error):
                 acquired.add_done_callback(lambda _: run_in_thread(release))
             raise
-        return self._enter()
+        return self._enter_block()
 
     async def __aexit__(self, *_: object) -> None:
         async def release() -> None:
-            await asyncio.wrap_future(run_in_thread(bind_context(self._release)))
+            await asyncio.wrap_future(run_in_thread(bind_context(self._release_lock)))
 
-        self._leave()
+        self._leave_block()
         await run_to_end(release(), lambda: None)
 
     def _check_unused(self) -> None:
@@ -101,21 +101,23 @@ class Lock:
             raise RuntimeError(f"lock {self.name!r} is already held by an enclosing block")
         self._used = True
 
-    def _enter(self) -> Lock:
+    def _enter_block(self) -> Lock:
         threading.Thread(target=bind_context(self._renew_periodically), name="gavel-lock", daemon=True).start()
         held_locks.set((*(lock for lock in held_locks.get() if lock.name != self.name), self))
         return self
 
-    def _leave(self) -> None:
+    def _leave_block(self) -> None:
         self._cancellation.cancel()
         held_locks.set(tuple(lock for lock in held_locks.get() if lock is not self))
 
-    def _acquire(self) -> None:
+    def _acquire_lock(self) -> None:
         limit = self._wait + self._connect_timeout
         try:
-            self._lease("AcquireLock", Timeouts(limit, limit, limit), wait=seconds(self._wait), label=self._label)
+            self._request_lease(
+                "AcquireLock", Timeouts(limit, limit, limit), wait=seconds(self._wait), label=self._label
+            )
             if self._until - time.monotonic() < self._ttl / 2:  # The wait has used the lease up, as it is counted here.
-                self._renew(self._connect_timeout)
+                self._renew_lease(self._connect_timeout)
         except CallError as failure:
             kind = LockHeld if failure.reason == "LOCK_HELD" else Refused
             raise kind(str(failure), reason=failure.reason, retryable=not failure.is_final) from failure.__cause__
@@ -123,7 +125,7 @@ class Lock:
     def _renew_periodically(self) -> None:
         while not self._cancellation.wait(self._ttl / 3) and not self.lost:
             try:
-                self._renew(self._until - time.monotonic())
+                self._renew_lease(self._until - time.monotonic())
             except CallError as failure:
                 # Only the coordinator's word or the end of the lease makes the lock lost.
                 if failure.reason == "LOCK_LOST":
@@ -131,18 +133,18 @@ class Lock:
                 if not self._cancellation.is_cancelled():
                     log.warning("lock %r could not be renewed: %s", self.name, failure)
 
-    def _renew(self, limit: float) -> None:
+    def _renew_lease(self, limit: float) -> None:
         # An attempt is short enough for several within the lease: one may be lost with its coordinator.
-        self._lease("RenewLock", Timeouts(self._ttl / 6, limit, limit), token=str(self.token))
+        self._request_lease("RenewLock", Timeouts(self._ttl / 6, limit, limit), token=str(self.token))
 
-    def _lease(self, method: str, timeouts: Timeouts, **more: Any) -> None:
+    def _request_lease(self, method: str, timeouts: Timeouts, **more: Any) -> None:
         request = {"name": self.name, "session": self._session, "ttl": seconds(self._ttl), **more}
         sent = time.monotonic()
         lock = self._coordinators.call(method, request, timeouts, cancellation=self._cancellation)["lock"]
         self.token, self.log = int(lock["token"]), lock.get("logId", "")
         self._until = sent + parse_seconds(lock.get("left", "0s")) * _DRIFT
 
-    def _release(self) -> None:
+    def _release_lock(self) -> None:
         request = {"name": self.name, "session": self._session, "token": str(self.token)}
         try:
             self._coordinators.call("ReleaseLock", request, _RELEASE)
@@ -157,7 +159,7 @@ class LocalLock(Lock):
         super().__init__(coordinators, name, ttl=0, wait=wait, label="", connect_timeout=0)
         self._mutex = mutex
 
-    def _acquire(self) -> None:
+    def _acquire_lock(self) -> None:
         if not self._mutex.acquire(timeout=self._wait):
             raise LockHeld(f"lock {self.name!r} has another holder", reason="LOCK_HELD")
         self.token, self._until = next(_local_tokens), float("inf")
@@ -165,7 +167,7 @@ class LocalLock(Lock):
     def _renew_periodically(self) -> None:
         pass
 
-    def _release(self) -> None:
+    def _release_lock(self) -> None:
         if self.token:
             self._mutex.release()
 

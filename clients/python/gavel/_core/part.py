@@ -153,7 +153,7 @@ class Part(Committer):
         finally:
             await self.release()
         self._schedule_hooks()
-        return Verdict(encode_votes(scope.id, votes + self._other_votes()))
+        return Verdict(encode_votes(scope.id, votes + self._list_other_votes()))
 
     def _check_response(self, status: int, content_type: str, error: BaseException | None) -> None:
         scope = self.scope

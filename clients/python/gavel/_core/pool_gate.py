@@ -156,7 +156,7 @@ class PoolGate:
     def end_delay(self, user: PoolUser, resource: str) -> None:
         with self._mutex:
             if request := user.requests.get(resource):
-                self._admit(request)
+                self._admit_request(request)
                 self._admit_all()
 
     def connect(self, user: PoolUser, resource: str, limit: PoolLimit) -> None:
@@ -173,7 +173,7 @@ class PoolGate:
             for pool in user.held:
                 pool.record_use(user)
             for request in user.requests.values():
-                self._admit(request)
+                self._admit_request(request)
                 request.pool.requests.pop(request, None)
             self._pools = {key: pool for key, pool in self._pools.items() if pool.requests}
             user.requests, user.held = {}, set()
@@ -185,7 +185,7 @@ class PoolGate:
         pool.limit, pool.requests[request] = limit, None
         return request
 
-    def _admit(self, request: _Request) -> None:
+    def _admit_request(self, request: _Request) -> None:
         if request in self._delayed:
             del self._delayed[request]
             request.state = _State.ADMITTED
@@ -199,7 +199,7 @@ class PoolGate:
         holders: list[_Request] = []
         for request in list(self._delayed):
             if not self._must_delay(request, firsts):
-                self._admit(request)
+                self._admit_request(request)
             elif request.user.held:
                 holders.append(request)
             else:

@@ -25,7 +25,7 @@ def will_retry(error: BaseException | None) -> bool:
 
 
 def retry(attempt: Callable[[], T], retries: int) -> T:
-    for failures in range(_checked(retries)):
+    for failures in range(_validate_retries(retries)):
         token = _has_attempts_left.set(True)
         try:
             return attempt()
@@ -34,12 +34,12 @@ def retry(attempt: Callable[[], T], retries: int) -> T:
                 raise
         finally:
             _has_attempts_left.reset(token)
-        time.sleep(_pause(failures))
+        time.sleep(_choose_pause(failures))
     return attempt()
 
 
 async def retry_async(attempt: Callable[[], Awaitable[T]], retries: int) -> T:
-    for failures in range(_checked(retries)):
+    for failures in range(_validate_retries(retries)):
         token = _has_attempts_left.set(True)
         try:
             return await attempt()
@@ -48,16 +48,16 @@ async def retry_async(attempt: Callable[[], Awaitable[T]], retries: int) -> T:
                 raise
         finally:
             _has_attempts_left.reset(token)
-        await asyncio.sleep(_pause(failures))
+        await asyncio.sleep(_choose_pause(failures))
     return await attempt()
 
 
-def _checked(retries: int) -> int:
+def _validate_retries(retries: int) -> int:
     if retries < 0:
         raise ValueError(f"retries must be at least 0 (got {retries})")
     return retries
 
 
-def _pause(failures: int) -> float:
+def _choose_pause(failures: int) -> float:
     """Pauses are jittered to avoid repeated collisions."""
     return min(_PAUSE * 2.0 ** min(failures, 10), _MAX_PAUSE) * random.uniform(0.5, 1)

@@ -57,7 +57,7 @@ class Transaction:
         self.pending = ()
 
     def __enter__(self) -> Transaction:
-        run_blocking(self._begin(asynchronous=False))
+        run_blocking(self._enter_block(asynchronous=False))
         return self
 
     def __del__(self) -> None:
@@ -82,7 +82,7 @@ class Transaction:
                 self.commit()
             return
         try:
-            committer = self._blocking()
+            committer = self._require_blocking()
             if not committer.active:
                 committer.scope.leave()  # Another thread may have ended the transaction.
                 self._awaits_exit = False
@@ -104,13 +104,13 @@ class Transaction:
                 run_blocking(self._committer.return_leases())
 
     async def __aenter__(self) -> AsyncTransaction:
-        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._options.isolation, self._inner)
+        self._async = AsyncTransaction(await self._enter_block(asynchronous=True), self._options.isolation, self._inner)
         return self._async
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._async._exit(error)
+        await self._async._exit_block(error)
         self.pending = self._async.pending
 
     @overload
@@ -131,8 +131,8 @@ class Transaction:
         Raises TypeError or ValueError, with advice, for an object that cannot join.
         """
         if connection is _REGISTERED:
-            return run_blocking(self._blocking().join_registered(resource))
-        run_blocking(self._blocking().join(resource, connection, bind))
+            return run_blocking(self._require_blocking().join_registered(resource))
+        run_blocking(self._require_blocking().join(resource, connection, bind))
         return connection
 
     def publish(
@@ -149,27 +149,27 @@ class Transaction:
         Messages of a topic with the same key arrive in the order of their commits. Text is sent as UTF-8. Raises
         ValueError for a message that cannot be sent, such as one with a payload of more than 1,000,000 bytes.
         """
-        run_blocking(self._blocking().submit(resource, insert_message(topic, payload, key, headers)))
+        run_blocking(self._require_blocking().submit(resource, insert_message(topic, payload, key, headers)))
 
     def name(self, resource: str) -> str:
         """Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used."""
-        return run_blocking(self._blocking().enlist_manual(resource)).name
+        return run_blocking(self._require_blocking().enlist_manual(resource)).name
 
     def begin_statements(self, resource: str) -> list[str]:
         """Returns statements to run after BEGIN on a connection that cannot join, one at a time, without parameters.
 
         They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
         """
-        statements = run_blocking(self._blocking().enlist_manual(resource))
+        statements = run_blocking(self._require_blocking().enlist_manual(resource))
         return [*statements.modes(), *map(str, statements.set_guard())]
 
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
-        return run_blocking(self._blocking().enlist_manual(resource, preparing=True)).prepare_manually()
+        return run_blocking(self._require_blocking().enlist_manual(resource, preparing=True)).prepare_manually()
 
     def begin_sql(self, resource: str) -> str:
         """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
-        return _mark(run_blocking(self._blocking().enlist_manual(resource)), self._options.isolation)
+        return _build_begin_sql(run_blocking(self._require_blocking().enlist_manual(resource)), self._options.isolation)
 
     def prepare_sql(self, resource: str) -> str:
         """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
@@ -184,7 +184,7 @@ class Transaction:
         if self._inner:
             run_blocking(self._inner.complete(asynchronous=False))
             return
-        committer = self._blocking()
+        committer = self._require_blocking()
         committer.close()
         try:
             run_blocking(committer.commit())
@@ -200,14 +200,14 @@ class Transaction:
         if self._inner:
             self._inner.roll_back(reason)
             return
-        committer = self._blocking()
+        committer = self._require_blocking()
         committer.close()
         self._awaits_exit = current_scope() is committer.scope
         run_blocking(committer.rollback(reason or "the client rolled back"))
         if self._awaits_exit:
             committer.scope.refuse_rest_of_block()
 
-    async def _begin(self, *, asynchronous: bool) -> Committer:
+    async def _enter_block(self, *, asynchronous: bool) -> Committer:
         if self._committer:
             raise RuntimeError("a transaction can be used once: call transaction() for each")
         if outer := find_outer(self._options):
@@ -224,7 +224,7 @@ class Transaction:
             raise
         return committer
 
-    def _blocking(self) -> Committer:
+    def _require_blocking(self) -> Committer:
         if self._committer is None:
             raise RuntimeError(NOT_OPEN)
         if self._committer.scope.asynchronous:
@@ -269,8 +269,8 @@ class AsyncTransaction:
     def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Coroutine[Any, Any, Any]:
         """Is `Transaction.join` for the asyncio connections of psycopg 3, asyncpg and SQLAlchemy, and AsyncSession."""
         if connection is _REGISTERED:
-            return self._track(self._committer.join_registered(resource))
-        attach = self._track(self._committer.join(resource, connection, bind))
+            return self._track_call(self._committer.join_registered(resource))
+        attach = self._track_call(self._committer.join(resource, connection, bind))
 
         async def join() -> Any:
             await attach
@@ -288,7 +288,7 @@ class AsyncTransaction:
         headers: Mapping[str, str] | None = None,
     ) -> Coroutine[Any, Any, None]:
         """Is `Transaction.publish`."""
-        return self._track(self._committer.submit(resource, insert_message(topic, payload, key, headers)))
+        return self._track_call(self._committer.submit(resource, insert_message(topic, payload, key, headers)))
 
     async def name(self, resource: str) -> str:
         """Is `Transaction.name`."""
@@ -305,7 +305,7 @@ class AsyncTransaction:
 
     async def begin_sql(self, resource: str) -> str:
         """Is `Transaction.begin_sql`."""
-        return _mark(await self._committer.enlist_manual(resource), self._isolation)
+        return _build_begin_sql(await self._committer.enlist_manual(resource), self._isolation)
 
     async def prepare_sql(self, resource: str) -> str:
         """Is `Transaction.prepare_sql`."""
@@ -319,7 +319,7 @@ class AsyncTransaction:
             await self._inner.complete(asynchronous=True)
             return
         self._committer.close()
-        await self._finish(self._committer.commit())
+        await self._await_ending(self._committer.commit())
 
     def rollback(self, reason: str = "") -> Coroutine[Any, Any, None]:
         """Is `Transaction.rollback`. The transaction cannot commit after the call, even if that is not awaited."""
@@ -333,17 +333,17 @@ class AsyncTransaction:
                 return
             is_in_block = current_scope() is self._committer.scope
             self._committer.close()
-            await self._finish(self._committer.rollback(reason))
+            await self._await_ending(self._committer.rollback(reason))
             if is_in_block:
                 self._committer.scope.refuse_rest_of_block()
 
         return rollback()
 
-    def _track(self, call: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+    def _track_call(self, call: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
         self._calls.append(call)
         return call
 
-    async def _exit(self, error: BaseException | None) -> None:
+    async def _exit_block(self, error: BaseException | None) -> None:
         committer = self._committer
         if self._inner and error is not None:
             self._inner.end(error)
@@ -353,9 +353,9 @@ class AsyncTransaction:
             await self.commit()
         else:
             committer.close()
-            await self._finish(_roll_back_after(committer, error))
+            await self._await_ending(_roll_back_after(committer, error))
 
-    async def _finish(self, ending: Coroutine[Any, Any, None]) -> None:
+    async def _await_ending(self, ending: Coroutine[Any, Any, None]) -> None:
         scope = self._committer.scope
         try:
             await run_to_end(ending, lambda: scope.fail("its task was cancelled", reason="ROLLED_BACK_BY_CLIENT"))
@@ -395,7 +395,7 @@ def _warn_of_lost_context() -> None:
     )
 
 
-def _mark(statements: Statements, isolation: Isolation | None) -> str:
+def _build_begin_sql(statements: Statements, isolation: Isolation | None) -> str:
     if isolation is not None:
         raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
     return str(statements.mark())

@@ -158,10 +158,10 @@ def _connect_through_gate(database: Any, scope: Scope) -> None:
 
 def watch_statements(connection: Any, **_: object) -> None:
     """Makes a connection of Django admit each statement. It is also a receiver of connection_created."""
-    if _execute in connection.execute_wrappers:
+    if _execute_statement in connection.execute_wrappers:
         return
     # execute_wrapper() removes the last entry at the end of its block.
-    connection.execute_wrappers.insert(0, _execute)
+    connection.execute_wrappers.insert(0, _execute_statement)
     create = connection.create_cursor
 
     def create_cursor(name: str | None = None) -> Any:
@@ -171,7 +171,7 @@ def watch_statements(connection: Any, **_: object) -> None:
     connection.create_cursor = create_cursor
 
 
-def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
+def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     _admit_statement(context["connection"])  # The cursor may be older than the transaction.
     if adapter := get_adapter(context["connection"]):
         adapter.record_statement(sql)

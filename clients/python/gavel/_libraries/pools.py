@@ -67,36 +67,36 @@ class _Pool(Source):
         return PoolLimit(self._pool, self._pool.max_size)
 
     async def acquire(self, timeout: float) -> Any:
-        return self.pinned or await self._take(timeout)
+        return self.pinned or await self._take_connection(timeout)
 
     async def release(self, handle: Any) -> None:
         if handle is not self.pinned:
-            await self._give_back(handle)
+            await self._return_connection(handle)
 
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[Any]:
         async with contextlib.AsyncExitStack() as stack:
-            connection = await self._take(_POOL_TIMEOUT)
-            stack.push_async_callback(self._give_back, connection)
+            connection = await self._take_connection(_POOL_TIMEOUT)
+            stack.push_async_callback(self._return_connection, connection)
             await self._begin_fixture(connection, stack)
             yield connection
 
-    async def _take(self, timeout: float) -> Any:
+    async def _take_connection(self, timeout: float) -> Any:
         return self._get(min(timeout, self._pool.timeout))
 
-    async def _give_back(self, connection: Any) -> None:
+    async def _return_connection(self, connection: Any) -> None:
         self._put(connection)
 
     async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
         stack.enter_context(connection.transaction(force_rollback=True))
 
     def _get_watched(self, *args: Any, **kwargs: Any) -> Any:
-        return self._watch(self._get(*args, **kwargs))
+        return self._watch_connection(self._get(*args, **kwargs))
 
     async def _get_watched_async(self, *args: Any, **kwargs: Any) -> Any:
-        return self._watch(await self._get(*args, **kwargs))
+        return self._watch_connection(await self._get(*args, **kwargs))
 
-    def _watch(self, connection: Any) -> Any:
+    def _watch_connection(self, connection: Any) -> Any:
         if not getattr(connection, "closed", False):  # psycopg2 lends closed connections too.
             unjoined_checks[find_driver(connection).key] = self.check_unjoined
         return connection
@@ -112,10 +112,10 @@ class _Pool(Source):
 class _AsyncPsycopgPool(_Pool):
     asynchronous = True
 
-    async def _take(self, timeout: float) -> Any:
+    async def _take_connection(self, timeout: float) -> Any:
         return await self._get(min(timeout, self._pool.timeout))
 
-    async def _give_back(self, connection: Any) -> None:
+    async def _return_connection(self, connection: Any) -> None:
         await self._put(connection)
 
     async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
@@ -126,7 +126,7 @@ class _Psycopg2Pool(_Pool):
     def get_limit(self) -> None:
         """An exhausted pool of psycopg2 raises an error, and never waits."""
 
-    async def _take(self, timeout: float) -> Any:
+    async def _take_connection(self, timeout: float) -> Any:
         return self._get()
 
     async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
@@ -142,10 +142,10 @@ class _AsyncpgPool(_Pool):
     def get_limit(self) -> PoolLimit:
         return PoolLimit(self._pool, self._pool.get_max_size())
 
-    async def _take(self, timeout: float) -> Any:
+    async def _take_connection(self, timeout: float) -> Any:
         return await self._get(timeout)
 
-    async def _give_back(self, connection: Any) -> None:
+    async def _return_connection(self, connection: Any) -> None:
         await self._put(connection, timeout=_POOL_TIMEOUT)
 
     async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:

@@ -154,11 +154,11 @@ class Psycopg2Driver(Driver):
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         if not should_pause:
-            return await self._prepare(request)
+            return await self._send_prepare(request)
         # The library cannot send a statement without waiting for its result.
         future: Future[PrepareResult] | None = None
         try:
-            future = run_in_thread(run_blocking, self._prepare(request))
+            future = run_in_thread(run_blocking, self._send_prepare(request))
             await pause()
             return future.result()
         finally:
@@ -166,7 +166,7 @@ class Psycopg2Driver(Driver):
                 self.disconnect()
                 self.close()
 
-    async def _prepare(self, request: PrepareRequest) -> PrepareResult:
+    async def _send_prepare(self, request: PrepareRequest) -> PrepareResult:
         statements = [*request.setup, save_check(request), _SEND_SEPARATOR, CLOSE_GUARD, request.statement, READ_RESULT]
         notices: list[str] = []
         before, self._connection.notices = self._connection.notices, notices

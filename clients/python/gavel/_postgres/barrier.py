@@ -89,7 +89,7 @@ class Barrier:
         try:
             await self._scope.call(self._await_commits)
         except CallError as failure:
-            raise self._fail(failure) from failure.__cause__
+            raise self._fail_transaction(failure) from failure.__cause__
         self._scope.check()
         with self._mutex:
             self._passed_at = max(self._passed_at, progress)
@@ -106,7 +106,7 @@ class Barrier:
         request = {"transactionId": scope.id, "branch": self._statements.number}
         scope.coordinators.call("AwaitCommits", request, Timeouts(_ATTEMPT, limit, limit, scope.deadline))
 
-    def _fail(self, failure: CallError) -> Error:
+    def _fail_transaction(self, failure: CallError) -> Error:
         if self._scope.has_failed():
             return self._scope.error()
         why = str(failure).rstrip(".")

@@ -155,7 +155,7 @@ class Guard(Claim, abc.ABC):
     ) -> T:
         """Makes a call of the program."""
         with self._mutex:
-            self._admit(kind)
+            self._admit_call(kind)
             thread = self._count_start()
         try:
             try:
@@ -271,7 +271,7 @@ class Guard(Claim, abc.ABC):
         """
         return self.scope.asynchronous or thread != threading.get_ident()
 
-    def _admit(self, kind: Kind) -> None:
+    def _admit_call(self, kind: Kind) -> None:
         if not self.scope.open:
             raise self.scope.late_error()
         if not self._running:

@@ -83,14 +83,14 @@ class _Watchdog:
         with self._mutex:
             self._guards[guard] = contextvars.copy_context()
             if not self._running:
-                threading.Thread(target=self._run, name="gavel-watchdog", daemon=True).start()
+                threading.Thread(target=self._watch_guards, name="gavel-watchdog", daemon=True).start()
                 self._running = True
 
     def remove(self, guard: Guard) -> None:
         with self._mutex:
             self._guards.pop(guard, None)
 
-    def _run(self) -> None:
+    def _watch_guards(self) -> None:
         waits: dict[Guard, _Wait] = {}
         running = True
         while running:

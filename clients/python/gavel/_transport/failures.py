@@ -95,7 +95,7 @@ class FailureReporter:
         if time.monotonic() - self._last_failure < _RECOVERY_PERIOD:
             with self._mutex:
                 self._local_commits += 1
-                self._schedule()
+                self._schedule_report()
 
     def record(self, failure: Failure, *, has_id: bool) -> None:
         reset_if_forked()
@@ -105,7 +105,7 @@ class FailureReporter:
                 entry = self._batch.setdefault(failure, {**failure._asdict(), "count": 0, "begun": 0})
                 entry["count"] += 1
                 entry["begun"] += has_id
-            self._schedule()
+            self._schedule_report()
 
     def close(self) -> None:
         reset_if_forked()
@@ -116,7 +116,7 @@ class FailureReporter:
             thread.join(_CLOSE_TIMEOUT)
         self._closing.clear()  # A closed client can be used again.
 
-    def _schedule(self) -> None:
+    def _schedule_report(self) -> None:
         self._context = copy_context()
         if self._thread and self._thread.is_alive():
             return

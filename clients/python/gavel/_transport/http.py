@@ -127,7 +127,7 @@ class Endpoint:
             f"POST {self._prefix}{path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Type: application/json\r\n"
             f"Content-Length: {len(body)}\r\n{headers}\r\n{body}"
         ).encode("ascii")
-        sock, is_reusable = self._take_idle() or self._connect(), False
+        sock, is_reusable = self._take_idle() or self._open_socket(), False
         try:
             attempt.set_socket(sock)
             if sock.gettimeout() != timeout:
@@ -153,7 +153,7 @@ class Endpoint:
         while sock := self._take_idle():
             sock.close()
 
-    def _connect(self) -> socket.socket:
+    def _open_socket(self) -> socket.socket:
         try:
             sock = socket.create_connection(self._address, _CONNECT_TIMEOUT)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

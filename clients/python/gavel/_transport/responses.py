@@ -28,8 +28,8 @@ class CallError(Exception):
     ) -> None:
         super().__init__(message)
         self.code = code
-        self.reason: str = _get(info, "reason", str)
-        self.metadata: Mapping[str, str] = _get(info, "metadata", dict)
+        self.reason: str = _get_field(info, "reason", str)
+        self.metadata: Mapping[str, str] = _get_field(info, "metadata", dict)
         #: The error is the outcome of the transaction.
         self.is_outcome = (code == "aborted" and self.reason != "") or self.reason == "HEURISTIC_OUTCOME"
         #: The same call cannot succeed. A coordinator that has lost its log only sends its clients to the next one.
@@ -59,15 +59,17 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
         raise CallError(f"{url} does not have {method}", code="unimplemented")
     if not isinstance(response, dict) or (status == 200 and not is_valid(method, response)):
         raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does")
-    infos = (d for d in _get(response, "details", list) if _get(d, "type", str) == "google.rpc.ErrorInfo")
-    info = _get(next(infos, None), "debug", dict)
-    named = _get(response.get("transaction"), "transactionId", str) or _get(info.get("metadata"), "transaction_id", str)
+    infos = (d for d in _get_field(response, "details", list) if _get_field(d, "type", str) == "google.rpc.ErrorInfo")
+    info = _get_field(next(infos, None), "debug", dict)
+    named = _get_field(response.get("transaction"), "transactionId", str) or _get_field(
+        info.get("metadata"), "transaction_id", str
+    )
     if method == "CommitTransaction" and named not in ("", id):
         raise CallError(f"{url} answered about another transaction")
     if status == 200:
         return response
-    message = _get(response, "message", str) or f"{url} answered HTTP {status}"
-    raise CallError(message, code=_get(response, "code", str), info=info)
+    message = _get_field(response, "message", str) or f"{url} answered HTTP {status}"
+    raise CallError(message, code=_get_field(response, "code", str), info=info)
 
 
 def is_valid(method: str, response: object) -> bool:
@@ -78,14 +80,16 @@ def is_valid(method: str, response: object) -> bool:
         return False
 
 
-def _get(message: object, field: str, kind: type) -> Any:
+def _get_field(message: object, field: str, kind: type) -> Any:
     """Returns a field, or the empty value of `kind` if the field is missing or has another type."""
     value = message.get(field) if isinstance(message, dict) else None
     return value if isinstance(value, kind) else kind()
 
 
 def _are_branches(branches: Any) -> bool:
-    return all(b["branch"] > 0 and _get(b, "resource", str) and _get(b, "preparedName", str) for b in branches)
+    return all(
+        b["branch"] > 0 and _get_field(b, "resource", str) and _get_field(b, "preparedName", str) for b in branches
+    )
 
 
 def _is_begun(response: Any) -> bool:

@@ -45,15 +45,17 @@ class TransactionService:
         # A silent coordinator must leave time for the others.
         count = len(self.coordinators.endpoints)
         attempt = max(self.connect_timeout / count, _MIN_BEGIN_TIMEOUT) if count > 1 else self.connect_timeout + _MARGIN
-        return self._call("BeginTransaction", request.encode(), attempt, HAS_WORK if has_work else "")
+        return self._call_with_retries("BeginTransaction", request.encode(), attempt, HAS_WORK if has_work else "")
 
     def enlist(self, id: str, request: Mapping[str, Any], has_work: bool) -> dict[str, Any]:
         headers = HAS_WORK if has_work else ""
-        return self._call("EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers)
+        return self._call_with_retries(
+            "EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers
+        )
 
     def announce_calls(self, id: str) -> None:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""
-        self._call("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
+        self._call_with_retries("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
 
     def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool) -> tuple[str, ...]:
         """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
@@ -71,7 +73,7 @@ class TransactionService:
             if failure.is_outcome:
                 _raise_outcome(failure)
             if not failure.is_final:
-                raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
+                raise _create_in_doubt(id, str(failure), failure.reason) from failure.__cause__
         else:
             self._last_commit_duration = time.monotonic() - sent_at
             if prefetch and is_valid("BeginTransaction", response.get("next")):
@@ -130,7 +132,7 @@ class TransactionService:
                     key=key, reason=failure.reason,
                 ) from failure.__cause__  # fmt: skip
             earlier = "; an earlier call with this key may have committed" if given else ""
-            raise _refused(failure, earlier) from failure.__cause__
+            raise _create_refused(failure, earlier) from failure.__cause__
 
     def wait(self, id: str, patience: float | None, *, until_applied: bool = False) -> None:
         """`until_applied` also waits, while the patience lasts, until all databases have applied a commit."""
@@ -144,8 +146,8 @@ class TransactionService:
                 )
             except CallError as failure:
                 if failure.code == "invalid_argument":
-                    raise _refused(failure, "") from failure.__cause__
-                raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
+                    raise _create_refused(failure, "") from failure.__cause__
+                raise _create_in_doubt(id, str(failure), failure.reason) from failure.__cause__
             transaction = answer.get("transaction", {})
             outcome = transaction.get("outcome", "OUTCOME_UNKNOWN").replace("OUTCOME_", "")
             is_last = time.monotonic() + pause > end
@@ -155,11 +157,13 @@ class TransactionService:
             if outcome == "ROLLED_BACK" or outcome.startswith("HEURISTIC"):
                 _raise_stored_outcome(id, outcome, transaction)
             if outcome == "FORGOTTEN" or is_last:
-                raise _in_doubt(id, f"the coordinator answered {outcome}", outcome)
+                raise _create_in_doubt(id, f"the coordinator answered {outcome}", outcome)
             time.sleep(pause)
             pause = min(pause * 1.6, 1.0)
 
-    def _call(self, method: str, request: Mapping[str, Any], attempt: float, headers: str = "") -> dict[str, Any]:
+    def _call_with_retries(
+        self, method: str, request: Mapping[str, Any], attempt: float, headers: str = ""
+    ) -> dict[str, Any]:
         """Makes a call that may be retried, and decides nothing."""
         timeouts = Timeouts(attempt, self.connect_timeout, self.connect_timeout)
         try:
@@ -167,20 +171,20 @@ class TransactionService:
         except CallError as failure:
             if failure.is_outcome:
                 _raise_outcome(failure)
-            raise _refused(failure, "") from failure.__cause__
+            raise _create_refused(failure, "") from failure.__cause__
 
 
 def _has_prepared_branch(votes: list[Vote]) -> bool:
     return any(vote["vote"] == "VOTE_YES" for vote in votes)
 
 
-def _refused(failure: CallError, more: str) -> Refused:
+def _create_refused(failure: CallError, more: str) -> Refused:
     text = str(failure).rstrip(".")
     text = text if failure.reason else f"{text}; nothing was changed"
     return Refused(text + more, reason=failure.reason, retryable=not failure.is_final)
 
 
-def _in_doubt(id: str, why: str, reason: str) -> InDoubt:
+def _create_in_doubt(id: str, why: str, reason: str) -> InDoubt:
     return InDoubt(
         f"the outcome of transaction {id} is unknown, and it may have committed: {why}", id=id, reason=reason
     )

@@ -117,7 +117,7 @@ class Atomic:
         @functools.wraps(function)
         def decorated(*args: Any, **kwargs: Any) -> Any:
             def attempt() -> Any:
-                with self._open():
+                with self._open_block():
                     return function(*args, **kwargs)
 
             # Only the outermost block can do the whole transaction again.
@@ -129,7 +129,7 @@ class Atomic:
     def __enter__(self) -> Transaction:
         if self._retries:
             raise TypeError("a block cannot be repeated: use atomic(…, retries=N) as a decorator")
-        block = self._open()
+        block = self._open_block()
         tx = block.__enter__()
         vars(self._thread).setdefault("blocks", []).append(block)
         return tx
@@ -139,7 +139,7 @@ class Atomic:
     ) -> None:
         self._thread.blocks.pop().__exit__(kind, error, trace)
 
-    def _open(self) -> contextlib.AbstractContextManager[Transaction]:
+    def _open_block(self) -> contextlib.AbstractContextManager[Transaction]:
         # A decorator is created at import time, which may be before the registration.
         client = self._client or get_client()
         databases = [connections[alias] for alias in self._aliases or list_aliases(client._registry)]
@@ -168,7 +168,7 @@ class Atomic:
         tx = client.transaction(*resources, separate=self._separate, **self._options)
         try:
             with tx:
-                scope = tx._blocking().scope
+                scope = tx._require_blocking().scope
                 for database in databases:
                     adapter = enter_database(database, scope)
                     adapter.transaction = None if scope.policy.is_ambient else tx
@@ -188,7 +188,7 @@ class Atomic:
     @contextlib.contextmanager
     def _open_inner(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
         with client.transaction(**self._options) as tx:  # It checks the options against the outermost block.
-            scope = tx._blocking().scope
+            scope = tx._require_blocking().scope
             for database in databases:
                 enter_database(database, scope)
         with Savepoints(scope, savepoint=self._savepoint):

@@ -56,7 +56,7 @@ class AtomicRequestsMiddleware:
         def atomic_view(*args: Any, **kwargs: Any) -> Any:
             # In a called service, a savepoint would hide the view's rollback from the caller.
             with Atomic(aliases, self._client, {"timeout": self.timeout}, savepoint=False) as tx:
-                exempt_aliases[tx._blocking().scope] = exempt
+                exempt_aliases[tx._require_blocking().scope] = exempt
                 return view(*args, **kwargs)
 
         vars(atomic_view)["_non_atomic_requests"] = {*exempt, *aliases}

@@ -74,7 +74,7 @@ class PsycopgDriver(Driver):
     async def begin(self) -> list[str]:
         if self.asynchronous:
             self._loop = asyncio.get_running_loop()
-        return [self._begin_command()] if self.status() is Status.IDLE else []
+        return [self._build_begin()] if self.status() is Status.IDLE else []
 
     @contextlib.asynccontextmanager
     async def interpose(self) -> AsyncIterator[None]:
@@ -82,7 +82,7 @@ class PsycopgDriver(Driver):
         if not connection.pgconn.pipeline_status:
             yield
             return
-        await self._wait(connection._pipeline._sync_gen())
+        await self._run_operation(connection._pipeline._sync_gen())
         connection.pgconn.exit_pipeline_mode()
         try:
             yield
@@ -91,10 +91,10 @@ class PsycopgDriver(Driver):
                 connection.pgconn.enter_pipeline_mode()
 
     async def execute(self, statements: Sequence[str]) -> str:
-        return str(((await self._query(statements))[-1].command_status or b"").decode())
+        return str(((await self._send_query(statements))[-1].command_status or b"").decode())
 
     async def fetch(self, statements: Sequence[str]) -> Row:
-        return _read_row((await self._query(statements))[-1])
+        return _read_row((await self._send_query(statements))[-1])
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
         # A plan that the program has deallocated unseen is noticed here, where the branch can still begin again.
@@ -103,12 +103,12 @@ class PsycopgDriver(Driver):
                 await self._prepare_plans(due)
             opening = self._plans.rewrite(statements[-1])
             try:
-                results = await self._query([*statements[:-1], opening])
+                results = await self._send_query([*statements[:-1], opening])
                 self._has_plans = opening is not statements[-1]
                 return not results[-1].get_value(0, 0).startswith(b"read ")
             except errors.InvalidSqlStatementName:
                 self._plans.disable()
-                await self._query(["ROLLBACK"])
+                await self._send_query(["ROLLBACK"])
         return await super().set_guard(statements)
 
     async def _prepare_plans(self, templates: dict[str, str]) -> None:
@@ -116,7 +116,7 @@ class PsycopgDriver(Driver):
         if await self.fetch(["SELECT pg_catalog.pg_backend_pid()"]) != [str(self._connection.pgconn.backend_pid)]:
             self._plans.disable()
             return
-        await self._query([f"PREPARE {name} AS {template}" for name, template in templates.items()])
+        await self._send_query([f"PREPARE {name} AS {template}" for name, template in templates.items()])
         self._plans.add(templates)
 
     async def submit(self, statement: str) -> None:
@@ -133,7 +133,7 @@ class PsycopgDriver(Driver):
 
         self._connection.add_notice_handler(collect)
         try:
-            await self._query([*statements, "COMMIT"])
+            await self._send_query([*statements, "COMMIT"])
         finally:
             self._connection.remove_notice_handler(collect)
         if warnings:
@@ -152,7 +152,7 @@ class PsycopgDriver(Driver):
             statements = list(map(self._plans.rewrite, statements))
         self._connection.add_notice_handler(collect)
         try:
-            results = await self._query(statements, should_pause=should_pause)
+            results = await self._send_query(statements, should_pause=should_pause)
         finally:
             self._connection.remove_notice_handler(collect)
         return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings)
@@ -165,12 +165,12 @@ class PsycopgDriver(Driver):
         # The guard may have refused the end of an inner block, and the library rolls back only outside of all blocks.
         depth, connection._num_transactions = min(self._depth, connection._num_transactions), 0
         try:
-            await self._wait(connection._rollback_gen())
+            await self._run_operation(connection._rollback_gen())
         finally:
             connection._num_transactions = depth
         if depth:
             # The rest of the enclosing block must not run in autocommit mode.
-            await self.execute([self._begin_command()])
+            await self.execute([self._build_begin()])
 
     def native_error(self, aborted: Aborted) -> Exception:
         if isinstance(aborted.__cause__, Error):
@@ -196,14 +196,14 @@ class PsycopgDriver(Driver):
         # A pool may have made close() return the connection to it.
         self._connection.pgconn.finish()
 
-    def _begin_command(self) -> str:
+    def _build_begin(self) -> str:
         return str(self._connection._get_tx_start_command().decode())
 
-    async def _wait(self, operation: Generator[Any, Any, Any]) -> Any:
+    async def _run_operation(self, operation: Generator[Any, Any, Any]) -> Any:
         result = type(self._connection).wait(self._connection, operation)  # It bypasses the guard.
         return await result if self.asynchronous else result
 
-    async def _query(self, statements: Sequence[str], *, should_pause: bool = False) -> Any:
+    async def _send_query(self, statements: Sequence[str], *, should_pause: bool = False) -> Any:
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
@@ -211,7 +211,7 @@ class PsycopgDriver(Driver):
         pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
         if should_pause:
             await pause()
-        results = await self._wait(generators.execute(pgconn))
+        results = await self._run_operation(generators.execute(pgconn))
         for result in results:
             if result.status == _FATAL_ERROR:
                 raise errors.error_from_result(result, encoding=self._connection.info.encoding)
@@ -230,7 +230,7 @@ class _Wait:
         self._connection = weakref.ref(connection)
         self.plans = PlanCache(connection)
 
-    async def _intercept(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
+    async def _intercept_operation(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
         connection: Any = self._connection()
 
         async def send() -> Any:
@@ -295,9 +295,9 @@ def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
 
 class _BlockingWait(_Wait):
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return run_blocking(self._intercept(*args, **kwargs))
+        return run_blocking(self._intercept_operation(*args, **kwargs))
 
 
 class _AsyncWait(_Wait):
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return self._intercept(*args, **kwargs)
+        return self._intercept_operation(*args, **kwargs)

@@ -72,16 +72,16 @@ class _Adapter(Adapter):
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         if not scope.policy.aligns_library_events:
-            return await self._run(self._attach, resource, bind)
+            return await self._call_library(self._create_branch, resource, bind)
         token = _attaching.set(self)
         try:
             with self._muted_events, detached():
-                return await self._run(self._attach, resource, bind)
+                return await self._call_library(self._create_branch, resource, bind)
         finally:
             _attaching.reset(token)
 
     @abc.abstractmethod
-    def _attach(self, resource: str, bind: Any) -> Branch: ...
+    def _create_branch(self, resource: str, bind: Any) -> Branch: ...
 
     def defer_listeners(self, target: Any, name: str) -> None:
         """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
@@ -91,7 +91,7 @@ class _Adapter(Adapter):
 
     async def after_begin(self) -> None:
         while self._deferred_events:
-            await self._run(self._deferred_events.pop(0))
+            await self._call_library(self._deferred_events.pop(0))
 
     def native_error(self, aborted: Aborted) -> Exception | None:
         if isinstance(aborted.__cause__, exc.SQLAlchemyError):
@@ -104,7 +104,7 @@ class _Adapter(Adapter):
 
     async def before_prepare(self) -> None:
         for link in self._links:
-            await self._run(link.announce_commit)
+            await self._call_library(link.announce_commit)
         if self._scope.policy.is_ambient:
             self._check_nothing_unsent()
 
@@ -129,16 +129,16 @@ class _Adapter(Adapter):
             self._claim.release()
         try:
             for link in self._links:
-                await self._run(link.release)
+                await self._call_library(link.release)
         finally:
             if not committed and self._scope.may_have_committed and self._scope.policy.aligns_library_events:
                 with self._skip_calls("_rollback_impl"):
-                    await self._run(self._forget)
+                    await self._call_library(self._forget_transaction)
             elif not committed and not self._is_left_to_outer_block():
                 with own_rollback():
-                    await self._run(self._roll_back)
+                    await self._call_library(self._roll_back)
             if self._must_close:
-                await self._run(self._target.close)
+                await self._call_library(self._target.close)
 
     def _is_left_to_outer_block(self) -> bool:
         if not self._links:
@@ -148,7 +148,7 @@ class _Adapter(Adapter):
     async def after_commit(self) -> None:
         try:
             with self._skip_calls("_commit_impl"):
-                await self._run(self._commit)
+                await self._call_library(self._commit_transaction)
         finally:
             self._watch_outer_blocks()
 
@@ -171,7 +171,9 @@ class _Adapter(Adapter):
                 stack.callback(delattr, link.connection, method)
             yield
 
-    def _link(self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None) -> Branch:
+    def _link_connection(
+        self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None
+    ) -> Branch:
         link = _Link(connection, self._scope, resource)
         link.branch.is_enclosed, link.outer_transaction = is_enclosed, outer_transaction
         has_outer_block = self._outer_block is not None or outer_transaction is not None
@@ -184,16 +186,16 @@ class _Adapter(Adapter):
         raise ValueError(OUTER_BLOCK)
 
     @abc.abstractmethod
-    def _commit(self) -> None: ...
+    def _commit_transaction(self) -> None: ...
 
     @abc.abstractmethod
     def _roll_back(self) -> None: ...
 
-    def _forget(self) -> None:
+    def _forget_transaction(self) -> None:
         """Ends the library's transaction without an event, because the outcome is unknown."""
         self._target.get_transaction().close()
 
-    async def _run(self, function: Callable[..., T], *args: Any) -> T:
+    async def _call_library(self, function: Callable[..., T], *args: Any) -> T:
         """Calls the library's blocking API."""
         return await util.greenlet_spawn(function, *args) if self._scope.asynchronous else function(*args)
 
@@ -205,11 +207,11 @@ class ConnectionAdapter(_Adapter):
         if self._target is None:
             raise ValueError("the connection is not started: write `async with engine.connect() as connection`")
         check_bind_type(self._target)
-        _screen(self._target, "commit", "rollback")
+        _screen_methods(self._target, "commit", "rollback")
         self._is_enclosed = scope.is_test_mode and self._target.in_transaction()
         self._savepoint: Any = None
 
-    def _attach(self, resource: str, bind: Any) -> Branch:
+    def _create_branch(self, resource: str, bind: Any) -> Branch:
         connection = self._target
         if self._is_enclosed:
             self._savepoint = connection.begin_nested()
@@ -222,12 +224,12 @@ class ConnectionAdapter(_Adapter):
             self._outer_block = find_outermost_block(connection)
         else:  # A bare begin() looks like the automatic begin before a statement.
             self._scope.policy.note_takeover()
-        return self._link(connection, resource, is_enclosed=self._is_enclosed)
+        return self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
 
     def _get_transaction(self) -> Any:
         return self._savepoint if self._is_enclosed else self._target.get_transaction()
 
-    def _commit(self) -> None:
+    def _commit_transaction(self) -> None:
         self._get_transaction().commit()
 
     def _roll_back(self) -> None:
@@ -244,14 +246,14 @@ class _SessionAdapter(_Adapter):
         require_attributes("SQLAlchemy", session, "_is_clean")
         if scope.has_retries and not session._is_clean():
             raise ValueError(EARLIER_CHANGES)
-        if _screen(session, "commit", "rollback", "flush", "get_bind"):
+        if _screen_methods(session, "commit", "rollback", "flush", "get_bind"):
             event.listen(session, "after_begin", _check_bind)
         self._joining = False
         self._transaction: Any = None
         # In a called service: the handler's block has ended, and has left no unsent changes.
         self._is_flushed = False
 
-    def _attach(self, resource: str, bind: Any) -> Branch:
+    def _create_branch(self, resource: str, bind: Any) -> Branch:
         session = self._target
         bind = getattr(bind, "sync_connection", None) or getattr(bind, "sync_engine", bind)
         if not isinstance(bind, (Engine, Connection)):
@@ -286,14 +288,14 @@ class _SessionAdapter(_Adapter):
         if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
             connection.exec_driver_sql("SHOW transaction_isolation")
         self._transaction = self._transaction or session.get_transaction()
-        return self._link(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
+        return self._link_connection(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
 
     def has_outcome_hooks(self) -> bool:
         return bool(self._target.dispatch.after_commit or self._target.dispatch.after_rollback)
 
     async def after_remote_outcome(self, committed: bool) -> None:
         events = self._target.dispatch
-        await self._run(events.after_commit if committed else events.after_rollback, self._target)
+        await self._call_library(events.after_commit if committed else events.after_rollback, self._target)
 
     def check_bind(self, connection: Any) -> None:
         if not self._joining and all(link.connection is not connection for link in self._links):
@@ -304,7 +306,7 @@ class _SessionAdapter(_Adapter):
         session = self._target
         for link in self._links:
             if link.branch is branch and session.in_nested_transaction():
-                await self._run(partial(session.connection, bind_arguments={"bind": link.connection}))
+                await self._call_library(partial(session.connection, bind_arguments={"bind": link.connection}))
 
     def defer_close(self) -> None:
         super().defer_close()
@@ -316,13 +318,13 @@ class _SessionAdapter(_Adapter):
     async def before_commit(self) -> None:
         session = self._target
         while session.in_nested_transaction():
-            await self._run(session.get_nested_transaction().commit)
-        await self._run(session.dispatch.before_commit, session)
+            await self._call_library(session.get_nested_transaction().commit)
+        await self._call_library(session.dispatch.before_commit, session)
 
     async def flush(self) -> bool:
         if self._target._is_clean():
             return False
-        await self._run(self._target.flush)
+        await self._call_library(self._target.flush)
         return True
 
     async def before_prepare(self) -> None:
@@ -340,7 +342,7 @@ class _SessionAdapter(_Adapter):
             self._target.get_transaction()._state = session_module.PREPARED
         await super().release(committed)
 
-    def _commit(self) -> None:
+    def _commit_transaction(self) -> None:
         transaction = self._target.get_transaction()
         try:
             transaction.commit()
@@ -355,8 +357,8 @@ class _SessionAdapter(_Adapter):
     def _roll_back(self) -> None:
         self._target.rollback()
 
-    def _forget(self) -> None:
-        super()._forget()
+    def _forget_transaction(self) -> None:
+        super()._forget_transaction()
         if self._target.expire_on_commit or not self._scope.is_part:
             self._target.expire_all()
 
@@ -534,7 +536,7 @@ def _check_bind(session: Any, _: object, connection: Any) -> None:
         claim.adapter.check_bind(connection)
 
 
-def _screen(target: Any, *methods: str) -> bool:
+def _screen_methods(target: Any, *methods: str) -> bool:
     """Has methods of a connection or session check whose call it is. Reports whether this is the first time.
 
     The driver's guard would be too late. A session takes any connection of its pool, and an error from below changes

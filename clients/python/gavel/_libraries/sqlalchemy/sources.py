@@ -48,23 +48,23 @@ class EngineSource(Source):
         return None if self.factory else get_pool_limit(self._engine)  # A session connects during its join.
 
     async def acquire(self, timeout: float) -> Any:
-        return self.pinned or await self._resolve(self._engine.connect())
+        return self.pinned or await self._await_result(self._engine.connect())
 
     async def release(self, handle: Any) -> None:
         if handle is not self.pinned:
-            await self._resolve(handle.close())
+            await self._await_result(handle.close())
 
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[Any]:
         require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
-        connection = await self._resolve(self._engine.connect())
+        connection = await self._await_result(self._engine.connect())
         try:
-            await self._resolve(connection.begin())
+            await self._await_result(connection.begin())
             yield connection
         finally:
-            await self._resolve(connection.close())
+            await self._await_result(connection.close())
 
-    async def _resolve(self, result: Any) -> Any:
+    async def _await_result(self, result: Any) -> Any:
         return await result if self.asynchronous else result
 
     def _check_statement(self, connection: Any, *_: object) -> None:
@@ -145,7 +145,7 @@ class SessionSource(EngineSource):
 
     async def _remove_scoped_session(self) -> None:
         if self._is_scoped:
-            await self._resolve(self.factory.remove())
+            await self._await_result(self.factory.remove())
 
 
 def _unwatch_driver(*args: Any) -> None:
