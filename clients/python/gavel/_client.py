@@ -37,7 +37,7 @@ class Client:
 
     Args:
         url: The HTTP address of the coordinator, or those of all of them. Defaults to the variable GAVEL_URL, with
-            commas between addresses, and then to http://127.0.0.1:7441.
+            commas between addresses, and then to http://127.0.0.1:7441. A `user:password@` is ignored.
         tls: A directory with ca.pem, cert.pem and key.pem, from `gavel init certs`, or an SSLContext. With a token,
             ca.pem is enough. Defaults to the variable GAVEL_TLS. Without either, https uses the authorities of the
             system. The files of a directory are reloaded when they change.

@@ -39,6 +39,7 @@ class Coordinator:
         self.answers = list(answers)
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.tokens: list[str | None] = []
+        self.hosts: list[str | None] = []
         self.next_begins: list[str | None] = []
         #: Runs before each answer, with the name of the method.
         self.on_call: Callable[[str], object] = lambda _: None
@@ -51,6 +52,7 @@ class Coordinator:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 outer.calls.append((self.path.rsplit("/", 1)[1], body))
                 outer.tokens.append(self.headers["Authorization"])
+                outer.hosts.append(self.headers["Host"])
                 outer.next_begins.append(self.headers["Gavel-Next-Begin"])
                 outer.on_call(outer.calls[-1][0])
                 status, answer = outer.answers.pop(0) if len(outer.answers) > 1 else outer.answers[0]

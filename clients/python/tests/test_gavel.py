@@ -410,6 +410,22 @@ class TestPrefetch(unittest.TestCase):
         self.assertEqual(c.calls[-1][1], {"transactionId": ID, "unused": True})
 
 
+class TestLoginInURL(unittest.TestCase):
+    def test_login_is_neither_sent_nor_shown(self) -> None:
+        with Coordinator(LOST) as c, self.assertRaises(gavel.InDoubt) as caught:
+            gavel.Client(c.url.replace("//", "//alice:se@cret@")).wait(ID, patience=0)
+        self.assertIn(c.url, str(caught.exception))
+        with Coordinator(COMMITTED) as c, gavel.Client(c.url.replace("//", "//alice:se@cret@")) as client:
+            client.wait(ID)
+        self.assertEqual((c.hosts, c.tokens), ([c.url.removeprefix("http://")], [None]))
+
+    def test_invalid_url_is_shown_without_its_login(self) -> None:
+        for login in "a:secret", "ftp://a:secret", "http://a:secret", "https://a:secret/1", "https://a:secret,1":
+            with self.subTest(login), self.assertRaisesRegex(ValueError, "url must") as caught:
+                gavel.Client(f"{login}@host", tls="certs")
+            self.assertNotIn("secret", str(caught.exception))
+
+
 class TestPackage(unittest.TestCase):
     def test_sql_arguments_match_the_common_vectors(self) -> None:
         vectors = json.loads((Path(__file__).resolve().parents[2] / "testdata" / "branch_sql.json").read_bytes())

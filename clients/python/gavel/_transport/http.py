@@ -13,7 +13,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
-from urllib.parse import quote, urlsplit
+from urllib.parse import SplitResult, quote, urlsplit
 
 from .credentials import TLS, Certificates
 from .responses import CallError
@@ -100,12 +100,10 @@ class Endpoint:
     """The address of a coordinator, with a pool of idle connections. Threads may share it."""
 
     def __init__(self, url: str, tls: TLS | None) -> None:
-        parts = urlsplit(url)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"url must be like https://HOST:PORT (got {url!r})")
+        parts = _parse_url(url)
+        self.url = parts.geturl()
         if tls and parts.scheme != "https":
-            raise ValueError(f"url must begin with https:// if tls is set (got {url!r})")
-        self.url = url
+            raise ValueError(f"url must begin with https:// if tls is set (got {self.url!r})")
         self._certificates = Certificates(tls) if parts.scheme == "https" else None
         self._address = parts.hostname, parts.port or (443 if self._certificates else 80)
         self._host = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
@@ -177,6 +175,18 @@ class Endpoint:
             if not is_outdated and not _is_readable(sock):
                 return sock
             sock.close()
+
+
+def _parse_url(url: str) -> SplitResult:
+    """Drops `user:password@`, which a coordinator does not use."""
+    # The errors of urllib quote the URL, and any part of an invalid URL may belong to a password.
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(url)
+        _ = parts.port  # It raises if the port is invalid.
+        if parts.scheme in ("http", "https") and parts.hostname:
+            return parts._replace(netloc=parts.netloc.rpartition("@")[2])
+    shown = re.sub(r":(?!//|\d+$).*", ":…", url.rpartition("@")[2], flags=re.S)
+    raise ValueError(f"url must be like https://HOST:PORT (got {shown!r})")
 
 
 def _shut_down(sock: socket.socket) -> None:
