@@ -276,7 +276,7 @@ var pythonMutants = []mutant{
 		old:  ". {_PREPARE_CURES}",
 		new:  "",
 		says: "names no cure"},
-	{behaviour: "old-library", library: "psycopg", file: "gavel/_postgres/driver.py",
+	{behaviour: "old-library", library: "psycopg", file: "gavel/_libraries/compatibility.py",
 		old:  "if found < needed:",
 		new:  "if False:",
 		says: "minimum version"},

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import sys
 import weakref
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -19,16 +20,22 @@ from .._postgres.driver import (
     PrepareResult,
     Row,
     Status,
-    require_attributes,
-    require_version,
 )
 from .._postgres.guard import Send, intercept
 from .._postgres.opening import Lead, read_lead
 from .._postgres.prepare_message import READ_RESULT, parse_result, save_check
 from .._scope import is_claimed
+from .compatibility import PrivateNames, require_version
 
 # The methods of the protocol that make the server work.
 _OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out")
+
+_CONNECTION = PrivateNames(
+    "asyncpg", "_protocol", "_top_xact", "_cancel", "_get_statement", "_pool_release_ctr", optional=["_reset_query"]
+)
+_PROTOCOL = PrivateNames("asyncpg", "_wait_for_cancellation", *_OPERATIONS)
+_PROXY = PrivateNames("asyncpg", "_con")
+POOL = PrivateNames("asyncpg", "_acquire")
 
 
 class AsyncpgDriver(Driver):
@@ -38,16 +45,18 @@ class AsyncpgDriver(Driver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_version("asyncpg", sys.modules["asyncpg"].__version__, "0.22")
-        require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
-        require_attributes("asyncpg", connection, "_stmt_exclusive_section", "_copy_out")
+        _CONNECTION.require(connection)
         if connection.is_closed():
             raise ValueError("the connection is closed")
-        require_attributes("asyncpg", connection._protocol, "_wait_for_cancellation", *_OPERATIONS)
         self._connection = connection
         self._releases: int = connection._pool_release_ctr
         self._block: object = None
         if not isinstance(connection._protocol, _GuardedProtocol):
+            _PROTOCOL.require(connection._protocol)
             connection._protocol = _GuardedProtocol(connection)
+        self._protocol: _GuardedProtocol = connection._protocol
+        with contextlib.suppress(RuntimeError):  # Without a loop, the branch refuses the connection.
+            self._loop = asyncio.get_running_loop()
 
     def status(self) -> Status:
         if self._connection.is_closed():
@@ -60,24 +69,19 @@ class AsyncpgDriver(Driver):
             self._block = self._connection._top_xact = self._connection.transaction()
         return ["BEGIN"] if self.status() is Status.IDLE else []
 
-    @contextlib.asynccontextmanager
-    async def interpose(self) -> AsyncIterator[None]:
-        # The program's call may be within the section, which lets no other call in.
-        section = self._connection._stmt_exclusive_section
-        self._connection._stmt_exclusive_section = type(section)()
-        try:
-            yield
-        finally:
-            self._connection._stmt_exclusive_section = section
-
     async def execute(self, statements: Sequence[str]) -> str:
-        return str(await self._connection.execute("; ".join(statements)))
+        return str(await self._protocol.send_directly("query", "; ".join(statements), None))
+
+    async def submit(self, statement: str) -> None:
+        await self._connection.execute(statement)
 
     async def fetch(self, statements: Sequence[str]) -> Row:
         # Only a statement that is sent alone returns rows.
         if statements[:-1]:
             await self.execute(statements[:-1])
-        return [value or "" for value in (await self._connection.fetchrow(statements[-1])).values()]
+        statement = await self._connection._get_statement(statements[-1], None)
+        rows = await self._protocol.send_directly("bind_execute", statement, (), "", 0, False, None)
+        return [value or "" for value in rows[0].values()]
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
@@ -113,7 +117,7 @@ class AsyncpgDriver(Driver):
         message = "; ".join([*request.setup, save_check(request), CLOSE_GUARD, request.statement, copy])
         self._connection.add_log_listener(collect)
         try:
-            await self._connection._copy_out(message, receive, None)
+            await self._protocol.send_directly("copy_out", message, receive, None)
         finally:
             self._connection.remove_log_listener(collect)
         return parse_result(row.decode().split("\t"), warnings)
@@ -126,7 +130,7 @@ class AsyncpgDriver(Driver):
 
     async def drain(self) -> None:
         if not self._connection.is_closed():
-            await self._connection._protocol._wait_for_cancellation()
+            await self._protocol._wait_for_cancellation()
 
     def native_error(self, aborted: Aborted) -> Exception:
         base, cause = sys.modules["asyncpg"].PostgresError, aborted.__cause__
@@ -138,11 +142,11 @@ class AsyncpgDriver(Driver):
             if not self._connection.is_closed():
                 await self._connection._cancel(asyncio.get_running_loop().create_future())
 
-        asyncio.run_coroutine_threadsafe(request(), self._connection._loop).result()
+        asyncio.run_coroutine_threadsafe(request(), self._loop).result()
 
     def disconnect(self) -> None:
         with contextlib.suppress(RuntimeError):  # The loop is closed, so nothing waits.
-            self._connection._loop.call_soon_threadsafe(self.close)
+            self._loop.call_soon_threadsafe(self.close)
 
     def close(self) -> None:
         if not self._connection.is_closed():
@@ -152,9 +156,18 @@ class AsyncpgDriver(Driver):
         return bool(self._connection._pool_release_ctr != self._releases)
 
 
-def driver_for(connection: Any) -> AsyncpgDriver:
+def resolve_proxy(connection: Any) -> Any:
+    """Returns the connection behind a pool's proxy, or None if that is back in its pool. Other objects pass through."""
+    pool = sys.modules.get("asyncpg.pool")
+    if pool is None or not isinstance(connection, pool.PoolConnectionProxy):
+        return connection
+    _PROXY.require(pool.PoolConnectionProxy)
+    return connection._con
+
+
+def create_driver(connection: Any) -> AsyncpgDriver:
     """Returns the driver of a connection, or of a pool's proxy for one."""
-    connection = getattr(connection, "_con", connection)
+    connection = resolve_proxy(connection)
     if connection is None:
         raise ValueError("the connection is back in its pool: keep it until the transaction's block has ended")
     driver = AsyncpgDriver(connection)
@@ -187,6 +200,11 @@ class _GuardedProtocol:
             return intercept(self._connection(), send, lead=lead, read_tag=read_tag, is_work=is_work)
 
         return operation
+
+    def send_directly(self, name: str, *args: Any) -> Any:
+        """Runs an operation of gavel below the guard, and below tracers that patch the library's classes."""
+        self._operations += 1
+        return inspect.unwrap(getattr(type(self._protocol), name))(self._protocol, *args)
 
     async def _send_unnamed(self, send: Send[Any], statement: Any, operations: int) -> Any:
         """Parses the statement again if the guard has replaced it. Newer versions of the library can do that."""

@@ -19,9 +19,12 @@ from cachalot.settings import cachalot_settings
 from django.core.cache import caches
 
 from .._errors import Aborted, Heuristic, log
-from .._postgres.driver import require_attributes
 from .._scope import Scope
 from .._tasks import bind_context, run_in_thread
+from .compatibility import PrivateNames
+
+_PATCH_MODULE = PrivateNames("cachalot", "_get_result_or_execute_query")
+_CACHES = PrivateNames("cachalot", "atomic_caches")
 
 # In seconds.
 _MAX_BYPASS = 30 * 86_400
@@ -36,11 +39,12 @@ def list_changed_tables(alias: str) -> list[str]:
 @functools.cache
 def watch_late_commits() -> None:
     """Makes the queries of this process read the counters, in the cache request that they make anyway."""
-    require_attributes("django-cachalot", monkey_patch, "_get_result_or_execute_query")
+    _PATCH_MODULE.require(monkey_patch)
+    _CACHES.require(cachalot_caches)
     original = monkey_patch._get_result_or_execute_query
 
-    def get_result(execute: Any, cache: Any, query_key: str, table_keys: list[str]) -> Any:
-        return original(execute, _QueryCache(cache, table_keys), query_key, table_keys)
+    def get_result(execute: Any, cache: Any, query_key: str, table_keys: list[str], *args: Any, **kwargs: Any) -> Any:
+        return original(execute, _QueryCache(cache, table_keys), query_key, table_keys, *args, **kwargs)
 
     monkey_patch._get_result_or_execute_query = get_result
 
@@ -53,14 +57,14 @@ class _QueryCache:
         self._counters = _list_counters(table_keys)
         self._is_bypassed = False
 
-    def get_many(self, keys: list[str]) -> dict[str, Any]:
-        found = self._cache.get_many(keys + self._counters)
+    def get_many(self, keys: list[str], *args: Any, **kwargs: Any) -> dict[str, Any]:
+        found = self._cache.get_many(keys + self._counters, *args, **kwargs)
         self._is_bypassed = max((found.pop(counter, 0) for counter in self._counters), default=0) > 0
         return {} if self._is_bypassed else found
 
-    def set_many(self, *args: Any) -> None:
+    def set_many(self, *args: Any, **kwargs: Any) -> None:
         if not self._is_bypassed:
-            self._cache.set_many(*args)
+            self._cache.set_many(*args, **kwargs)
 
 
 def _list_counters(table_keys: list[str]) -> list[str]:

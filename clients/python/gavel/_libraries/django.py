@@ -8,10 +8,11 @@ first statement. A request that uses one of several databases can therefore end 
 from __future__ import annotations
 
 import contextlib
-import re
 import sys
+import threading
 import weakref
 from collections.abc import Callable
+from functools import partial
 from types import TracebackType
 from typing import Any
 
@@ -27,24 +28,39 @@ from .._errors import Aborted, sqlstate
 from .._legacy import Takeover
 from .._policy import Policy
 from .._postgres.branch import Branch
-from .._postgres.driver import ENDED, Status, require_attributes, require_version
+from .._postgres.driver import ENDED, Status
+from .._postgres.writes import WriteDetector
 from .._scope import Scope, current_scope, detached, is_claimed
 from .._tasks import run_blocking
+from .compatibility import PrivateNames, require_version
 from .find_driver import MYSQL, find_driver, unwrap
 
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
-_READ_OR_SAVEPOINT = re.compile(r"[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
+_DATABASE = PrivateNames(
+    "Django", *_SAVEPOINT_METHODS, "create_cursor", "execute_wrappers", "needs_rollback", "run_on_commit",
+    "run_and_clear_commit_hooks", "savepoint_ids",
+)  # fmt: skip
+_BLOCK = PrivateNames("Django", "_from_testcase")
+HANDLER = PrivateNames("Django", "make_view_atomic")
+EXEMPT_VIEW = PrivateNames("Django", "_non_atomic_requests")
 
 #: For the transaction of a view: the aliases that the view has named in non_atomic_requests.
 exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDictionary()
 # The registered databases of all clients.
 _registered_aliases: set[str] = set()
+# The connections of all threads to other databases. Their aliases may be registered later.
+_unwatched: weakref.WeakSet[Any] = weakref.WeakSet()
+_registration_mutex = threading.Lock()
 
 
 class DatabaseSource(Source):
     def __init__(self, alias: str) -> None:
         self.alias = alias
-        _registered_aliases.add(alias)
+        with _registration_mutex:
+            _registered_aliases.add(alias)
+            for connection in _unwatched:
+                if connection.alias == alias:
+                    watch_statements(connection)
 
     async def acquire(self, timeout: float) -> Any:
         return connections[self.alias]
@@ -72,8 +88,7 @@ def check_supported(database: Any, policy: Policy) -> None:
     if database.vendor != "postgresql":
         raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL")
     require_version("Django", django.__version__, "4.2" if policy.manages_django else "3.2")
-    require_attributes("Django", database, "run_on_commit", "run_and_clear_commit_hooks", "savepoint_ids")
-    require_attributes("Django", database, *_SAVEPOINT_METHODS)
+    _DATABASE.require(database)
 
 
 def check_can_enter(database: Any, registry: Registry) -> None:
@@ -105,7 +120,10 @@ def check_can_enter(database: Any, registry: Registry) -> None:
 def is_in_test_case(database: Any) -> bool:
     """Reports whether the innermost atomic block belongs to a TestCase."""
     blocks = getattr(database, "atomic_blocks", None)
-    return bool(blocks and blocks[-1]._from_testcase)
+    if not blocks:
+        return False
+    _BLOCK.require(blocks[-1])
+    return bool(blocks[-1]._from_testcase)
 
 
 def find_database_adapter(database: Any, scope: Scope) -> Adapter:
@@ -139,7 +157,7 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
     # Work at this database must be undone too if an enclosing inner block fails.
     for block in scope.inner_blocks:
         if isinstance(block, Savepoints):
-            block.add(database)
+            block.add(adapter)
     return adapter
 
 
@@ -156,25 +174,32 @@ def _connect_through_gate(database: Any, scope: Scope) -> None:
     user.connect(resource, limit)
 
 
-def watch_statements(connection: Any, **_: object) -> None:
-    """Makes a connection of Django admit each statement. It is also a receiver of connection_created."""
+def watch_if_registered(connection: Any, **_: object) -> None:
+    """Receives connection_created."""
+    with _registration_mutex:
+        if connection.alias in _registered_aliases:
+            watch_statements(connection)
+        else:
+            _unwatched.add(connection)
+
+
+def watch_statements(connection: Any) -> None:
+    """Makes a connection of Django admit each statement."""
     if _execute_statement in connection.execute_wrappers:
         return
     # execute_wrapper() removes the last entry at the end of its block.
     connection.execute_wrappers.insert(0, _execute_statement)
     create = connection.create_cursor
 
-    def create_cursor(name: str | None = None) -> Any:
+    def create_cursor(*args: Any, **kwargs: Any) -> Any:
         _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
-        return create(name)
+        return create(*args, **kwargs)
 
     connection.create_cursor = create_cursor
 
 
 def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     _admit_statement(context["connection"])  # The cursor may be older than the transaction.
-    if adapter := get_adapter(context["connection"]):
-        adapter.record_statement(sql)
     return execute(sql, params, many, context)
 
 
@@ -218,9 +243,12 @@ class DatabaseAdapter(Adapter):
         self._depth = len(database.savepoint_ids) + self._is_enclosed
         self._block: Any = None
         self._has_joined = False
-        self._deferred_savepoints: list[str] = []
+        self._deferred_savepoints: dict[str, Callable[[], None]] = {}
+        #: The open savepoints that no inner block of gavel owns. They undo work only at this database.
+        self.local_savepoints: dict[str, None] = {}
+        self._writes: WriteDetector | None = None
         self._callbacks: list[Any] = []
-        #: The inner blocks that have writes at this database, in the order of their first write.
+        #: The watched inner blocks that have writes at this database, in the order of their first write.
         self.writers: dict[Savepoints, None] = {}
         self._writers_at_savepoint: dict[str, int] = {}
         # Completed inner blocks whose writes a savepoint has undone here. They must be undone everywhere.
@@ -244,12 +272,22 @@ class DatabaseAdapter(Adapter):
         with database.wrap_database_errors if scope.policy.adds_native_classes else contextlib.nullcontext():
             run_blocking(scope.owner.join(self._resource, database if scope.policy.manages_django else self, None))
 
-    def record_statement(self, sql: object) -> None:
-        if self.scope.inner_blocks and not _READ_OR_SAVEPOINT.match(str(sql)):
-            self._record_write()
+    def poll_writes(self) -> bool:
+        """Reports whether the database may have been written since the last call."""
+        return self._writes is not None and run_blocking(self._writes.poll())
 
-    def _record_write(self) -> None:
-        self.writers.update((block, None) for block in self.scope.inner_blocks if isinstance(block, Savepoints))
+    def record_writes(self) -> None:
+        """Attributes the writes since the last poll to the open inner blocks."""
+        if (blocks := self._list_watched_blocks()) and self.poll_writes():
+            self.writers.update(dict.fromkeys(blocks))
+
+    def _skip_earlier_writes(self) -> None:
+        if self._list_watched_blocks():
+            self.poll_writes()
+
+    def _list_watched_blocks(self) -> list[Savepoints]:
+        blocks = (block for block in self.scope.inner_blocks if isinstance(block, Savepoints))
+        return [block for block in blocks if block.is_in_local_savepoint and block not in self.writers]
 
     def check_thread(self) -> None:
         if self.database is not connections[self.database.alias]:
@@ -260,14 +298,13 @@ class DatabaseAdapter(Adapter):
         self._driver = find_driver(self.database.connection)
         branch = Branch(scope, resource, self._driver)
         branch.is_enclosed, self._has_joined = self._is_enclosed, True
+        self._writes = WriteDetector(branch)
         return branch
 
     async def after_begin(self) -> None:
-        for name in self._deferred_savepoints:
-            self._savepoint(name)
-
-    async def before_submit(self, branch: Branch) -> None:
-        self._record_write()
+        for send in self._deferred_savepoints.values():
+            send()
+        self._skip_earlier_writes()
 
     async def before_prepare(self) -> None:
         if self.database.needs_rollback:
@@ -364,28 +401,35 @@ class DatabaseAdapter(Adapter):
     # These replace the methods of the database. A savepoint alone does not make the database join. In a failed
     # transaction, the end of a savepoint is skipped, because its error would hide the application's exception.
 
-    def _savepoint(self, name: str) -> None:
-        self._writers_at_savepoint[name] = len(self.writers)
+    def _savepoint(self, name: str, *args: Any, **kwargs: Any) -> None:
+        self.record_writes()
+        self._writers_at_savepoint[name], self.local_savepoints[name] = len(self.writers), None
+        send = partial(type(self.database)._savepoint, self.database, name, *args, **kwargs)
         if self._has_joined:
-            type(self.database)._savepoint(self.database, name)
+            send()
         else:
-            self._deferred_savepoints.append(name)
+            self._deferred_savepoints[name] = send
 
-    def _savepoint_commit(self, name: str) -> None:
+    def _savepoint_commit(self, name: str, *args: Any, **kwargs: Any) -> None:
+        while name in self.local_savepoints:
+            self.local_savepoints.popitem()
         if not self._has_joined and name in self._deferred_savepoints:
-            del self._deferred_savepoints[self._deferred_savepoints.index(name) :]
+            while name in self._deferred_savepoints:
+                self._deferred_savepoints.popitem()
         elif not self.scope.has_failed():
-            type(self.database)._savepoint_commit(self.database, name)
+            type(self.database)._savepoint_commit(self.database, name, *args, **kwargs)
 
-    def _savepoint_rollback(self, name: str) -> None:
+    def _savepoint_rollback(self, name: str, *args: Any, **kwargs: Any) -> None:
         while len(self.writers) > self._writers_at_savepoint.get(name, 0):
             block, _ = self.writers.popitem()
             if block not in self.scope.inner_blocks:
                 self._undone_writers.append(block)
         if not self._has_joined and name in self._deferred_savepoints:
-            del self._deferred_savepoints[self._deferred_savepoints.index(name) + 1 :]
+            while next(reversed(self._deferred_savepoints)) != name:
+                self._deferred_savepoints.popitem()
         elif not self.scope.has_failed():
-            type(self.database)._savepoint_rollback(self.database, name)
+            type(self.database)._savepoint_rollback(self.database, name, *args, **kwargs)
+            self._skip_earlier_writes()
 
 
 class Savepoints:
@@ -398,17 +442,25 @@ class Savepoints:
         self._blocks = contextlib.ExitStack()
         self._databases: list[Any] = []
         self._ended_with_other_work = False
+        #: A rollback could undo the block at only one database, so the adapters must know where the block writes.
+        self.is_in_local_savepoint = any(adapter.local_savepoints for adapter in list_adapters(scope))
 
     def __enter__(self) -> None:
         with self._blocks:
             for adapter in list_adapters(self._scope):
                 adapter.check_thread()
-                self.add(adapter.database)
+                self.add(adapter)
+                if self.is_in_local_savepoint:
+                    if not self._savepoint:  # Otherwise `add` has recorded the writes of the enclosing blocks.
+                        adapter.record_writes()
+                    adapter.poll_writes()
             self._blocks = self._blocks.pop_all()
         self._scope.inner_blocks.append(self)
 
-    def add(self, database: Any) -> None:
+    def add(self, adapter: DatabaseAdapter) -> None:
+        database = adapter.database
         self._blocks.enter_context(transaction.atomic(database.alias, self._savepoint))
+        adapter.local_savepoints.pop(database.savepoint_ids[-1], None)
         self._databases.append(database)
 
     def __exit__(
@@ -420,6 +472,9 @@ class Savepoints:
                 database.needs_rollback = True
             if self._has_other_work():
                 scope.fail("an inner block has failed, and a savepoint cannot undo work outside Django", cause=error)
+        else:
+            for adapter in list_adapters(scope):
+                self._blocks.callback(adapter.record_writes)
         try:
             self._blocks.__exit__(kind, error, trace)
         except BaseException as failure:

@@ -33,7 +33,8 @@ def unwrap(target: Any) -> Any:
     """Returns the connection inside a tracing wrapper, or else the target."""
     connection = inspect.unwrap(target) if hasattr(target, "__wrapped__") else target
     # A wrapper that forwards attributes hands out the bound methods of the connection itself.
-    return getattr(getattr(connection, "fileno", None), "__self__", connection)
+    method = getattr(connection, "fileno", None) or getattr(connection, "get_server_pid", None)
+    return getattr(method, "__self__", connection)
 
 
 def find_driver(target: Any) -> Driver:
@@ -48,9 +49,9 @@ def find_driver(target: Any) -> Driver:
 
         return Psycopg2Driver(connection)
     if is_instance(connection, "asyncpg", "Connection"):
-        from .asyncpg import driver_for
+        from .asyncpg import create_driver
 
-        return driver_for(connection)
+        return create_driver(connection)
     kind = connection.__class__
     if any(base.__module__.partition(".")[0] in _MYSQL_MODULES for base in kind.__mro__):
         raise TypeError(MYSQL)

@@ -9,6 +9,7 @@ from typing import Any
 from .._core.pool_gate import PoolLimit
 from .._core.source import Source
 from .._postgres.guard import unjoined_checks
+from . import asyncpg
 from .find_driver import find_driver, is_instance, unwrap
 
 # How long a fixture waits for a connection, and how long asyncpg may take to reset one, in seconds.
@@ -56,12 +57,15 @@ class _Pool(Source):
     def __init__(self, pool: Any) -> None:
         self._pool = pool
         # A test suite may register the pool with many clients. The last one watches it.
-        base = pool.__class__ = getattr(pool, "_gavel_base", type(pool))
-        self._get, self._put = getattr(pool, self.get_method), getattr(pool, self.put_method)
+        current = type(pool), getattr(pool, self.get_method), getattr(pool, self.put_method)
+        base, self._get, self._put = originals = getattr(pool, "_gavel_originals", current)
         get = self._get_watched_async if self.asynchronous else self._get_watched
         # asyncpg's pool has slots, so only a subclass can replace its methods.
         methods = {self.get_method: staticmethod(get), self.put_method: staticmethod(self._put_watched)}
-        pool.__class__ = type(base.__name__, (base,), {"__slots__": (), "_gavel_base": base, **methods})
+        pool.__class__ = type(base.__name__, (base,), {"__slots__": (), "_gavel_originals": originals, **methods})
+        # A wrapper that the program has set on the pool would hide the method of the subclass.
+        for name in methods.keys() & getattr(pool, "__dict__", {}).keys():
+            setattr(pool, name, getattr(type(pool), name))
 
     def get_limit(self) -> PoolLimit | None:
         return PoolLimit(self._pool, self._pool.max_size)
@@ -103,7 +107,7 @@ class _Pool(Source):
 
     def _put_watched(self, *args: Any, **kwargs: Any) -> Any:
         connection = unwrap(args[0] if args else kwargs.get("conn", kwargs.get("connection")))
-        connection = getattr(connection, "_con", connection)  # asyncpg lends proxies.
+        connection = asyncpg.resolve_proxy(connection)
         if connection in unjoined_checks:
             del unjoined_checks[connection]
         return self._put(*args, **kwargs)
@@ -138,6 +142,10 @@ class _Psycopg2Pool(_Pool):
 class _AsyncpgPool(_Pool):
     asynchronous = True
     get_method, put_method = "_acquire", "release"
+
+    def __init__(self, pool: Any) -> None:
+        asyncpg.POOL.require(pool)
+        super().__init__(pool)
 
     def get_limit(self) -> PoolLimit:
         return PoolLimit(self._pool, self._pool.get_max_size())

@@ -24,13 +24,13 @@ from .._postgres.driver import (
     PrepareResult,
     Row,
     Status,
-    require_version,
     shut_down,
 )
 from .._postgres.guard import Kind, intercept, note_hidden_reads
 from .._postgres.opening import Lead, read_lead
 from .._postgres.prepare_message import READ_RESULT, parse_result, save_check
 from .._tasks import pause, run_blocking, run_in_thread
+from .compatibility import require_version
 
 _LEVELS = {
     extensions.ISOLATION_LEVEL_READ_UNCOMMITTED: "READ UNCOMMITTED",

@@ -126,17 +126,17 @@ class Branch(Guard):
         if self.driver.allows_hidden_calls and not (lead.locks or lead.sets_mode):
             first = []
         if is_early and opening.can_restart and not opening.has_failed:
-            async with self._interpose_statements():
-                await self._restart_branch(opening)
+            async with self._interposing():
+                await self._restart(opening)
                 if first != []:
                     await self._postpone_cursor()
         if self.opening and self.has_cursor and self.keeps_snapshot and lead.locks:
             raise self._fail_as_too_late()
         if not self.has_cursor and first is not None:
-            async with self._interpose_statements():
+            async with self._interposing():
                 await self._set_guard(first)
         elif not self.has_cursor and lead.reads_name:
-            async with self._interpose_statements():
+            async with self._interposing():
                 await self._untag_session()
         elif self.driver.allows_hidden_calls and self.keeps_snapshot and self.has_cursor and lead.has_query:
             _warn_of_early_snapshot()
@@ -148,12 +148,12 @@ class Branch(Guard):
         self.is_nested |= lead.has_savepoint or (lead.has_query and not self.has_cursor)
         if self.driver.allows_hidden_calls and not self.has_cursor:
             self.driver.may_lose_cursor |= self.is_nested
-            async with self._interpose_statements():
+            async with self._interposing():
                 await self._set_guard([])
         elif self.is_nested and lead.may_roll_back and not error:
             await self.restore_cursor()
         if not self.has_cursor and not error and self.driver.status() is Status.OPEN:
-            async with self._interpose_statements():
+            async with self._interposing():
                 await self._tag_session()
         if lead.has_query and self.has_cursor:
             self.opening = None
@@ -162,7 +162,7 @@ class Branch(Guard):
 
     async def restore_cursor(self) -> None:
         if self.has_cursor:
-            async with self._interpose_statements():
+            async with self._interposing():
                 query = fill(sql.FIND_LOST_GUARD, self.statements.marker)
                 is_open = self.driver.status() is Status.OPEN
                 if is_open and await self.driver.execute([query]) == "SELECT 1":
@@ -192,7 +192,7 @@ class Branch(Guard):
             needs_snapshot &= not (earlier.locks or earlier.has_savepoint)
         return self.keeps_snapshot and (lead.locks or needs_snapshot)
 
-    async def _restart_branch(self, opening: Opening) -> None:
+    async def _restart(self, opening: Opening) -> None:
         """Begins the branch again, without the cursor."""
         self.has_cursor = False
         # SHOW fails after an error that the opening has not seen, such as that of a statement's preparation.
@@ -267,7 +267,7 @@ class Branch(Guard):
         )
 
     @contextlib.asynccontextmanager
-    async def _interpose_statements(self) -> AsyncIterator[None]:
+    async def _interposing(self) -> AsyncIterator[None]:
         """Encloses statements within a call of the program. After an error the branch may lack its lock or cursor."""
         try:
             async with self.driver.interpose():

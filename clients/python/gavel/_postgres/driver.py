@@ -5,8 +5,6 @@ from __future__ import annotations
 import abc
 import contextlib
 import enum
-import functools
-import re
 import socket
 from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple
@@ -168,21 +166,3 @@ def shut_down(descriptor: int) -> None:
         borrowed.shutdown(socket.SHUT_RDWR)
     finally:
         borrowed.detach()
-
-
-@functools.cache
-def require_version(library: str, version: str, minimum: str) -> None:
-    """Refuses a library that is too old."""
-    found, needed = ([int(number) for number in re.findall(r"\d+", text)] for text in (version, minimum))
-    if found < needed:
-        raise TypeError(f"{library} {version} is too old: install {library} {minimum} or newer")
-
-
-def require_attributes(library: str, target: object, *names: str) -> None:
-    """Refuses a newer version of a library that lacks private parts on which the guard relies."""
-    missing = [name for name in names if not hasattr(target, name)]
-    if missing:
-        raise TypeError(
-            f"this version of {library} cannot join, because it lacks {', '.join(missing)}: update gavel, or run "
-            "begin_statements and prepare_statements on the connection"
-        )

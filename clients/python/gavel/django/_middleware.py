@@ -8,12 +8,12 @@ from contextvars import ContextVar
 from typing import Any
 
 from django.core.handlers import base
-from django.db import connections
+from django.db import connections, transaction
 from django.http import HttpResponse
 
 from .._client import Client
 from .._core.part import Part, Rejected, read_part
-from .._libraries.django import enter_database, exempt_aliases, list_aliases
+from .._libraries.django import EXEMPT_VIEW, HANDLER, enter_database, exempt_aliases, list_aliases
 from .._tasks import run_blocking
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 from ._atomic import Atomic
@@ -66,11 +66,13 @@ class AtomicRequestsMiddleware:
 @functools.cache
 def _patch_handler() -> None:
     """Django has no hook around a view. Calling it from process_view would skip later middleware, such as CSRF."""
+    HANDLER.require(base.BaseHandler)
+    EXEMPT_VIEW.require(transaction.non_atomic_requests(lambda: None))
     original = base.BaseHandler.make_view_atomic
 
-    def make_view_atomic(handler: Any, view: _View) -> Any:
+    def make_view_atomic(handler: Any, view: _View, *args: Any, **kwargs: Any) -> Any:
         middleware = _running.get()
-        return original(handler, middleware._wrap_view(view) if middleware else view)
+        return original(handler, middleware._wrap_view(view) if middleware else view, *args, **kwargs)
 
     base.BaseHandler.make_view_atomic = make_view_atomic
 

@@ -8,7 +8,14 @@ from django.db import connections
 from django.db.backends.signals import connection_created
 
 from .._client import Client, default_client
-from .._libraries.django import DatabaseSource, check_supported, get_resource, list_aliases, watch_statements
+from .._libraries.django import (
+    DatabaseSource,
+    check_supported,
+    get_resource,
+    list_aliases,
+    watch_if_registered,
+    watch_statements,
+)
 from .._policy import Policy
 
 _client: Client | None = None
@@ -28,7 +35,7 @@ def register(client: Client, *aliases: str) -> None:
         if alias not in list_aliases(client._registry):  # Tests that change INSTALLED_APPS call ready() again.
             client.register(get_resource(database), DatabaseSource(alias))
         watch_statements(database)
-    connection_created.connect(watch_statements)
+    connection_created.connect(watch_if_registered)
     if apps.apps_ready and apps.is_installed("cachalot"):
         from .._libraries.cachalot import watch_late_commits
 

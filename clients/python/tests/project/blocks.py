@@ -1,7 +1,10 @@
 """Behaviour that is the same with a coordinator, in a TestCase and in a TransactionTestCase."""
 
 import contextvars
+import itertools
 from concurrent.futures import ThreadPoolExecutor
+from operator import methodcaller
+from typing import Any
 
 from asgiref.sync import async_to_sync
 from django.db import IntegrityError, connections, transaction
@@ -78,6 +81,40 @@ class Blocks(SimpleTestCase):
             atomic(create_both)()
             transaction.set_rollback(True)
         self.assertEqual(count_both(), (0, 0))
+
+    def test_savepoint_of_django_sees_writes_of_any_statement(self) -> None:
+        def copy_row(cursor: Any) -> None:
+            with cursor.copy("COPY project_invoice (replaces_id) FROM STDIN") as copy:
+                copy.write_row([None])
+
+        connections["billing"].cursor().execute(
+            "CREATE OR REPLACE FUNCTION f() RETURNS void LANGUAGE sql AS 'INSERT INTO project_invoice DEFAULT VALUES'"
+        )
+        writes = {"select": methodcaller("execute", "SELECT f()"), "callproc": methodcaller("callproc", "f")}
+        for name, undone, has_written in itertools.product([*writes, "copy"], ["default", "billing"], [False, True]):
+            with self.subTest(name, undone=undone, has_written=has_written):
+                with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic():
+                    if has_written:
+                        create_both()
+                    with transaction.atomic(undone):
+                        with atomic(), connections["billing"].cursor() as cursor:
+                            Order.objects.create()
+                            writes.get(name, copy_row)(cursor)
+                        transaction.set_rollback(True, undone)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_savepoint_of_django_ignores_reads_and_undone_writes(self) -> None:
+        with atomic():
+            create_both()
+            with transaction.atomic():
+                with atomic():
+                    Order.objects.create()
+                    with self.assertRaises(IntegrityError), transaction.atomic("billing"):
+                        Invoice.objects.create(id=Invoice.objects.create().id)
+                    Invoice.objects.select_for_update().get()
+                    connections["billing"].cursor().execute("/* a tag */ SELECT 1")
+                transaction.set_rollback(True)
+        self.assertEqual(count_both(), (1, 1))
 
     def test_savepoints_of_django_can_undo_a_whole_block(self) -> None:
         with atomic(), atomic():

@@ -1,18 +1,21 @@
 """Runs with a coordinator, in the databases that it knows. It needs --testrunner project.runner.Runner."""
 
 import contextlib
+import os
 import queue
 import threading
 import time
 from unittest import mock
 
+import psycopg
 import requests
 from cachalot.settings import cachalot_settings
 from cachalot.signals import post_invalidation
 from django.core.handlers.wsgi import WSGIHandler
 from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
-from django.db import DatabaseError, connection, transaction
-from django.test import TestCase, TransactionTestCase
+from django.db import DatabaseError, connection, connections, transaction
+from django.db.backends.signals import connection_created
+from django.test import SimpleTestCase, TestCase, TransactionTestCase
 from django.test.utils import CaptureQueriesContext
 
 import gavel.requests
@@ -32,6 +35,26 @@ class TestWithoutTestMode(TestCase):
             pass
 
 
+class TestRegistration(SimpleTestCase):
+    def test_connection_is_unchanged_until_its_alias_is_registered(self) -> None:
+        tenant = connection.copy("tenant")
+        connection_created.send(type(tenant), connection=tenant)
+        self.assertEqual(tenant.execute_wrappers, [])
+        connections["tenant"] = connection.copy("tenant")  # The first connection is as if of another thread.
+        self.addCleanup(connections.__delitem__, "tenant")
+        with mock.patch("gavel.django._registration._client"):
+            for _ in range(2):
+                gavel.django.register(gavel.Client(), "tenant")
+        self.assertEqual(len(tenant.execute_wrappers), 1)
+
+    def test_cursor_gets_all_arguments(self) -> None:
+        database = connection.copy()
+        create = database.create_cursor = mock.Mock()
+        connection_created.send(type(database), connection=database)
+        database.create_cursor("rows", scrollable=True)
+        create.assert_called_once_with("rows", scrollable=True)
+
+
 class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
     def call(self, path: str) -> int:
         """Has this project serve one request, in another thread."""
@@ -49,6 +72,13 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
         with atomic() as tx:
             create_both()
         self.assertNotEqual(tx.id, "")
+
+    def test_block_in_a_savepoint_can_lock_before_its_snapshot(self) -> None:
+        with atomic("default", "billing", isolation="repeatable read"), transaction.atomic(), atomic():
+            connections["billing"].cursor().execute("LOCK project_invoice IN SHARE MODE")
+            with psycopg.connect(os.environ["BANK_B"]) as other:
+                other.execute("INSERT INTO project_order DEFAULT VALUES")
+            self.assertEqual(Order.objects.using("billing").count(), 1)
 
     def test_message_makes_its_database_join(self) -> None:
         with atomic() as tx:

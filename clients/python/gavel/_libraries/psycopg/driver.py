@@ -24,21 +24,35 @@ from ..._postgres.driver import (
     PrepareResult,
     Row,
     Status,
-    require_attributes,
-    require_version,
     shut_down,
 )
 from ..._postgres.guard import Kind, intercept
 from ..._postgres.opening import Lead, read_lead
 from ..._postgres.quoting import fill
 from ..._tasks import pause, run_blocking
+from ..compatibility import PrivateNames, require_version
 from .plans import PlanCache
 
 # Indexing is much faster than calling the enum.
 _STATUSES = tuple(Status)
 _FATAL_ERROR = pq.ExecStatus.FATAL_ERROR
 _POSITION = fill(POSITION)
-_OPERATIONS_WITH_TEXT = ("_execute", "_stream_send", "_enter_gen", "_exit_gen")
+_ACCESS_MODES = {None: [], True: ["READ ONLY"], False: ["READ WRITE"]}
+_DEFERRABLE_MODES = {None: [], True: ["DEFERRABLE"], False: ["NOT DEFERRABLE"]}
+
+_CONNECTION = PrivateNames(
+    "psycopg", "wait", "_commit_gen", "_rollback_gen", "_num_transactions", "_pipeline", optional=["_set_"]
+)
+# The guard recognizes these generators by their names, and reads their arguments.
+_CURSOR = PrivateNames(
+    "psycopg", "_execute_gen(query, params)", "_stream_send_gen(query, params)",
+    "_executemany_gen_pipeline(query, params_seq)", "_executemany_gen_no_pipeline(query, params_seq)",
+)  # fmt: skip
+_BLOCK_CLASS = PrivateNames("psycopg", "_enter_gen", "_exit_gen(exc_val)")
+_BLOCK = PrivateNames("psycopg", "_outer_transaction")
+_PIPELINE = PrivateNames("psycopg", "_sync_gen")
+
+_OPERATIONS_WITH_TEXT = {*_CURSOR.required, *_BLOCK_CLASS.required}
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
 
 
@@ -48,8 +62,8 @@ class PsycopgDriver(Driver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_version("psycopg", psycopg.__version__, "3.1")
-        require_attributes("psycopg", connection, "wait", "_commit_gen", "_rollback_gen", "_get_tx_start_command")
-        require_attributes("psycopg", connection, "_num_transactions", "_pipeline")
+        if "wait" not in vars(connection):
+            _require_private_names(connection)
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
         self._connection = connection
@@ -197,7 +211,11 @@ class PsycopgDriver(Driver):
         self._connection.pgconn.finish()
 
     def _build_begin(self) -> str:
-        return str(self._connection._get_tx_start_command().decode())
+        connection, words = self._connection, ["BEGIN"]
+        if connection.isolation_level is not None:
+            words += ["ISOLATION LEVEL", *connection.isolation_level.name.split("_")]
+        words += _ACCESS_MODES[connection.read_only] + _DEFERRABLE_MODES[connection.deferrable]
+        return " ".join(words)
 
     async def _run_operation(self, operation: Generator[Any, Any, Any]) -> Any:
         result = type(self._connection).wait(self._connection, operation)  # It bypasses the guard.
@@ -216,6 +234,16 @@ class PsycopgDriver(Driver):
             if result.status == _FATAL_ERROR:
                 raise errors.error_from_result(result, encoding=self._connection.info.encoding)
         return results
+
+
+def _require_private_names(connection: Any) -> None:
+    is_async = isinstance(connection, AsyncConnection)
+    block = psycopg.AsyncTransaction if is_async else psycopg.Transaction
+    _CONNECTION.require(connection)
+    _CURSOR.require(psycopg.AsyncCursor if is_async else psycopg.Cursor)
+    _PIPELINE.require(psycopg.AsyncPipeline if is_async else psycopg.Pipeline)
+    _BLOCK_CLASS.require(block)
+    _BLOCK.require(block(connection))
 
 
 def _read_row(result: Any) -> Row:
@@ -246,7 +274,7 @@ class _Wait:
         if "Pipeline." in getattr(operation, "__qualname__", ""):
             return await intercept(connection, send, kind, lead=None)  # It sends what the guard has seen.
         # Until a generator starts, its variables are its arguments.
-        arguments = dict(operation.gi_frame.f_locals) if name.startswith(_OPERATIONS_WITH_TEXT) else {}
+        arguments = dict(operation.gi_frame.f_locals) if name in _OPERATIONS_WITH_TEXT else {}
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
         is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
         call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
@@ -275,7 +303,7 @@ def _read_tag(cursor: Any, _: object) -> str | None:
 def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
     if not arguments:
         return Lead()
-    if name == "_exit_gen" and getattr(arguments["self"], "_outer_transaction", True):
+    if name == "_exit_gen" and arguments["self"]._outer_transaction:
         return Lead("ROLLBACK")  # It may also be a COMMIT.
     if name in ("_enter_gen", "_exit_gen"):
         # The library names the savepoint, so these cannot be sent again.

@@ -12,6 +12,10 @@ from typing import Any
 
 from ..._postgres.branch_sql import CHECK, OPEN, OPEN_UNTAGGED, POSITION, SET_OWNER
 from ..._postgres.quoting import Filled
+from ..compatibility import PrivateNames
+
+# Without these names, as before psycopg 3.2, no plans are cached.
+_CACHE = PrivateNames("psycopg", optional=["_prepared", "_names", "_to_flush"])
 
 _KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, SET_OWNER, CHECK, POSITION)}
 # A connection that lives for only a few transactions would not gain from preparing.
@@ -25,7 +29,7 @@ class PlanCache:
 
     def __init__(self, connection: Any) -> None:
         self._cache: Any = getattr(connection, "_prepared", None)
-        self.is_enabled = hasattr(self._cache, "_names") and hasattr(self._cache, "_to_flush")  # since 3.2
+        self.is_enabled = hasattr(self._cache, "_names") and hasattr(self._cache, "_to_flush")
         self._uses = dict.fromkeys(_KEYS, 0)
 
     def rewrite(self, statement: str) -> str:

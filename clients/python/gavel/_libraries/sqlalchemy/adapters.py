@@ -8,7 +8,6 @@ from __future__ import annotations
 import abc
 import asyncio
 import contextlib
-import weakref
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from functools import partial
@@ -23,12 +22,15 @@ from sqlalchemy.orm import session as session_module
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
 from ..._postgres.branch import Branch
-from ..._postgres.driver import Driver, Status, require_attributes, require_version
+from ..._postgres.driver import Driver, Status
 from ..._postgres.guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
 from ..._tasks import run_blocking
 from ..asyncpg import AsyncpgDriver
-from ..find_driver import MYSQL, find_driver, is_instance
+from ..compatibility import require_version
+from ..find_driver import MYSQL, find_driver, is_instance, unwrap
+from . import private_names
+from .patches import replace_method, screen_methods
 from .pools import admit_session
 from .takeover import BlockTakeover, find_outermost_block, own_rollback
 
@@ -64,8 +66,8 @@ class _Adapter(Adapter):
         self._has_unsent_outer_work = False
         # This is the program's task. The commit runs in another task.
         self._task_id = id(asyncio.current_task()) if asynchronous and scope.allows_takeover else None
-        self._defers_close = False
-        self._must_close = False
+        self._replaced_close = contextlib.ExitStack()
+        self._deferred_close: Callable[[], None] | None = None
 
     def claim(self, scope: Scope, resource: str) -> None:
         self._claim = self._claim or _Claim(scope, self._target, self)
@@ -86,7 +88,11 @@ class _Adapter(Adapter):
     def defer_listeners(self, target: Any, name: str) -> None:
         """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
         if self._scope.policy.aligns_library_events and (listeners := getattr(target.dispatch, name)):
-            setattr(target.dispatch, name, lambda *args: self._deferred_events.append(partial(listeners, *args)))
+
+            def defer(*args: Any, **kwargs: Any) -> None:
+                self._deferred_events.append(partial(listeners, *args, **kwargs))
+
+            setattr(target.dispatch, name, defer)
             self._muted_events.callback(setattr, target.dispatch, name, listeners)
 
     async def after_begin(self) -> None:
@@ -111,20 +117,20 @@ class _Adapter(Adapter):
     def _check_nothing_unsent(self) -> None:
         scope = self._scope
         for session in list(scope.edited_sessions):
-            if not session._is_clean() and any(link.connection in list_binds(session) for link in self._links):
+            if has_changes(session) and any(link.connection in list_binds(session) for link in self._links):
                 scope.fail("a session on a joined connection has unsent changes: call its flush() within the block")
 
     def defer_close(self) -> None:
-        self._defers_close, self._target.close = True, self._close_later
+        self._replaced_close.close()
+        self._replaced_close.enter_context(replace_method(self._target, "close", self._close_later))
 
-    def _close_later(self) -> None:
-        if self._scope.inner_blocks or (isinstance(self._target, Session) and not self._target._is_clean()):
+    def _close_later(self, *args: Any, **kwargs: Any) -> None:
+        if self._scope.inner_blocks or (isinstance(self._target, Session) and has_changes(self._target)):
             self._scope.fail(STRAY_ROLLBACK)  # The program means to discard work.
-        self._must_close = True
+        self._deferred_close = lambda: self._target.close(*args, **kwargs)
 
     async def release(self, committed: bool) -> None:
-        if self._defers_close:
-            del self._target.close
+        self._replaced_close.close()
         if self._claim is not None:
             self._claim.release()
         try:
@@ -137,8 +143,8 @@ class _Adapter(Adapter):
             elif not committed and not self._is_left_to_outer_block():
                 with own_rollback():
                     await self._call_library(self._roll_back)
-            if self._must_close:
-                await self._call_library(self._target.close)
+            if self._deferred_close:
+                await self._call_library(self._deferred_close)
 
     def _is_left_to_outer_block(self) -> bool:
         if not self._links:
@@ -167,8 +173,7 @@ class _Adapter(Adapter):
         """The branches have ended, and the listeners have run. Only the library's state is left to change."""
         with contextlib.ExitStack() as stack:
             for link in self._links:
-                setattr(link.connection, method, lambda *_, **__: None)
-                stack.callback(delattr, link.connection, method)
+                stack.enter_context(replace_method(link.connection, method, lambda *_, **__: None))
             yield
 
     def _link_connection(
@@ -207,7 +212,7 @@ class ConnectionAdapter(_Adapter):
         if self._target is None:
             raise ValueError("the connection is not started: write `async with engine.connect() as connection`")
         check_bind_type(self._target)
-        _screen_methods(self._target, "commit", "rollback")
+        screen_methods(self._target, "commit", "rollback")
         self._is_enclosed = scope.is_test_mode and self._target.in_transaction()
         self._savepoint: Any = None
 
@@ -242,11 +247,9 @@ class _SessionAdapter(_Adapter):
         super().__init__(session, asynchronous, scope)
         if session.twophase:
             raise ValueError("a session with twophase=True cannot join: leave that option out, gavel prepares")
-        require_attributes("SQLAlchemy", session_module, "PREPARED")
-        require_attributes("SQLAlchemy", session, "_is_clean")
-        if scope.has_retries and not session._is_clean():
+        if scope.has_retries and has_changes(session):
             raise ValueError(EARLIER_CHANGES)
-        if _screen_methods(session, "commit", "rollback", "flush", "get_bind"):
+        if screen_methods(session, "commit", "rollback", "flush", "get_bind"):
             event.listen(session, "after_begin", _check_bind)
         self._joining = False
         self._transaction: Any = None
@@ -267,7 +270,7 @@ class _SessionAdapter(_Adapter):
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
         is_enclosed = is_borrowed and self._scope.is_test_mode
         if not self._links and _has_block(session):
-            self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), not session._is_clean()
+            self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), has_changes(session)
             can_take_work = self._scope.allows_takeover or not self._has_unsent_outer_work
             if not (self._scope.policy.joins_within_outer_block and can_take_work):
                 self._refuse_outer_block()
@@ -284,7 +287,7 @@ class _SessionAdapter(_Adapter):
                 connection = _connect_outside_savepoints(session, bind)
         finally:
             self._joining = False
-        require_attributes("SQLAlchemy", session.get_transaction(), "_connections", "_state")
+        private_names.SESSION_TRANSACTION.require(session.get_transaction())
         if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
             connection.exec_driver_sql("SHOW transaction_isolation")
         self._transaction = self._transaction or session.get_transaction()
@@ -310,10 +313,10 @@ class _SessionAdapter(_Adapter):
 
     def defer_close(self) -> None:
         super().defer_close()
-        self._is_flushed = self._target._is_clean()
+        self._is_flushed = not has_changes(self._target)
 
     def has_late_changes(self) -> bool:
-        return self._is_flushed and not self._target._is_clean()
+        return self._is_flushed and has_changes(self._target)
 
     async def before_commit(self) -> None:
         session = self._target
@@ -322,7 +325,7 @@ class _SessionAdapter(_Adapter):
         await self._call_library(session.dispatch.before_commit, session)
 
     async def flush(self) -> bool:
-        if self._target._is_clean():
+        if not has_changes(self._target):
             return False
         await self._call_library(self._target.flush)
         return True
@@ -367,7 +370,7 @@ def _connect_outside_savepoints(session: Any, bind: Any) -> Any:
     """A rollback to a savepoint from before the branch would end the branch. The session sets it at its next use."""
     if not session.in_nested_transaction():
         return session.connection(bind_arguments={"bind": bind})
-    require_attributes("SQLAlchemy", session.get_transaction(), "_connection_for_bind")
+    private_names.SESSION_TRANSACTION.require(session.get_transaction())
     return session.get_transaction()._connection_for_bind(bind, None)
 
 
@@ -386,8 +389,15 @@ def _needs_savepoint(session: Any, connection: Any) -> bool:
     return is_nested or getattr(session, "join_transaction_mode", "") == "create_savepoint"
 
 
-def list_binds(session: Session) -> list[Any]:
-    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
+def has_changes(session: Session) -> bool:
+    """Reports whether a session has changes that it has not sent."""
+    return bool(session.identity_map.check_modified() or session.new or session.deleted)
+
+
+def list_binds(session: Any) -> list[Any]:
+    if not hasattr(session, "binds"):
+        private_names.SESSION_BEFORE_2_1.require(session)
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
     return [bind for bind in (session.bind, *binds.values()) if bind is not None]
 
 
@@ -427,7 +437,6 @@ class _Link:
     """Ties a connection of the library to the branch on the driver's connection below it."""
 
     def __init__(self, connection: Any, scope: Scope, resource: str) -> None:
-        require_attributes("SQLAlchemy", connection, "_commit_impl")
         pooled = connection.connection
         if pooled.dbapi_connection.autocommit:
             raise ValueError(
@@ -435,10 +444,10 @@ class _Link:
                 'engine.execution_options(isolation_level="READ COMMITTED")'
             )
         driver: Driver
-        if is_instance(pooled.driver_connection, "asyncpg", "Connection"):
-            driver = _AdaptedAsyncpg(pooled.driver_connection, pooled.dbapi_connection)
+        if is_instance(unwrapped := unwrap(pooled.driver_connection), "asyncpg", "Connection"):
+            driver = _AdaptedAsyncpg(unwrapped, pooled.dbapi_connection)
         else:
-            driver = find_driver(pooled.driver_connection)
+            driver = find_driver(unwrapped)
         self.connection = connection
         #: The connection's transaction, if a session has joined that does not own it.
         self.outer_transaction: Any = None
@@ -494,6 +503,7 @@ class _AdaptedAsyncpg(AsyncpgDriver):
 
     def __init__(self, connection: Any, adapted: Any) -> None:
         super().__init__(connection)
+        private_names.ADAPTED_ASYNCPG.require(adapted)
         self._adapted = adapted
 
     async def begin(self) -> list[str]:
@@ -520,6 +530,7 @@ class _AdaptedAsyncpg(AsyncpgDriver):
 
 def _check_version() -> None:
     require_version("SQLAlchemy", sqlalchemy.__version__, "1.4.24")
+    private_names.check_classes()
 
 
 def check_bind_type(bind: Any) -> None:
@@ -534,38 +545,3 @@ def _check_bind(session: Any, _: object, connection: Any) -> None:
     claim = find_claim(session)
     if isinstance(claim, _Claim) and isinstance(claim.adapter, _SessionAdapter):
         claim.adapter.check_bind(connection)
-
-
-def _screen_methods(target: Any, *methods: str) -> bool:
-    """Has methods of a connection or session check whose call it is. Reports whether this is the first time.
-
-    The driver's guard would be too late. A session takes any connection of its pool, and an error from below changes
-    the state of the library, which the next transaction may be using.
-    """
-    if "_gavel_is_screened" in vars(target) or not hasattr(target, "rollback"):
-        return False
-    target._gavel_is_screened = True
-    for name in methods:
-        setattr(target, name, _Screened(target, name))
-    return True
-
-
-class _Screened:
-    """Stands for a method of one connection or session, from its first join on."""
-
-    def __init__(self, target: Any, name: str) -> None:
-        # A strong reference would keep a connection from its pool after the program has dropped it.
-        self._target = weakref.ref(target)
-        self._name = name
-        self._replaced = vars(target).get(name)
-
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        target = self._target()
-        claim = find_claim(target)
-        if claim is not None and self._name != "rollback":
-            claim.scope.check()
-            if self._name == "commit":
-                raise claim.scope.fail(STRAY_COMMIT)
-        if self._replaced is not None:
-            return self._replaced(*args, **kwargs)
-        return getattr(type(target), self._name)(target, *args, **kwargs)

@@ -13,12 +13,16 @@ from sqlalchemy.pool import QueuePool
 from ..._core.pool_gate import PoolLimit
 from ..._scope import Scope
 from ..._tasks import run_blocking
+from . import private_names
 
 
 def get_pool_limit(engine: Any) -> PoolLimit:
     pool = engine.pool
-    overflow = getattr(pool, "_max_overflow", -1)  # No public method returns it. -1 means no limit.
-    has_limit = isinstance(pool, QueuePool) and pool.size() > 0 and overflow >= 0
+    if not isinstance(pool, QueuePool):
+        return PoolLimit(pool, 0)
+    private_names.QUEUE_POOL.require(pool)
+    overflow = pool._max_overflow  # No public method returns it. -1 means no limit.
+    has_limit = pool.size() > 0 and overflow >= 0
     return PoolLimit(pool, pool.size() + overflow if has_limit else 0)
 
 

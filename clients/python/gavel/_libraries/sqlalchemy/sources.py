@@ -14,11 +14,11 @@ from sqlalchemy.orm.state import InstanceState
 
 from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
-from ..._postgres.driver import require_attributes, require_version
 from ..._postgres.guard import unjoined_checks
 from ..._scope import Scope, current_scope, is_claimed
+from ..compatibility import require_version
 from ..find_driver import find_driver, unwrap
-from .adapters import check_bind_type, defer_begin_listeners, list_binds
+from .adapters import check_bind_type, defer_begin_listeners, has_changes, list_binds
 from .pools import get_pool_limit
 
 
@@ -68,8 +68,9 @@ class EngineSource(Source):
         return await result if self.asynchronous else result
 
     def _check_statement(self, connection: Any, *_: object) -> None:
-        if not is_claimed(connection.connection.driver_connection):
-            self._check_driver_call(unwrap(connection.connection.driver_connection))
+        unwrapped = unwrap(connection.connection.driver_connection)
+        if not is_claimed(unwrapped):
+            self._check_driver_call(unwrapped)
 
     def _watch_driver(self, _: object, record: Any, __: object) -> None:
         """Statements on raw_connection() and on Connection.connection raise no event of the engine."""
@@ -155,7 +156,7 @@ def _unwatch_driver(*args: Any) -> None:
 
 
 def _has_unjoined_changes(session: Session) -> bool:
-    return not (is_claimed(session) or session._is_clean())
+    return not is_claimed(session) and has_changes(session)
 
 
 @functools.cache
@@ -163,7 +164,6 @@ def _track_edits() -> None:
     """Records the sessions whose objects a transaction changes or deletes. No session event reports that."""
 
     def track(owner: type, name: str, get_session: Callable[[Any], Session | None]) -> None:
-        require_attributes("SQLAlchemy", owner, name)
         original = getattr(owner, name)
 
         @functools.wraps(original)

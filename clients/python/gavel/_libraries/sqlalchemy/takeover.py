@@ -20,6 +20,7 @@ from sqlalchemy.orm import SessionTransaction
 
 from ..._legacy import Takeover, find_takeover
 from ..._scope import Scope
+from . import private_names
 
 _is_own_rollback = ContextVar("gavel_own_rollback", default=False)
 
@@ -36,6 +37,8 @@ def own_rollback() -> Iterator[None]:
 
 def find_outermost_block(target: Any) -> Any:
     """Returns the transaction object of the outermost begin() of a connection or session."""
+    if target._trans_context_manager:
+        private_names.ENTERED_BLOCK.require(target._trans_context_manager)
     block = target._trans_context_manager or target.get_transaction()
     while outer := getattr(block, "_outer_trans_ctx", None):
         block = outer
@@ -107,12 +110,12 @@ def _derive_watched_class(base: Any) -> Any:
             if takeover := find_takeover(self):
                 takeover.end()
 
-        def _transaction_is_closed(self) -> Any:
+        def _transaction_is_closed(self, *args: Any, **kwargs: Any) -> Any:
             """Only __exit__ calls this. The `with` statement has looked up __exit__ before the class was replaced."""
             if takeover := find_takeover(self):
                 takeover.end()
                 if (error := _get_callers_variable("value")) is not None:
                     takeover.report_rollback(error)
-            return super()._transaction_is_closed()
+            return super()._transaction_is_closed(*args, **kwargs)
 
     return WatchedTransaction

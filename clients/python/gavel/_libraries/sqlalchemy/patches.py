@@ -1,0 +1,58 @@
+"""Replaces methods of single connections and sessions. Wrappers that the program has set on them stay in effect."""
+
+from __future__ import annotations
+
+import contextlib
+import weakref
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ..._postgres.guard import STRAY_COMMIT
+from ..._scope import find_claim
+
+
+@contextlib.contextmanager
+def replace_method(target: object, name: str, method: Callable[..., None]) -> Iterator[None]:
+    replaced = vars(target).get(name)
+    setattr(target, name, method)
+    try:
+        yield
+    finally:
+        delattr(target, name)
+        if replaced is not None:
+            setattr(target, name, replaced)
+
+
+def screen_methods(target: Any, *methods: str) -> bool:
+    """Has methods of a connection or session check whose call it is. Reports whether this is the first time.
+
+    The driver's guard would be too late. A session takes any connection of its pool, and an error from below changes
+    the state of the library, which the next transaction may be using.
+    """
+    if "_gavel_is_screened" in vars(target) or not hasattr(target, "rollback"):
+        return False
+    target._gavel_is_screened = True
+    for name in methods:
+        setattr(target, name, _Screened(target, name))
+    return True
+
+
+class _Screened:
+    """Stands for a method of one connection or session, from its first join on."""
+
+    def __init__(self, target: Any, name: str) -> None:
+        # A strong reference would keep a connection from its pool after the program has dropped it.
+        self._target = weakref.ref(target)
+        self._name = name
+        self._replaced = vars(target).get(name)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        target = self._target()
+        claim = find_claim(target)
+        if claim is not None and self._name != "rollback":
+            claim.scope.check()
+            if self._name == "commit":
+                raise claim.scope.fail(STRAY_COMMIT)
+        if self._replaced is not None:
+            return self._replaced(*args, **kwargs)
+        return getattr(type(target), self._name)(target, *args, **kwargs)

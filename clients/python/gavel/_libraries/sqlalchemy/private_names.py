@@ -1,0 +1,35 @@
+"""The private names of SQLAlchemy that this package uses."""
+
+from __future__ import annotations
+
+import functools
+
+from sqlalchemy.engine import Connection, Transaction
+from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.orm import session as session_module
+from sqlalchemy.orm.state import InstanceState
+
+from ..compatibility import PrivateNames
+
+_CONNECTION = PrivateNames("SQLAlchemy", "_commit_impl", "_rollback_impl", "_trans_context_manager")
+_SESSION = PrivateNames("SQLAlchemy", "_delete_impl", "_trans_context_manager")
+_SESSION_MODULE = PrivateNames("SQLAlchemy", "PREPARED")
+_OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event")
+_BLOCK = PrivateNames("SQLAlchemy", "_transaction_is_closed", "__exit__(value)")
+
+# These are checked on the objects that gavel meets.
+SESSION_TRANSACTION = PrivateNames("SQLAlchemy", "_connections", "_state", "_connection_for_bind")
+SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
+ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
+QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")
+ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
+
+
+@functools.cache
+def check_classes() -> None:
+    _CONNECTION.require(Connection)
+    _SESSION.require(Session)
+    _SESSION_MODULE.require(session_module)
+    _OBJECT_STATE.require(InstanceState)
+    _BLOCK.require(Transaction)
+    _BLOCK.require(SessionTransaction)

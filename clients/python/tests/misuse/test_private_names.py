@@ -1,0 +1,105 @@
+"""Each private name of a library is declared, and a version without that name is refused or still works."""
+
+from __future__ import annotations
+
+import ast
+import asyncio
+import atexit
+import faulthandler
+import importlib
+import os
+import pkgutil
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest import mock
+
+import asyncpg
+from banks import A
+from sqlalchemy.orm import Session
+
+import gavel
+from gavel._libraries.asyncpg import _PROTOCOL
+from gavel._libraries.compatibility import PrivateNames
+from gavel._libraries.sqlalchemy.adapters import list_binds
+
+# Without a cache, each process would compile its library again.
+BYTECODE = tempfile.TemporaryDirectory()
+atexit.register(BYTECODE.cleanup)
+NODES = [node for file in Path(gavel.__file__).parent.rglob("*.py") for node in ast.walk(ast.parse(file.read_bytes()))]
+
+
+def list_declarations() -> set[PrivateNames]:
+    modules = pkgutil.walk_packages(gavel._libraries.__path__, "gavel._libraries.")
+    values = (value for module in modules for value in vars(importlib.import_module(module.name)).values())
+    return {value for value in values if type(value) is PrivateNames}
+
+
+def use_without(case: tuple[str, str]) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, str(Path(__file__).with_name("changed_library.py")), case[0].lower(), case[1]]
+    environment = {"PYTHONPYCACHEPREFIX": BYTECODE.name, **os.environ, "PYTHONDONTWRITEBYTECODE": ""}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=180)
+
+
+def describe_refusal(library: str, name: str) -> str:
+    return rf"{library} {sys.modules[library.lower()].__version__} is not supported, because it lacks .*\b{name}\b"
+
+
+class TestPrivateNames(unittest.TestCase):
+    def setUp(self) -> None:
+        faulthandler.cancel_dump_traceback_later()  # An earlier test has set it. Here each process has a timeout.
+
+    def test_each_name_is_declared(self) -> None:
+        used: set[str] = set()
+        own = {"_asdict", "_replace", "_getframe", "_watermill"}  # Python's names, and a header's prefix
+        for node in NODES:
+            if isinstance(node, ast.Attribute):
+                (own if ast.unparse(node.value) == "self" else used).add(node.attr)
+            elif isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
+                own.add(node.name)
+            elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+                used.add(node.value)
+        declared = {name for names in list_declarations() for name in (*names.required, *names.optional)}
+        self.assertEqual([name for name in used - own - declared if re.fullmatch(r"_(?!_|gavel)\w+", name)], [])
+
+    def test_library_without_a_name_is_refused(self) -> None:
+        cases = {(names.library, name) for names in list_declarations() - {_PROTOCOL} for name in names.required}
+        # Python defines the first, and the installed version lacks the second.
+        cases -= {("SQLAlchemy", "__exit__"), ("SQLAlchemy", "_Session__binds")}
+        cases |= {("psycopg", "params_seq"), ("psycopg", "exc_val")}
+        with ThreadPoolExecutor(2) as threads:
+            for case, result in zip(cases, threads.map(use_without, cases)):
+                with self.subTest(case):
+                    self.assertRegex(result.stderr, "TypeError: " + describe_refusal(*case))
+
+    def test_library_without_an_optional_name_works(self) -> None:
+        for case in {(names.library, name) for names in list_declarations() for name in names.optional}:
+            with self.subTest(case):
+                result = use_without(case)
+                self.assertEqual(result.returncode, 0, result.stderr)
+
+    def test_compiled_protocol_without_a_name_is_refused(self) -> None:
+        async def join_without(name: str) -> None:
+            connection = await asyncpg.connect(A)
+            protocol = mock.Mock(wraps=connection._protocol)
+            delattr(protocol, name)
+            try:
+                with mock.patch.object(connection, "_protocol", protocol):
+                    async with gavel.Client(plain_commit=True).transaction() as tx:
+                        await tx.join("bank_a", connection)
+            finally:
+                connection.terminate()
+
+        for name in _PROTOCOL.required:
+            with self.subTest(name), self.assertRaisesRegex(TypeError, describe_refusal("asyncpg", name)):
+                asyncio.run(join_without(name))
+
+    def test_session_without_binds_is_refused(self) -> None:
+        session = Session()
+        del session.binds
+        with self.assertRaisesRegex(TypeError, describe_refusal("SQLAlchemy", "_Session__binds")):
+            list_binds(session)
