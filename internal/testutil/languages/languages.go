@@ -43,10 +43,11 @@ func PythonClient(t testing.TB, root, python string) string {
 }
 
 // PythonEnvironment returns the interpreter of a virtual environment with the current versions of
-// the libraries that the client supports.
-func PythonEnvironment(t testing.TB, root string) string {
+// the libraries that the client supports. Extras name further requirement files of its tests.
+func PythonEnvironment(t testing.TB, root string, extras ...string) string {
 	t.Helper()
-	out := Output(t, filepath.Join(root, "clients", "python", "environment.sh"))
+	script := filepath.Join(root, "clients", "python", "environment.sh")
+	out := Output(t, append([]string{script}, extras...)...)
 	// Warnings of pip may come first.
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	return filepath.Join(lines[len(lines)-1], "bin", "python")
