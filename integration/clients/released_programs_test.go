@@ -157,9 +157,11 @@ func (s sample) checkPython(t *testing.T) {
 	tests := s.dir + "/clients/python/tests"
 	if s.hasDatabaseTests() {
 		tests += "/misuse"
-		// The tests import two private names, which are in other modules now.
+		// The tests import two private names, and expect all private modules in one package.
 		languages.Output(t, "sed", "-i", "-e", "s/^from gavel._commit /from gavel._core.commit /",
-			"-e", "s/^from gavel._branch /from gavel._legacy /", tests+"/test_blocking.py")
+			"-e", "s/^from gavel._branch /from gavel._legacy /",
+			"-e", `s/get("__package__") == "gavel"/get("__name__", "").startswith("gavel")/`,
+			tests+"/test_blocking.py")
 	}
 	s.expectTests(t, "python", testOutput{ran: `^Ran [1-9]`, failed: `^(?:FAIL|ERROR): (\w+)`},
 		path, python, "-m", "unittest", "discover", "--start-directory", tests)

@@ -17,7 +17,7 @@ PACKAGE, NAME = sys.argv[1:]
 DSN = os.environ["BANK_A"]
 
 client = gavel.Client(plain_commit=True)
-load_code = SourceFileLoader.get_code
+load_code, import_module = SourceFileLoader.get_code, __import__
 
 
 def rename(value: Any) -> Any:
@@ -33,6 +33,11 @@ def load_renamed(loader: SourceFileLoader, module: str) -> Any:
     code = load_code(loader, module)
     is_affected = module.partition(".")[0] == PACKAGE and NAME.encode() in loader.get_data(loader.path)
     return rename(code) if is_affected else code
+
+
+def import_original(module: str, *args: Any, **kwargs: Any) -> Any:
+    """A module may have the same name as the attribute, and its file is not renamed."""
+    return import_module(module.removesuffix("_renamed"), *args, **kwargs)
 
 
 def use_psycopg() -> None:
@@ -76,7 +81,7 @@ def use_django() -> None:
             pass
 
 
-with mock.patch.object(SourceFileLoader, "get_code", load_renamed):
+with mock.patch.object(SourceFileLoader, "get_code", load_renamed), mock.patch("builtins.__import__", import_original):
     work = globals()["use_django" if PACKAGE == "cachalot" else f"use_{PACKAGE}"]()
     if work is not None:
         asyncio.run(work)

@@ -100,7 +100,7 @@ class TestPsycopg(Connected):
 
     def test_error_of_a_signal_handler_in_any_function_ends_the_block(self) -> None:
         def trace(frame: Any, *_: object) -> None:
-            if frame.f_globals.get("__package__") == "gavel" and frame.f_code not in seen:
+            if str(frame.f_globals.get("__package__")).startswith("gavel") and frame.f_code not in seen:
                 seen.add(frame.f_code)
                 if len(seen) == position:
                     raise SoftTimeLimit
