@@ -15,7 +15,7 @@ func typeScriptMutants() []mutant {
 	const registered, finisher = "registeredIdentity(branch), ", `branch.owner?.finisher ?? "");`
 	return []mutant{
 		{behaviour: "commits", library: "pg", file: attempt,
-			old: "await this.#prepare();", new: "",
+			old: "await this.#prepareBranches();", new: "",
 			says: "changed by +0 and +0, want -30 and +30"},
 		{behaviour: "block-fails", library: "pg", file: attempt,
 			old:  "const result = await work();",
@@ -137,7 +137,7 @@ func typeScriptMutants() []mutant {
 		{behaviour: "barrier-waits", library: "pg", file: "dist/core/barrier.js",
 			old: "progress > this.#passedAt || ", new: "", says: "SQLState:22012"},
 		{behaviour: "barrier-fails", library: "pg", file: state,
-			old: "this.#interrupt(refusal)", new: "undefined", says: "want SQLSTATE 40001"},
+			old: "this.#interruptWork(refusal)", new: "undefined", says: "want SQLSTATE 40001"},
 		{behaviour: "barrier-timeout", library: "pg", file: state,
 			old: "this.race(this.#service.awaitCommits(", new: "(this.#service.awaitCommits(",
 			says: "waited in vain for the timeout"},
@@ -148,7 +148,7 @@ func typeScriptMutants() []mutant {
 			old: "this.#keepsSnapshot && this.#barrier", new: "false",
 			says: "changed by -30 and +30"},
 		{behaviour: "lock-lease", library: "pg", file: "dist/core/lock.js",
-			old: "void lease.#keep();", new: "", says: "waited in vain for a renewal"},
+			old: "void lease.#keepLease();", new: "", says: "waited in vain for a renewal"},
 		{behaviour: "publish", library: "pg", file: "dist/core/message.js",
 			old: "checkHeader(name, value);", new: ";",
 			says: "changed by -30 and +30, want +0 and +0"},
@@ -160,7 +160,7 @@ func typeScriptMutants() []mutant {
 			old: `if (tags.includes("COMMIT") &&`, new: "if (!session.lost &&",
 			says: "Kind:ok"},
 		{behaviour: "plain-timeout", library: "pg", file: state,
-			old: "() => this.#expire()", new: "() => this.id && this.#expire()",
+			old: "() => this.#failAtTimeout()", new: "() => this.id && this.#failAtTimeout()",
 			says: "deadline exceeded"},
 		{behaviour: "plain-in-doubt", library: "pg", file: branch,
 			old: "!session.lost && ", new: "",
@@ -273,7 +273,7 @@ func typeScriptMutants() []mutant {
 			old: "others.length > 0 || ",
 			new: "", says: "malformed header"},
 		{behaviour: "callee-killed", library: "pg", file: attempt,
-			old: ".then(() => this.#prepare())",
+			old: ".then(() => this.#prepareBranches())",
 			new: "", says: "want -30 and +30"},
 	}
 }

@@ -1,5 +1,5 @@
 import { InDoubtError, retryable } from "./base/errors.js";
-import { formatDuration, jitter } from "./base/time.js";
+import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { Attempt } from "./core/attempt.js";
 import { currentContext, runWith } from "./core/context.js";
@@ -24,7 +24,7 @@ import type { Testing } from "./testing.js";
 import { Transaction } from "./transaction.js";
 import { Coordinators } from "./transport/coordinators.js";
 import type { TLS } from "./transport/credentials.js";
-import { decode, encode } from "./transport/execute.js";
+import { decodeResults, encodeStatement } from "./transport/execute.js";
 import type { Executed, Statement } from "./transport/execute.js";
 import { Service } from "./transport/service.js";
 
@@ -122,11 +122,11 @@ export class Gavel {
     this.#plainCommit = options.plainCommit ?? false;
     needsBarriers(globalIsolation);
     this.#globalIsolation = globalIsolation;
-    const urls = url ?? setting("GAVEL_URL") ?? "http://127.0.0.1:7441";
+    const urls = url ?? readVariable("GAVEL_URL") ?? "http://127.0.0.1:7441";
     this.#coordinators = new Coordinators(
       typeof urls === "string" ? urls.split(",").map((u) => u.trim()) : urls,
-      tls ?? setting("GAVEL_TLS"),
-      tokenProvider ?? token ?? setting("GAVEL_TOKEN"),
+      tls ?? readVariable("GAVEL_TLS"),
+      tokenProvider ?? token ?? readVariable("GAVEL_TOKEN"),
     );
     this.#connectTimeout = connectTimeout;
     this.#service = new Service(this.#coordinators, connectTimeout, patience);
@@ -217,14 +217,14 @@ export class Gavel {
     // If each transaction schedules the next one, their contexts would keep all of them in memory.
     if (Ambient.current()) return await this.transaction(resources, work, { ...options, separate: true });
     const { fixture } = this.#test;
-    if (fixture) return await retry(options, () => fixture.runInner(() => work(findHandle(fixture)), isolation));
+    if (fixture) return await runWithRetries(options, () => fixture.runInner(() => work(findHandle(fixture)), isolation));
     const { locks } = currentContext();
     const isTest = this.#test.isOn;
     const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
-    return await retry(options, async (canRetry) => {
+    return await runWithRetries(options, async (canRetry) => {
       for (const { lost } of locks) if (lost) throw lost;
       const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
       const attempt = new Attempt(this.#service, begun, {
@@ -287,11 +287,11 @@ export class Gavel {
       throw new TypeError('execute has no globalIsolation; use transaction, or pass globalIsolation: "none"');
     }
     const request = {
-      statements: statements.map(encode), timeout: formatDuration(timeout), label,
+      statements: statements.map(encodeStatement), timeout: formatDuration(timeout), label,
       isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
       ...(options.group ? { group: true } : {}), // An older coordinator refuses the field.
     };
-    return retry(options, async () => decode(await this.#service.execute(request, key, timeout)));
+    return runWithRetries(options, async () => decodeResults(await this.#service.execute(request, key, timeout)));
   }
 
   /**
@@ -345,14 +345,14 @@ function checkOptions({ retries = 0, isolation }: TransactionOptions): void {
 }
 
 /** Runs a transaction until it commits or must not run again. */
-async function retry<T>({ retries = 0 }: TransactionOptions, run: (canRetry: boolean) => Promise<T>): Promise<T> {
+async function runWithRetries<T>({ retries = 0 }: TransactionOptions, run: (canRetry: boolean) => Promise<T>): Promise<T> {
   for (let done = 0; ; done++) {
     try {
       return await run(done < retries);
     } catch (error) {
       if (done >= retries || !retryable(error)) throw error;
     }
-    await jitter(Math.min(firstRetry * 2 ** done, maxRetry));
+    await sleepWithJitter(Math.min(firstRetry * 2 ** done, maxRetry));
   }
 }
 
@@ -365,6 +365,6 @@ function needsBarriers(level: string): boolean {
 }
 
 /** Returns a variable of the environment, if it is not empty. */
-function setting(name: string): string | undefined {
+function readVariable(name: string): string | undefined {
   return process.env[name] === "" ? undefined : process.env[name];
 }

@@ -1,4 +1,4 @@
-import { warn } from "./base/errors.js";
+import { emitWarning } from "./base/errors.js";
 import type { Policy } from "./core/policy.js";
 
 /** Returns the behaviour of 0.3.0, for a client that has not called `register`: only explicit joins belong to a transaction. */
@@ -17,7 +17,7 @@ export function createLegacyPolicy(): Policy {
       if (outer?.policy.joinsByContext) return false;
       if (outer?.isOpen && !hasWarnedOfNesting) {
         hasWarnedOfNesting = true;
-        warn("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
+        emitWarning("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
       }
       return true;
     },

@@ -73,24 +73,24 @@ class DevProcess {
 
   async awaitReady(): Promise<string> {
     const findURL = () => /export GAVEL_URL=(\S+).*^ready in/ms.exec(this.#readTail())?.[1];
-    const url = await poll(startTimeout, () => this.#ending ?? findURL());
+    const url = await pollForResult(startTimeout, () => this.#ending ?? findURL());
     if (url && !this.#ending) return url;
     const error = this.#describeFailure(this.#ending ?? `was not ready within ${String(startTimeout / 1000)} seconds`);
-    await this.#terminate();
+    await this.#terminateProcess();
     closeSync(this.#output);
     throw error;
   }
 
   async stop(): Promise<void> {
-    const ending = await this.#terminate();
+    const ending = await this.#terminateProcess();
     const error = this.#child.exitCode === 0 ? undefined : this.#describeFailure(ending);
     closeSync(this.#output);
     if (error) throw error;
   }
 
-  async #terminate(): Promise<string> {
+  async #terminateProcess(): Promise<string> {
     this.#child.stdin?.destroy();
-    const ending = await poll(stopTimeout, () => this.#ending);
+    const ending = await pollForResult(stopTimeout, () => this.#ending);
     if (ending) return ending;
     this.#child.kill("SIGKILL");
     return `did not stop within ${String(stopTimeout / 1000)} seconds`;
@@ -108,7 +108,7 @@ class DevProcess {
 }
 
 /** Returns the first result of `check`, or undefined after the timeout. It reads no clock, because tests fake clocks. */
-async function poll(timeout: number, check: () => string | undefined): Promise<string | undefined> {
+async function pollForResult(timeout: number, check: () => string | undefined): Promise<string | undefined> {
   for (let waited = 0; waited < timeout; waited += pollInterval) {
     const result = check();
     if (result) return result;

@@ -1,4 +1,4 @@
-import { handled } from "./base/time.js";
+import { markHandled } from "./base/time.js";
 import type { Attempt } from "./core/attempt.js";
 import type { PgClient } from "./core/lease.js";
 import { encodeMessage } from "./core/message.js";
@@ -55,7 +55,7 @@ export class Transaction {
   /** Returns the object for a registered resource. Pass the registered pool to get that object's type. */
   join(resource: string): Promise<unknown>;
   join(resource: string, source?: unknown): Promise<unknown> {
-    return handled(this.#attempt.join(resource, source));
+    return markHandled(this.#attempt.join(resource, source));
   }
 
   /**
@@ -63,7 +63,7 @@ export class Transaction {
    * transaction commits. Throws a TypeError for a message that cannot be sent, which ends the transaction.
    */
   publish(resource: string, message: Message): Promise<void> {
-    return handled((async () => {
+    return markHandled((async () => {
       if (this.#attempt.canJoinImplicitly(resource)) await this.#attempt.join(resource);
       let client: PgClient, values: unknown[];
       try {
@@ -87,7 +87,7 @@ export class Transaction {
   async beginStatements(resource: string): Promise<string[]> {
     const branch = await this.#attempt.manualBranch(resource);
     const { state } = this.#attempt;
-    return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])].map(sql.inline);
+    return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])].map(sql.inlineValues);
   }
 
   /** Returns the statements that prepare the work on such a connection. Run them at the end of the function. */

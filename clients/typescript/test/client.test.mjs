@@ -219,7 +219,7 @@ test("the SQL of a branch matches the common vectors", () => {
   for (const v of vectors.limits) assert.equal(sql.serverLimit(v.leftMillis), v.limit);
   for (const v of vectors.identities) assert.equal(sql.registeredIdentity(v.branch), v.registered);
   for (const v of vectors.evidence) assert.deepEqual(sql.parseEvidence([v.check, [v.position]]), v.evidence);
-  for (const v of vectors.substitutions) assert.equal(sql.substitute(v.text, v.literals), v.sql);
+  for (const v of vectors.substitutions) assert.equal(sql.substituteLiterals(v.text, v.literals), v.sql);
 });
 
 test("a plain transaction that blocks the event loop still times out", async (t) => {

@@ -1,8 +1,8 @@
 import { AsyncResource } from "node:async_hooks";
 
-import { share } from "./shared.js";
+import { shareState } from "./shared.js";
 
-const rootContext = share("rootContext", new AsyncResource("gavel.Background"));
+const rootContext = shareState("rootContext", new AsyncResource("gavel.Background"));
 
 /** Runs work of the whole client. It must not inherit the trace or the transaction of the request that happens to start it. */
 export function runInBackground<T>(run: () => T): T {

@@ -1,9 +1,9 @@
-import { share } from "./shared.js";
+import { shareState } from "./shared.js";
 
 // The AbortedErrors that have taken the prototype of a library's error.
-const reclassified = share("reclassifiedErrors", new WeakSet());
+const reclassified = shareState("reclassifiedErrors", new WeakSet());
 // The exported name of each error class in each copy of the package, by prototype.
-const classNames = share("errorClassNames", new WeakMap<object, string>());
+const classNames = shareState("errorClassNames", new WeakMap<object, string>());
 
 /** What all errors of this package have in common. */
 export class GavelError extends Error {
@@ -114,7 +114,7 @@ interface Wrapper {
 }
 
 /** Returns the first error of this package or SQLSTATE in an error and its causes. */
-function unwrap(error: unknown): GavelError | string {
+function unwrapError(error: unknown): GavelError | string {
   for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
     if (error instanceof GavelError) return error;
     const { code, errno, cause, parent, clientVersion, meta, originalCode } = error as Wrapper;
@@ -127,7 +127,7 @@ function unwrap(error: unknown): GavelError | string {
 
 /** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
 export function sqlstate(error: unknown): string {
-  const found = unwrap(error);
+  const found = unwrapError(error);
   if (typeof found === "string") return found;
   return found instanceof AbortedError ? found.sqlstate : "";
 }
@@ -137,21 +137,21 @@ export function sqlstate(error: unknown): string {
  * and those of the database, such as a deadlock, also if a library has wrapped them.
  */
 export function retryable(error: unknown): boolean {
-  const found = unwrap(error);
+  const found = unwrapError(error);
   return typeof found === "string" ? isRetryable("", found) : found.retryable;
 }
 
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */
 export function abortedBy(id: string, resource: string, cause: unknown): AbortedError {
   const text =
-    `${nameOf(id)} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
+    `${nameOf(id)} was rolled back${resource && ` because of ${resource}`}: ${describeError(cause)}; none of its changes remain`;
   const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
   if (lockLost.includes(about.sqlstate)) return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
   return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }
 
 /** Gives an error the class and fields of a library's error. It keeps its message, and stays an AbortedError. */
-export function reclassify(error: AbortedError, native: object): void {
+export function reclassifyError(error: AbortedError, native: object): void {
   const { message, stack } = error;
   Object.setPrototypeOf(Object.assign(error, native, { message, stack }), Object.getPrototypeOf(native) as object);
   reclassified.add(error);
@@ -171,13 +171,13 @@ export function nameOf(id: string): string {
   return id ? `transaction ${id}` : "the transaction";
 }
 
-export function describe(error: unknown): string {
+export function describeError(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
 /** Reports an error that no call can throw, as a warning of the process. */
-export function warn(what: string, cause: unknown): void {
-  process.emitWarning(Object.assign(new Error(`${what}: ${describe(cause)}`, { cause }), { name: "GavelWarning" }));
+export function emitWarning(what: string, cause: unknown): void {
+  process.emitWarning(Object.assign(new Error(`${what}: ${describeError(cause)}`, { cause }), { name: "GavelWarning" }));
 }
 
 // Why a coordinator rolls back although the work may succeed a moment later.

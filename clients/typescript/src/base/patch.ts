@@ -1,8 +1,8 @@
-import { share } from "./shared.js";
+import { shareState } from "./shared.js";
 
 type Method = (...args: never[]) => unknown;
 
-const patchedNames = share("patchedNames", new WeakMap<object, Set<string>>());
+const patchedNames = shareState("patchedNames", new WeakMap<object, Set<string>>());
 
 /**
  * Wraps a method of a library's object or prototype once, and reports whether this call has wrapped it. `proceed` calls the

@@ -7,7 +7,7 @@ const globals = globalThis as unknown as Record<symbol, Map<string, unknown> | u
 const values = (globals[key] ??= new Map<string, unknown>());
 
 /** Returns the value that the first copy of the package has passed for a name. */
-export function share<T>(name: string, initial: T): T {
+export function shareState<T>(name: string, initial: T): T {
   if (!values.has(name)) values.set(name, initial);
   return values.get(name) as T;
 }

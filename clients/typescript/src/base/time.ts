@@ -11,12 +11,12 @@ export function parseDuration(text: string | undefined): number | undefined {
 }
 
 /** Waits for between half and all of a time. The jitter avoids repeated collisions. */
-export function jitter(milliseconds: number): Promise<void> {
+export function sleepWithJitter(milliseconds: number): Promise<void> {
   return sleep(milliseconds * (0.5 + Math.random() / 2));
 }
 
 /** Waits without keeping the process alive, and reports whether the signal is still not aborted. */
-export function pause(milliseconds: number, signal: AbortSignal): Promise<boolean> {
+export function sleepUnlessAborted(milliseconds: number, signal: AbortSignal): Promise<boolean> {
   return sleep(milliseconds, true, { signal, ref: false }).catch(() => false);
 }
 
@@ -32,7 +32,7 @@ export async function endsWithin(milliseconds: number, promise: PromiseLike<unkn
 }
 
 /** Marks a promise as handled, because its error is also reported in another way. */
-export function handled<T>(promise: Promise<T>): Promise<T> {
+export function markHandled<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => undefined);
   return promise;
 }

@@ -56,7 +56,7 @@ export class Ambient implements Router {
   protected begin(isolation: string | undefined): Promise<Block> {
     const { attempt } = this;
     attempt.checkOpen();
-    if (strictness(isolation) > strictness(this.isolation)) {
+    if (rankIsolation(isolation) > rankIsolation(this.isolation)) {
       throw this.fail(new TypeError(
         `an inner transaction cannot raise the isolation level to ${String(isolation)}; pass isolation to the outer transaction`,
       ));
@@ -78,6 +78,6 @@ export class Ambient implements Router {
 }
 
 /** Orders the isolation levels, in the spelling of any library. */
-function strictness(level = ""): number {
+function rankIsolation(level = ""): number {
   return [/^repeatable/i, /^serializable/i].findIndex((pattern) => pattern.test(level));
 }

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 
 import {
-  AbortedError, CommittedError, describe, findServerError, HeuristicError, nameOf, reclassify, retryable, sqlstate, warn,
+  AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError, retryable, sqlstate,
 } from "../base/errors.js";
 import { formatDuration } from "../base/time.js";
 import type { Answer, BranchAnswer } from "../transport/api.js";
@@ -83,36 +83,36 @@ export class Attempt {
     const { state } = this;
     let result: T;
     try {
-      result = await this.#work(ambient, work);
-      await this.#prepare();
+      result = await this.#runWork(ambient, work);
+      await this.#prepareBranches();
     } catch (error) {
       const outcome = await this.#rollBack(error);
       throw outcome === state.failure ? await this.withLibraryClass(outcome) : outcome;
     }
     try {
       if (state.id) {
-        const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin, this.#hasCalls);
+        const pending = await this.#service.commit(state.id, this.#collectVotes(), this.#nextBegin, this.#hasCalls);
         this.onChange?.({ pending });
       } else {
         await this.#commitPlainly();
       }
     } catch (error) {
-      await this.#end(outcomeAfter(error));
+      await this.#endBranches(outcomeAfter(error));
       throw await this.withLibraryClass(error);
     }
-    await this.#end({ kind: "committed" });
+    await this.#endBranches({ kind: "committed" });
     return result;
   }
 
   /** Runs the function as a part of a caller's transaction, and prepares its work. After a failure, all votes are No. */
   async runPart(ambient: Router, work: () => Promise<void>): Promise<{ votes: Vote[]; failure?: Error }> {
     try {
-      await this.#work(ambient, work).then(() => this.#prepare());
+      await this.#runWork(ambient, work).then(() => this.#prepareBranches());
     } catch (error) {
       const failure = this.state.failAt("", error);
-      await this.#abandon(failure);
+      await this.#abandonWork(failure);
       this.#reportFailure(failure);
-      const veto = { vote: "VOTE_NO", reason: describe(failure.cause ?? failure), sqlstate: sqlstate(failure) } as const;
+      const veto = { vote: "VOTE_NO", reason: describeError(failure.cause ?? failure), sqlstate: sqlstate(failure) } as const;
       const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
         const evidence = this.#joined.get(resource)?.evidence;
         return { branch, ...veto, ...(evidence && { evidence }) };
@@ -122,14 +122,14 @@ export class Attempt {
     const branches = [...this.#joined.values()];
     await Promise.all(branches.map((branch) => branch.release({ kind: "unknown", error: undefined })));
     if (branches.some(({ lease }) => lease.hasHooks?.())) {
-      this.#runHooksAtOutcome().catch((error: unknown) => warn("the hooks of a called service did not complete", error));
+      this.#runHooksAtOutcome().catch((error: unknown) => emitWarning("the hooks of a called service did not complete", error));
     }
-    return { votes: this.#votes() };
+    return { votes: this.#collectVotes() };
   }
 
   /** Rolls back the transaction of a test. Throws if the test has committed some of its work. */
   async discard(): Promise<void> {
-    await this.#abandon(this.state.failAt("", new Error("the test has ended")));
+    await this.#abandonWork(this.state.failAt("", new Error("the test has ended")));
     if (this.state.failure instanceof HeuristicError) throw this.state.failure;
   }
 
@@ -139,7 +139,7 @@ export class Attempt {
     if (state.locks.length > 0) {
       throw new TypeError("a called service cannot check the token of a lock; make the request inside gavel.detached");
     }
-    if (!state.id) await state.race((this.#promotion ??= this.#promote()));
+    if (!state.id) await state.race((this.#promotion ??= this.#promoteTransaction()));
     // The barrier of branch 0 makes the coordinator reject the votes of a service that uses no barriers.
     if (state.isIsolated && !this.#hasCalls) await state.awaitCommits("", 0);
     this.#hasCalls = true;
@@ -161,7 +161,7 @@ export class Attempt {
   async withLibraryClass(error: unknown): Promise<unknown> {
     if (!this.state.policy.usesLibraryErrors || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
     const [lease, cause] = [this.#joined.get(error.resource)?.lease, findServerError(error)];
-    if (lease && cause) reclassify(error, (await lease.wrapError?.(cause)) ?? cause);
+    if (lease && cause) reclassifyError(error, (await lease.wrapError?.(cause)) ?? cause);
     return error;
   }
 
@@ -175,7 +175,7 @@ export class Attempt {
   join(resource: string, source: unknown = this.state.policy.sources.get(resource)): Promise<unknown> {
     const earlier = this.#handles.get(resource);
     if (earlier && earlier.source === source && this.state.phase === "open") return this.state.race(earlier.handle);
-    const handle = this.#join(resource, source);
+    const handle = this.#joinSource(resource, source);
     if (this.state.policy.reusesJoins && !earlier) {
       this.#handles.set(resource, { source, handle });
       handle.catch(() => this.#handles.delete(resource));
@@ -183,7 +183,7 @@ export class Attempt {
     return handle;
   }
 
-  async #join(resource: string, source: unknown): Promise<unknown> {
+  async #joinSource(resource: string, source: unknown): Promise<unknown> {
     // After a failure the client is guarded first: a program that does not wait for join goes on with it.
     if (this.state.phase !== "open") this.checkOpen();
     let acquired: Lease | Promise<Lease>;
@@ -193,14 +193,14 @@ export class Attempt {
       }
       if (this.joinRefusal) throw new TypeError(this.joinRefusal);
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
-      const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#admit(resource, ...pool));
+      const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#awaitAdmission(resource, ...pool));
       acquired = this.state.policy.acquireConnection(acquire);
     } catch (error) {
       // A program that does not wait for join goes on with the connection, outside the transaction.
       throw this.state.failCall(resource, error);
     }
-    const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#add(resource, acquired);
-    await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlist(resource)));
+    const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#addBranch(resource, acquired);
+    await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlistResource(resource)));
     try {
       return await branch.lease.open(branch.handle(), (error) => this.state.failAt(resource, error));
     } catch (error) {
@@ -227,7 +227,7 @@ export class Attempt {
     if (this.state.isIsolated) {
       throw new TypeError('globalIsolation must see every statement; use tx.join, or pass globalIsolation: "none"');
     }
-    const branch = await this.#enlist(resource);
+    const branch = await this.#enlistResource(resource);
     this.#manual.add(resource);
     return branch;
   }
@@ -257,7 +257,7 @@ export class Attempt {
     this.state.check();
   }
 
-  #add(resource: string, lease: Lease): Branch {
+  #addBranch(resource: string, lease: Lease): Branch {
     const branch = this.state.driver.createBranch(resource, lease, this.state);
     this.#joined.set(resource, branch);
     const answer = this.#enlisted.get(resource);
@@ -265,7 +265,7 @@ export class Attempt {
     return branch;
   }
 
-  async #admit(resource: string, ...[pool, size = 0]: Parameters<Admit>): Promise<void> {
+  async #awaitAdmission(resource: string, ...[pool, size = 0]: Parameters<Admit>): Promise<void> {
     this.state.check();
     await this.#poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
     this.state.check();
@@ -278,7 +278,7 @@ export class Attempt {
       const lease = await this.state.race(acquired);
       this.#poolGate.connect(this.#poolUser, resource);
       this.checkOpen();
-      return this.#add(resource, lease);
+      return this.#addBranch(resource, lease);
     } catch (error) {
       this.#poolGate.leave(this.#poolUser, resource);
       void acquired.then(
@@ -295,7 +295,7 @@ export class Attempt {
     }
   }
 
-  async #work<T>(ambient: Router, work: () => Promise<T>): Promise<T> {
+  async #runWork<T>(ambient: Router, work: () => Promise<T>): Promise<T> {
     const { state } = this;
     const scopes = [state.scope, ...currentContext().scopes.filter((scope) => scope.running)];
     const outer = currentContext().outermost;
@@ -314,7 +314,7 @@ export class Attempt {
   }
 
   /** Prepares all branches, or throws the failure of the transaction. */
-  async #prepare(): Promise<void> {
+  async #prepareBranches(): Promise<void> {
     const { state } = this;
     for (const resource of this.#joining) {
       state.fail(new TypeError(`the function has ended before the join at ${resource}: await tx.join`));
@@ -381,9 +381,9 @@ export class Attempt {
   }
 
   /** Ends a failed transaction in this process. */
-  async #abandon(error: unknown): Promise<void> {
+  async #abandonWork(error: unknown): Promise<void> {
     this.state.seal();
-    await this.#end({ kind: "rolled back", error });
+    await this.#endBranches({ kind: "rolled back", error });
   }
 
   /** A part is not notified of the outcome, so it polls the coordinator. */
@@ -392,7 +392,7 @@ export class Attempt {
       (): Outcome => ({ kind: "committed" }),
       outcomeAfter,
     );
-    await this.#end(outcome);
+    await this.#endBranches(outcome);
     if (outcome.kind === "unknown") throw outcome.error;
   }
 
@@ -403,19 +403,19 @@ export class Attempt {
     const failure = state.fail(new AbortedError(`${nameOf(state.id)} was rolled back: ${reason}`, {
       id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
     }));
-    await this.#abandon(thrown);
+    await this.#abandonWork(thrown);
     // A library may have wrapped the advice in an error that does not show it.
     const isStrayCommit = [thrown, failure].every((error) => sqlstate(error) === state.driver.sqlstates.strayCommit);
     const isRemoteConflict = state.isCallFailure && retryable(failure);
     const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
     const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
     // Only this process could ask for the commit, so the outcome does not depend on the answer.
-    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
+    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#collectRollbackVotes()) : undefined;
     return heuristic ?? outcome;
   }
 
   /** Gives all connections back, and then runs the hooks, which may need them. */
-  async #end(outcome: Outcome): Promise<void> {
+  async #endBranches(outcome: Outcome): Promise<void> {
     const branches = [...this.#joined.values()];
     await Promise.all(branches.map((branch) => branch.release(outcome)));
     const errors: unknown[] = [];
@@ -423,18 +423,18 @@ export class Attempt {
       try {
         await hook();
       } catch (error) {
-        if (outcome.kind !== "committed" || errors.push(error) > 1) warn("a hook failed after its transaction", error);
+        if (outcome.kind !== "committed" || errors.push(error) > 1) emitWarning("a hook failed after its transaction", error);
       }
     }
     if (errors.length === 0) return;
     const { id } = this.state;
-    throw new CommittedError(`${nameOf(id)} is committed, but a hook failed afterwards: ${describe(errors[0])}`, {
+    throw new CommittedError(`${nameOf(id)} is committed, but a hook failed afterwards: ${describeError(errors[0])}`, {
       id, cause: errors[0],
     });
   }
 
   /** Branches that the program has prepared get no vote: the coordinator looks for them. */
-  #votes(): Vote[] {
+  #collectVotes(): Vote[] {
     return [...this.#enlisted.values()].flatMap(({ resource, branch, readOnly }): Vote[] => {
       const joined = this.#joined.get(resource);
       if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
@@ -444,16 +444,16 @@ export class Attempt {
   }
 
   /** Returns votes that roll back and keep the evidence, or none if this process has prepared no branch. */
-  #rollbackVotes(): Vote[] {
-    const votes = this.#votes();
+  #collectRollbackVotes(): Vote[] {
+    const votes = this.#collectVotes();
     const first = votes.find((vote) => vote.evidence && !this.#remoteVotes.includes(vote));
     // If no vote is missing, one must be no.
     if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length) first.vote = "VOTE_NO";
     return first ? votes : [];
   }
 
-  async #enlist(resource: string): Promise<BranchAnswer> {
-    if (!this.state.id) await (this.#promotion ??= this.#promote(resource));
+  async #enlistResource(resource: string): Promise<BranchAnswer> {
+    if (!this.state.id) await (this.#promotion ??= this.#promoteTransaction(resource));
     if (!this.#enlisted.has(resource)) {
       const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
       const hasWork = this.#enlisted.size > 0 || this.#hasCalls || this.state.isPart;
@@ -465,7 +465,7 @@ export class Attempt {
   }
 
   /** Begins a global transaction for the branches so far and further resources. */
-  async #promote(...more: string[]): Promise<void> {
+  async #promoteTransaction(...more: string[]): Promise<void> {
     const { state } = this;
     const resources = [...new Set([...this.#joined.keys(), ...more])];
     const request = { resources, label: this.#label, timeout: formatDuration(state.left()) };

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import type { Admit, PgClient } from "./lease.js";
 import type { LockLease } from "./lock.js";
 
@@ -79,10 +79,10 @@ export interface Context {
 }
 
 const outside: Context = { scopes: [], locks: [] };
-const storage = share("context", new AsyncLocalStorage<Context>());
+const storage = shareState("context", new AsyncLocalStorage<Context>());
 // Node.js holds a channel only weakly.
-const boundChannels = share("boundChannels", new Set<object>());
-const blockIds = share("blockIds", { last: 0 });
+const boundChannels = shareState("boundChannels", new Set<object>());
+const blockIds = shareState("blockIds", { last: 0 });
 
 export function currentContext(): Context {
   return storage.getStore() ?? outside;

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 
-import { describe, LockHeldError, LockLostError, warn } from "../base/errors.js";
-import { formatDuration, parseDuration, pause } from "../base/time.js";
+import { describeError, emitWarning, LockHeldError, LockLostError } from "../base/errors.js";
+import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import type { Answer } from "../transport/api.js";
 import type { Coordinators } from "../transport/coordinators.js";
 import { notifyLimits, refusedError, responseMargin, throwIfOutcome } from "../transport/service.js";
@@ -56,7 +56,7 @@ export class LockLease {
   ): Promise<LockLease> {
     const lease = new LockLease(coordinators, name, ttl);
     try {
-      await lease.#acquire(wait, label, connectTimeout);
+      await lease.#requestLock(wait, label, connectTimeout);
     } catch (error) {
       const failure = throwIfOutcome(error);
       // A request without an answer may have been granted.
@@ -64,7 +64,7 @@ export class LockLease {
       if (failure.reason !== "LOCK_HELD") throw refusedError(failure);
       throw new LockHeldError(failure.message, { reason: failure.reason });
     }
-    void lease.#keep();
+    void lease.#keepLease();
     return lease;
   }
 
@@ -73,15 +73,15 @@ export class LockLease {
   }
 
   async release(): Promise<void> {
-    this.#lose("its function has ended");
+    this.#markLost("its function has ended");
     try {
-      await this.#coordinators.call("ReleaseLock", this.#identity(), notifyLimits);
+      await this.#coordinators.call("ReleaseLock", this.#describeHolder(), notifyLimits);
     } catch (error) {
-      warn(`lock ${this.name} stays held until its lease ends`, error);
+      emitWarning(`lock ${this.name} stays held until its lease ends`, error);
     }
   }
 
-  async #acquire(wait: number, label: string, connectTimeout: number): Promise<void> {
+  async #requestLock(wait: number, label: string, connectTimeout: number): Promise<void> {
     const end = performance.now() + wait;
     let sent = 0;
     const request = () => {
@@ -94,43 +94,43 @@ export class LockLease {
     this.token = BigInt(answer.lock?.token ?? 0);
     this.log = answer.lock?.logId ?? "";
     // A long wait uses the lease up, as it is counted here.
-    if (performance.now() - sent > this.#ttl / 3) await this.#renew(connectTimeout);
-    else this.#extend(sent, answer);
+    if (performance.now() - sent > this.#ttl / 3) await this.#renewLease(connectTimeout);
+    else this.#extendLease(sent, answer);
   }
 
   /** Only the coordinator's refusal or the end of the lease loses the lock. */
-  async #keep(): Promise<void> {
-    while (await pause(this.#ttl / 3, this.signal)) {
+  async #keepLease(): Promise<void> {
+    while (await sleepUnlessAborted(this.#ttl / 3, this.signal)) {
       try {
-        await this.#renew(this.#ttl);
+        await this.#renewLease(this.#ttl);
       } catch (error) {
-        if ((error as { reason?: string }).reason === "LOCK_LOST") this.#lose(describe(error));
+        if ((error as { reason?: string }).reason === "LOCK_LOST") this.#markLost(describeError(error));
       }
     }
   }
 
-  async #renew(limit: number): Promise<void> {
+  async #renewLease(limit: number): Promise<void> {
     let sent = 0;
     const request = () => {
       sent = performance.now();
-      return { ...this.#identity(), ttl: formatDuration(this.#ttl) };
+      return { ...this.#describeHolder(), ttl: formatDuration(this.#ttl) };
     };
     // An attempt is short, because its answer may be lost with its coordinator.
     const limits = { attempt: this.#ttl / 6, start: limit, total: limit, signal: this.signal };
     const answer = await this.#coordinators.call("RenewLock", request, limits);
-    if (!this.lost) this.#extend(sent, answer);
+    if (!this.lost) this.#extendLease(sent, answer);
   }
 
-  #extend(sent: number, { lock }: Answer): void {
+  #extendLease(sent: number, { lock }: Answer): void {
     clearTimeout(this.#expiry);
     // Clocks run at slightly different rates.
     const left = sent + 0.99 * (parseDuration(lock?.left) ?? 0) - performance.now();
     this.#expiry = setTimeout(() => {
-      this.#lose("it could not be renewed before its lease ended");
+      this.#markLost("it could not be renewed before its lease ended");
     }, Math.max(left, 0)).unref();
   }
 
-  #lose(why: string): void {
+  #markLost(why: string): void {
     if (this.lost) return;
     clearTimeout(this.#expiry);
     const lost = (this.lost = new LockLostError(`lock ${this.name} is no longer held: ${why}`, { reason: "LOCK_LOST" }));
@@ -138,7 +138,7 @@ export class LockLease {
     this.#ended.abort(lost);
   }
 
-  #identity(): object {
+  #describeHolder(): object {
     return { name: this.name, session: this.#session, token: String(this.token) };
   }
 }

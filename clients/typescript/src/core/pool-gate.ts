@@ -55,7 +55,7 @@ export class PoolGate {
     this.#admitAll();
     if (!this.#delayed.has(request)) return;
     const timer = setTimeout(() => {
-      this.#admit(request);
+      this.#admitRequest(request);
       this.#admitAll();
     }, left / 2);
     await new Promise<void>((resolve) => (request.wake = resolve));
@@ -74,14 +74,14 @@ export class PoolGate {
     for (const { pool } of removed.filter(isConnected)) recordUse(pool, user);
     user.requests = user.requests.filter((request) => !removed.includes(request));
     for (const request of removed) {
-      this.#admit(request);
+      this.#admitRequest(request);
       request.pool.requests.delete(request);
       if (request.pool.requests.size === 0) this.#pools.delete(request.pool.key);
     }
     if (removed.length > 0) this.#admitAll();
   }
 
-  #admit(request: Request): void {
+  #admitRequest(request: Request): void {
     if (!this.#delayed.delete(request)) return;
     request.state = "admitted";
     request.wake?.();
@@ -93,7 +93,7 @@ export class PoolGate {
     const firsts: Request[] = [];
     const holders: Request[] = [];
     for (const request of this.#delayed) {
-      if (!this.#mustDelay(request, firsts)) this.#admit(request);
+      if (!this.#mustDelay(request, firsts)) this.#admitRequest(request);
       else if (request.user.requests.some(isConnected)) holders.push(request);
       else if (!firsts.some(({ pool }) => pool === request.pool)) firsts.push(request);
     }

@@ -1,5 +1,5 @@
 import {
-  AbortedError, abortedBy, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn,
+  abortedBy, AbortedError, emitWarning, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate,
 } from "../base/errors.js";
 import { DatabaseErrors } from "../transport/failures.js";
 import type { Service } from "../transport/service.js";
@@ -74,7 +74,7 @@ export class State {
   readonly #timer: NodeJS.Timeout;
   readonly #onFailure: (failure: Error) => void;
   readonly #racing = new Set<() => void>();
-  readonly #onLockLoss = (error: LockLostError) => this.#interrupt(this.#copy(error));
+  readonly #onLockLoss = (error: LockLostError) => this.#interruptWork(this.#copyError(error));
 
   constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
     const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
@@ -92,7 +92,7 @@ export class State {
     this.#timeout = timeout;
     this.#onFailure = onFailure;
     this.#deadline = performance.now() + timeout;
-    this.#timer = setTimeout(() => this.#expire(), timeout).unref();
+    this.#timer = setTimeout(() => this.#failAtTimeout(), timeout).unref();
     for (const lock of locks) lock.listeners.add(this.#onLockLoss);
   }
 
@@ -110,7 +110,7 @@ export class State {
 
   /** Fails the transaction after its timeout. The timer comes too late if the program has blocked the event loop. */
   expireIfLate(): void {
-    if (performance.now() >= this.#deadline) this.#expire();
+    if (performance.now() >= this.#deadline) this.#failAtTimeout();
   }
 
   /** Throws if the transaction has failed. */
@@ -122,7 +122,7 @@ export class State {
 
   /** Returns the failure as a new object, because libraries change the errors that they get. */
   copyFailure(): Error | undefined {
-    return this.failure && this.#copy(this.failure);
+    return this.failure && this.#copyError(this.failure);
   }
 
   /** Returns why a new statement cannot run, or undefined if it can. */
@@ -136,14 +136,14 @@ export class State {
       `${nameOf(this.id)} has ended, so the statement was not sent; await all work within its function`,
       { id: this.id },
     );
-    warn("a statement came too late", refusal);
+    emitWarning("a statement came too late", refusal);
     return refusal;
   }
 
   /** Fails the transaction, and returns the failure that counts. */
   fail(error: Error): Error {
     // A process that was paused may see a closed session before its timer.
-    return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
+    return performance.now() < this.#deadline ? this.#recordFailure(error) : this.#failAtTimeout();
   }
 
   /** Records a database's error for the failure report. After a failure, further errors are only consequences. */
@@ -155,17 +155,17 @@ export class State {
     if (resource && findServerError(cause)) this.recordError(resource, cause);
     if (sqlstate(cause) === this.driver.sqlstates.endedInBlock) return this.failHeuristically(resource, cause);
     const error = abortedBy(this.id, resource, cause);
-    return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
+    return error instanceof LockLostError ? this.#interruptWork(error) : this.fail(error);
   }
 
   /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
   failWithAdvice(advice: string): Error {
-    return this.#interrupt(new TypeError(advice));
+    return this.#interruptWork(new TypeError(advice));
   }
 
   /** Fails the transaction to end a cycle of waits for pools. */
   failInPoolDeadlock(resource: string, reason: string): void {
-    this.#interrupt(new AbortedError(`${nameOf(this.id)} was rolled back: ${reason}; none of its changes remain`, {
+    this.#interruptWork(new AbortedError(`${nameOf(this.id)} was rolled back: ${reason}; none of its changes remain`, {
       id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", retryable: true, sqlstate: "40P01",
     }));
   }
@@ -183,7 +183,7 @@ export class State {
         `remains, and the rest of ${nameOf(this.id)} was rolled back`,
       { id: this.id, cause, outcome: "HEURISTIC_HAZARD" },
     );
-    this.#record(error);
+    this.#recordFailure(error);
     this.overridesThrown = true;
     return (this.failure = error);
   }
@@ -225,7 +225,7 @@ export class State {
     const waiting = new AbortController();
     try {
       const refusal = await this.race(this.#service.awaitCommits(this.id, resource, branch, waiting.signal));
-      if (refusal) throw performance.now() < this.#deadline ? this.#interrupt(refusal) : this.#expire();
+      if (refusal) throw performance.now() < this.#deadline ? this.#interruptWork(refusal) : this.#failAtTimeout();
     } catch (error) {
       waiting.abort();
       throw error;
@@ -234,29 +234,29 @@ export class State {
 
   async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
     const result = await this.#service.awaitDeadlock(this.id, resource, this.left(), signal);
-    if (result instanceof Error) this.#interrupt(abortedBy(this.id, resource, result));
+    if (result instanceof Error) this.#interruptWork(abortedBy(this.id, resource, result));
     if (result !== true) return;
-    this.#interrupt(new AbortedError(
+    this.#interruptWork(new AbortedError(
       `${nameOf(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
         "none of its changes remain",
       { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true },
     ));
   }
 
-  #expire(): Error {
-    return this.#interrupt(new AbortedError(
+  #failAtTimeout(): Error {
+    return this.#interruptWork(new AbortedError(
       `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
         "changes remain",
       { id: this.id, reason: "TRANSACTION_EXPIRED" },
     ));
   }
 
-  #interrupt(error: Error): Error {
+  #interruptWork(error: Error): Error {
     this.overridesThrown ||= !this.failure;
-    return this.#record(error);
+    return this.#recordFailure(error);
   }
 
-  #record(error: Error): Error {
+  #recordFailure(error: Error): Error {
     if (this.failure || this.phase === "sealed") return this.failure ?? error;
     this.failure = error;
     for (const stop of this.#racing) stop();
@@ -264,7 +264,7 @@ export class State {
     return error;
   }
 
-  #copy(error: Error): Error {
+  #copyError(error: Error): Error {
     const about = { ...(error as object), id: this.id, cause: error.cause };
     if (error instanceof HeuristicError) return new HeuristicError(error.message, { ...about, outcome: error.outcome });
     if (error instanceof LockLostError) return new LockLostError(error.message, about);

@@ -3,7 +3,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
-import { alreadyBegun, errorOf, wrongDriver } from "./errors.js";
+import { alreadyBegun, catchError, wrongDriver } from "./errors.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { markLocal } from "./route.js";
 
@@ -31,18 +31,18 @@ interface Session {
   transaction<T>(run: (tx: unknown) => T, config?: object): Promise<T>;
 }
 
-function kindOf(value: object): unknown {
+function readEntityKind(value: object): unknown {
   return (value.constructor as unknown as Record<symbol, unknown> | undefined)?.[Symbol.for("drizzle:entityKind")];
 }
 
 export function isDrizzle(source: object): source is Drizzle {
-  return kindOf(source) !== undefined;
+  return readEntityKind(source) !== undefined;
 }
 
 function checkDrizzle(db: Drizzle): void {
-  if (kindOf(db) === "PgDatabase") throw unsupportedVersion(library, "NodePgDatabase");
-  if (kindOf(db) === "NodePgTransaction") throw alreadyBegun("Drizzle", "the database");
-  if (kindOf(db) !== "NodePgDatabase") throw wrongDriver("Drizzle", kindOf(db), "drizzle-orm/node-postgres");
+  if (readEntityKind(db) === "PgDatabase") throw unsupportedVersion(library, "NodePgDatabase");
+  if (readEntityKind(db) === "NodePgTransaction") throw alreadyBegun("Drizzle", "the database");
+  if (readEntityKind(db) !== "NodePgDatabase") throw wrongDriver("Drizzle", readEntityKind(db), "drizzle-orm/node-postgres");
   checkNames(library, "database", db);
 }
 
@@ -65,7 +65,7 @@ export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> 
   const open = (handle: PgClient) => createTransaction(db.session, handle);
   const wrapError = async (error: Error) => {
     const failing = (await open({ query: () => Promise.reject(error) })) as { execute(sql: string): PromiseLike<unknown> };
-    return await errorOf(failing.execute("commit"));
+    return await catchError(failing.execute("commit"));
   };
   const extend = (lease: Lease) => ({ ...lease, open, wrapError });
   return isPool(client) ? checkOut(client, admit).then(extend) : extend(lendClient(client));

@@ -11,6 +11,6 @@ export function alreadyBegun(library: string, use: string): TypeError {
 }
 
 /** Returns the error of a query that must fail. */
-export function errorOf(query: PromiseLike<unknown>): PromiseLike<object | undefined> {
+export function catchError(query: PromiseLike<unknown>): PromiseLike<object | undefined> {
   return query.then(() => undefined, (error: unknown) => error as object);
 }

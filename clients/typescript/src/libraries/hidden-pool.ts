@@ -4,7 +4,7 @@ import { patchMethod } from "../base/patch.js";
 import { currentContext, runWith } from "../core/context.js";
 import type { Admit } from "../core/lease.js";
 import { listLoadedPrototypes } from "../postgres/locate.js";
-import { sizeOf } from "./pg.js";
+import { readPoolSize } from "./pg.js";
 
 interface Pool {
   connect: (this: Pool, ...args: unknown[]) => unknown;
@@ -25,6 +25,6 @@ export function watchPoolClass(prototype: unknown): void {
   patchMethod(prototype as Pool, "connect", (connect, [callback], pool) => {
     // A new socket inherits the context, so only the first call may use the admission.
     const admit = callback === undefined ? currentContext().admissions?.pop() : undefined;
-    return admit ? admit(pool, sizeOf(pool)).then(() => connect()) : connect();
+    return admit ? admit(pool, readPoolSize(pool)).then(() => connect()) : connect();
   });
 }

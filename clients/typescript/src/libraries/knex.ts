@@ -1,7 +1,7 @@
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
@@ -45,8 +45,8 @@ interface KnexTransaction {
   rollback(error: unknown): Promise<unknown>;
 }
 
-const registeredClients = share("knex.registeredClients", new WeakSet());
-const clientsByPool = share("knex.clientsByPool", new WeakMap<object, Set<Knex["client"]>>());
+const registeredClients = shareState("knex.registeredClients", new WeakSet());
+const clientsByPool = shareState("knex.clientsByPool", new WeakMap<object, Set<Knex["client"]>>());
 
 export function isKnex(source: object): source is Knex {
   return typeof source === "function" && "queryBuilder" in source && "client" in source;
@@ -104,10 +104,10 @@ function listRegistered(client: Knex["client"]): object[] {
 
 export function adaptKnex(knex: Knex, admit: Admit): Promise<Lease> {
   checkKnex(knex);
-  return acquire(knex, admit);
+  return acquireLease(knex, admit);
 }
 
-async function acquire(knex: Knex, admit: Admit): Promise<Lease> {
+async function acquireLease(knex: Knex, admit: Admit): Promise<Lease> {
   const { pool } = knex.client;
   if (pool) await admit(pool, pool.max);
   const connection = await knex.client.acquireConnection();

@@ -1,7 +1,7 @@
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import { currentContext, newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
@@ -55,8 +55,8 @@ interface ControlledTransaction extends Kysely {
   rollback(): { execute(): Promise<void> };
 }
 
-const registeredAdapters = share("kysely.registeredAdapters", new WeakSet());
-const branchConnections = share("kysely.branchConnections", new WeakMap<Kysely, Connection>());
+const registeredAdapters = shareState("kysely.registeredAdapters", new WeakSet());
+const branchConnections = shareState("kysely.branchConnections", new WeakMap<Kysely, Connection>());
 
 export function isKysely(source: object): source is Kysely {
   return "isTransaction" in source && "selectFrom" in source;
@@ -140,10 +140,10 @@ async function borrowConnection(route: Route): Promise<Connection> {
 
 export function adaptKysely(db: Kysely, admit: Admit): Promise<Lease> {
   checkKysely(db);
-  return admitAtPool(db.getExecutor().adapter, admit, () => begin(db));
+  return admitAtPool(db.getExecutor().adapter, admit, () => beginLease(db));
 }
 
-async function begin(db: Kysely): Promise<Lease> {
+async function beginLease(db: Kysely): Promise<Lease> {
   const trx = await db.startTransaction().execute();
   const isEnded = () => trx.isCommitted || trx.isRolledBack;
   const query = (sql: string) =>

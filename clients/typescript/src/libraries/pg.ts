@@ -18,7 +18,7 @@ export function lendClient(client: PgClient): Lease {
 
 /** Takes a client out of a pool until the end of the transaction. */
 export async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
-  await admit(pool, sizeOf(pool));
+  await admit(pool, readPoolSize(pool));
   const client = await pool.connect();
   return {
     connection: client,
@@ -30,7 +30,7 @@ export async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
 }
 
 /** Returns the maximum number of clients in a pool of pg. A wrapper may hide it. */
-export function sizeOf(pool: object): number | undefined {
+export function readPoolSize(pool: object): number | undefined {
   return (pool as { options?: { max?: number } }).options?.max;
 }
 
@@ -43,7 +43,7 @@ export function routePool(pool: PgPool): Routing {
   const install = () => {
     patchMethod(pool as { connect(callback?: Callback): Promise<object> }, "connect", (connect, [callback]) => {
       const route = findRoute(pool);
-      if (route) return deliver(borrowClient(route), callback, () => undefined);
+      if (route) return deliverResult(borrowClient(route), callback, () => undefined);
       if (!callback) return connect().then((client) => watchClient(pool, client));
       // The pool would run the callback in the context of the code that has released a client.
       return connect(AsyncResource.bind((error: unknown, client: unknown, ...rest: unknown[]) => {
@@ -63,7 +63,7 @@ export async function borrowClient(route: Route): Promise<PgClient> {
     const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
     if (!done) return runInBlock(block.id, () => client.query(config as string, ...(rest as [])));
     const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
-    return deliver(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
+    return deliverResult(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
   };
   // Each `pool.query` listens for errors, which would exceed the limit of listeners. The branch reports a lost connection.
   const once = (event: string, listener: Callback) => (event === "error" ? client : client.once(event, listener));
@@ -71,7 +71,7 @@ export async function borrowClient(route: Route): Promise<PgClient> {
 }
 
 /** Returns the promise, or passes its result to a callback in the style of pg. */
-function deliver<T>(promise: Promise<T>, callback: Callback | undefined, ...more: unknown[]): Promise<T> | undefined {
+function deliverResult<T>(promise: Promise<T>, callback: Callback | undefined, ...more: unknown[]): Promise<T> | undefined {
   if (!callback) return promise;
   promise.then(
     (result) => queueMicrotask(() => callback(undefined, result, ...more)),

@@ -91,7 +91,7 @@ function routeRequests(root: Prisma): void {
   patchMethod(root._requestHandler, "request", async (send, [request]) => {
     const [route, { transaction }] = [findRoute(root), request];
     if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
-    return await send(route && !transaction ? { ...request, transaction: await transactionOf(route) } : request);
+    return await send(route && !transaction ? { ...request, transaction: await findTransaction(route) } : request);
   });
   // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
   patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) =>
@@ -105,7 +105,7 @@ function routeTransactions(root: Prisma): void {
     const callback = markLocal(call.callback);
     if (!route) return await proceed({ ...call, callback });
     return await runBlock(await route.begin(call.options?.isolationLevel), async () =>
-      await callback(client._createItxClient(await transactionOf(route), "gavel", { stack: ["gavel"] })));
+      await callback(client._createItxClient(await findTransaction(route), "gavel", { stack: ["gavel"] })));
   });
   patchMethod(root, "_transactionWithArray", async (proceed, [call]) => {
     const route = findRoute(root);
@@ -119,17 +119,17 @@ function routeTransactions(root: Prisma): void {
 }
 
 /** Returns Prisma's record of the branch's transaction. */
-async function transactionOf(route: Route): Promise<object> {
+async function findTransaction(route: Route): Promise<object> {
   return await ((await route.join()) as Prisma)._createPrismaPromise((transaction) => transaction);
 }
 
 export function adaptPrisma(prisma: Prisma, admit: Admit): Promise<Lease> {
   checkPrisma(prisma);
-  return admitAtPool(prisma._engineConfig, admit, () => begin(prisma));
+  return admitAtPool(prisma._engineConfig, admit, () => beginLease(prisma));
 }
 
 /** Prisma has transactions only around a function, so that function waits for the outcome. */
-function begin(prisma: Prisma): Promise<Lease> {
+function beginLease(prisma: Prisma): Promise<Lease> {
   const rollback = new Error("the transaction is not committed");
   let tx: Prisma;
   let end: (isCommitted: boolean) => void;

@@ -1,5 +1,5 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
 import { Guard } from "../postgres/guard.js";
@@ -7,7 +7,7 @@ import { split } from "../postgres/opening.js";
 import { isClient, textOf } from "../postgres/pg.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
-export const fixtures = share("fixtures", new Set<Router>());
+export const fixtures = shareState("fixtures", new Set<Router>());
 
 /** Returns the route for work on a registered pool, or undefined outside a transaction. */
 export function findRoute(key: object): Route | undefined {

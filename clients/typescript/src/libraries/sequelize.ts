@@ -1,7 +1,7 @@
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { handled } from "../base/time.js";
+import { markHandled } from "../base/time.js";
 import { newBlockId, runBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
@@ -113,10 +113,10 @@ export function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Leas
   checkSequelize(sequelize);
   const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
   checkNames(library, "transaction", transaction);
-  return acquire(sequelize, transaction, admit);
+  return acquireLease(sequelize, transaction, admit);
 }
 
-async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction, admit: Admit): Promise<Lease> {
+async function acquireLease(sequelize: Sequelize, transaction: SequelizeTransaction, admit: Admit): Promise<Lease> {
   const pool = sequelize.connectionManager;
   await admit(pool, pool.config?.pool?.max);
   const connection = await pool.getConnection({ type: "write" });
@@ -128,7 +128,7 @@ async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction, 
       // Sequelize's own methods release the connection, and run the hooks even if the COMMIT fails.
       const refuse = (method: string) =>
         fail(new Error(`${method}() was called, but only the end of the function may commit; to roll back, throw`));
-      transaction.commit = () => handled(Promise.reject(refuse("commit")));
+      transaction.commit = () => markHandled(Promise.reject(refuse("commit")));
       transaction.rollback = () => {
         refuse("rollback");
         return Promise.resolve();

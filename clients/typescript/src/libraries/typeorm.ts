@@ -3,13 +3,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import { newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
-import { errorOf, wrongDriver } from "./errors.js";
-import { sizeOf } from "./pg.js";
+import { catchError, wrongDriver } from "./errors.js";
+import { readPoolSize } from "./pg.js";
 import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
 
 // `broadcast` ignores an event for which it has no method.
@@ -56,9 +56,9 @@ interface QueryRunner {
 }
 
 // Only subscribers may use the runner during its join, and with a spare connection after the transaction.
-const subscriberContext = share("typeorm.subscriberContext", new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>());
+const subscriberContext = shareState("typeorm.subscriberContext", new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>());
 // The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
-const sharedRunners = share("typeorm.runners", new WeakMap<DataSource, WeakMap<object, QueryRunner>>());
+const sharedRunners = shareState("typeorm.runners", new WeakMap<DataSource, WeakMap<object, QueryRunner>>());
 const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 
 export function isDataSource(source: object): source is DataSource {
@@ -78,7 +78,7 @@ export function routeTypeOrm(source: DataSource): Routing {
     if (!sharedRunners.has(source)) sharedRunners.set(source, new WeakMap());
     patchMethod(source, "createQueryRunner", (create) => {
       const route = findRoute(source);
-      return route ? borrowRunner(runnerOf(source, route.transaction, () => create("master")), route) : create();
+      return route ? borrowRunner(findRunner(source, route.transaction, () => create("master")), route) : create();
     });
     // A callback has its block in the context, so it gets the shared runner's own manager.
     const mark = (run: (...args: unknown[]) => unknown) =>
@@ -93,7 +93,7 @@ export function routeTypeOrm(source: DataSource): Routing {
   return { key: source, install };
 }
 
-function runnerOf(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
+function findRunner(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
   const runners = sharedRunners.get(source);
   const runner = runners?.get(transaction) ?? create();
   runners?.set(transaction, runner);
@@ -145,15 +145,15 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
 
 export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
   checkTypeOrm(source);
-  const runner = runnerOf(source, transaction, () => source.createQueryRunner());
+  const runner = findRunner(source, transaction, () => source.createQueryRunner());
   checkNames(library, "runner", runner);
-  return acquire(source, runner, admit);
+  return acquireLease(source, runner, admit);
 }
 
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
-async function acquire(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
+async function acquireLease(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
   const { master } = source.driver;
-  if (master) await admit(master, sizeOf(master));
+  if (master) await admit(master, readPoolSize(master));
   const holder = source.createQueryRunner();
   const broadcast = (event: string) => runner.broadcaster.broadcast(event);
   const broadcastAfterwards = (event: string) => async () => {
@@ -187,7 +187,7 @@ async function acquire(source: DataSource, runner: QueryRunner, admit: Admit): P
     wrapError: async (error) => {
       const failing = runWith({ isAcquiring: true }, () => source.createQueryRunner());
       failing.connect = () => Promise.resolve({ query: () => Promise.reject(error) });
-      return await errorOf(failing.query("COMMIT"));
+      return await catchError(failing.query("COMMIT"));
     },
     hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),
     hooksAfter: ({ kind }) => {

@@ -1,6 +1,6 @@
-import { abortedBy, describe, InDoubtError, sqlstate, warn } from "../base/errors.js";
+import { abortedBy, describeError, emitWarning, InDoubtError, sqlstate } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
-import { endsWithin, formatDuration, handled } from "../base/time.js";
+import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
@@ -9,7 +9,7 @@ import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 import { Guard } from "./guard.js";
-import { locate } from "./locate.js";
+import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, textOf } from "./pg.js";
 import type { Client, Query } from "./pg.js";
@@ -33,7 +33,7 @@ const otherLevel =
   'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
 
 /** Explains an error that the server has raised because of the guard. */
-function adviceFor(error: Error, isLateMode: boolean): string | undefined {
+function findAdvice(error: Error, isLateMode: boolean): string | undefined {
   if (sqlstate(error) === text.STATE_STRAY_COMMIT && error.message.includes("gavel.only_gavel_may_commit")) {
     return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
   }
@@ -102,8 +102,8 @@ export class Branch implements Owner {
 
   /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
   begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
-    const pinned = handled(this.#pin());
-    return this.#enqueue(async () => {
+    const pinned = markHandled(this.#pinClient());
+    return this.#enqueueStep(async () => {
       try {
         if (!this.#isPinned) await this.#state.race(pinned);
         this.#checkVersion();
@@ -111,7 +111,7 @@ export class Branch implements Owner {
         if (enlisted) await this.#state.race(enlisted);
         if (!this.#session.isIdle) await this.#state.race(this.#session.idle());
         this.#state.check();
-        await this.#open();
+        await this.#openTransaction();
       } catch (error) {
         // The failure must be known before the next step.
         throw this.#state.failCall(this.resource, error);
@@ -124,18 +124,18 @@ export class Branch implements Owner {
     if (this.#answer) return;
     this.#answer = answer;
     if (!this.#isPromoted) return;
-    void this.#enqueue(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
+    void this.#enqueueStep(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
   }
 
   /** Returns the lease's connection, bound to this branch. */
   handle(): PgClient {
-    return this.#bind(this.lease.connection);
+    return this.#bindConnection(this.lease.connection);
   }
 
   /** Returns the client below all libraries, bound to this branch. */
   client(): PgClient {
     if (!this.guard) throw new TypeError(`the join at ${this.resource} has not ended; await tx.join first`);
-    return this.#bind(this.guard.client as unknown as PgClient);
+    return this.#bindConnection(this.guard.client as unknown as PgClient);
   }
 
   accept(query: Query): void {
@@ -145,7 +145,7 @@ export class Branch implements Owner {
       return;
     }
     this.#tail = this.#tail
-      .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#execute(query)))
+      .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#executeQuery(query)))
       .catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 
@@ -172,7 +172,7 @@ export class Branch implements Owner {
 
   /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
   prepare(): Promise<void> {
-    return this.#enqueue(async () => {
+    return this.#enqueueStep(async () => {
       this.isReader = this.#deferredBegin !== undefined;
       if (this.isReader) return;
       if (this.#session.status === "E" && this.#error) throw this.#error;
@@ -187,7 +187,7 @@ export class Branch implements Owner {
       this.isReader = !mustPrepare && (await this.#sealReader());
       if (this.isReader) return;
       this.working = formatDuration(performance.now() - this.#joinedAt);
-      const { tags, warnings, rows, error } = await this.#tryRun(sql.prepareBranch(this.#branch, this.#marker));
+      const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker));
       if (error) throw sql.explainPrepareError(this.#branch, error, tags.length);
       const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
       if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
@@ -211,7 +211,7 @@ export class Branch implements Owner {
     if (error && !session.lost && !unknownOutcome.test(sqlstate(error))) throw abortedBy("", this.resource, error);
     throw new InDoubtError(
       `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-        `${standbyWarning ?? describe(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
+        `${standbyWarning ?? describeError(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
         "so run error.waitSql before you check the data",
       { id: "", reason: "OUTCOME_UNKNOWN", cause: error, waitSql: text.AWAIT_WRITERS },
     );
@@ -241,7 +241,7 @@ export class Branch implements Owner {
         }
       } catch (error) {
         if (this.#isPinned) await this.#session.close(`the transaction at ${this.resource} could not be released`, error);
-        else warn(`the connection to ${this.resource} could not be released`, error);
+        else emitWarning(`the connection to ${this.resource} could not be released`, error);
       }
       this.guard?.detach(this);
     })());
@@ -271,7 +271,7 @@ export class Branch implements Owner {
     return !this.#level.startsWith("read ");
   }
 
-  #bind(connection: PgClient): PgClient {
+  #bindConnection(connection: PgClient): PgClient {
     return new Proxy(connection, {
       get: (target, key) => {
         const value: unknown = Reflect.get(target, key);
@@ -283,15 +283,15 @@ export class Branch implements Owner {
     });
   }
 
-  #enqueue<T>(step: () => Promise<T>): Promise<T> {
+  #enqueueStep<T>(step: () => Promise<T>): Promise<T> {
     const result = this.#tail.then(step);
     this.#tail = result.catch(() => undefined);
     return result;
   }
 
-  async #pin(): Promise<void> {
+  async #pinClient(): Promise<void> {
     const clients = new Set<Client>();
-    const probing = locate(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
+    const probing = locateClient(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
       if (clients.add(client).size > 1 || this.#finished) return;
       const guard = Guard.of(client);
       if (!guard.attach(this)) return;
@@ -324,7 +324,7 @@ export class Branch implements Owner {
     }
   }
 
-  async #open(): Promise<void> {
+  async #openTransaction(): Promise<void> {
     if (this.#session.status === undefined) await this.#run([""]);
     const isOpen = this.#session.status !== "I";
     if (this.lease.isBegun && !isOpen) throw new TypeError("the library has not begun a transaction on its connection");
@@ -380,13 +380,13 @@ export class Branch implements Owner {
   /** Lets the coordinator find the session in a deadlock. A failed transaction gets the tag after its ROLLBACK TO. */
   async #tagAfterPromotion(): Promise<void> {
     if (this.#session.status !== "T") return;
-    await (this.#hasCursor ? this.#run([sql.fill(text.TAG, ...sql.tagKeys(this.#state.id))]) : this.#tagSession([]));
+    await (this.#hasCursor ? this.#run([sql.fillText(text.TAG, ...sql.tagKeys(this.#state.id))]) : this.#tagSession([]));
   }
 
   /** Runs statements, and declares the cursor. */
   async #setGuard(first: string[]): Promise<void> {
     const name = this.#application;
-    const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
+    const restore = name === undefined ? [] : [sql.fillText(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
     const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
     this.#level = rows.at(-1 - restore.length - this.#state.locks.length)?.[0] ?? "";
     this.#hasCursor = true;
@@ -406,7 +406,7 @@ export class Branch implements Owner {
     const name = await this.#show(first, "application_name");
     if (!this.#state.id || name === sql.tagOf(this.#state.id)) return;
     this.#application = name;
-    await this.#run([sql.fill(text.SET_APPLICATION, sql.tagOf(this.#state.id))]);
+    await this.#run([sql.fillText(text.SET_APPLICATION, sql.tagOf(this.#state.id))]);
   }
 
   /** Runs statements, and returns a setting. */
@@ -416,7 +416,7 @@ export class Branch implements Owner {
 
   /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
   async #run(statements: sql.Statement[], mustReplicate = false): Promise<Report> {
-    const report = await this.#tryRun(statements);
+    const report = await this.#tryStatements(statements);
     if (report.error) throw report.error;
     const warning = mustReplicate ? report.warnings.get(statements.length - 1) : undefined;
     if (warning !== undefined) throw new Error(`a standby may lack the token of the lock: ${warning}`);
@@ -424,7 +424,7 @@ export class Branch implements Owner {
   }
 
   /** Is `#run`, but leaves the server's error in the report. */
-  #tryRun(statements: sql.Statement[]): Promise<Report> {
+  #tryStatements(statements: sql.Statement[]): Promise<Report> {
     this.#state.check();
     return this.#state.watch(this.resource, this.#session.run(...statements));
   }
@@ -443,14 +443,14 @@ export class Branch implements Owner {
       handleReadyForQuery(...args);
     };
     try {
-      await this.#execute(query);
+      await this.#executeQuery(query);
     } finally {
       barrier.endStatement();
     }
   }
 
   /** Runs a query of the program. */
-  #execute(query: Query): Promise<void> {
+  #executeQuery(query: Query): Promise<void> {
     if (!this.#isOpening) return this.#send(query);
     const begin = this.#deferredBegin;
     const statement = textOf(query, this.guard?.client) ?? "SELECT";
@@ -480,7 +480,7 @@ export class Branch implements Owner {
       // A failed transaction cannot commit, with or without the cursor.
       if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
       if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
-        await this.#run([sql.fill(text.SET_APPLICATION, this.#application)]);
+        await this.#run([sql.fillText(text.SET_APPLICATION, this.#application)]);
       }
       if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
       this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
@@ -503,7 +503,7 @@ export class Branch implements Owner {
     }
     const handleError = query.handleError.bind(query);
     query.handleError = (error, ...rest) => {
-      const advice = adviceFor(error, isLateMode);
+      const advice = findAdvice(error, isLateMode);
       if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
       // The program can react to the error before the report is complete.
       if (sqlstate(error)) this.#error ??= error;
@@ -539,7 +539,7 @@ export class Branch implements Owner {
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;
-      if ((await this.#run([sql.fill(text.FIND_LOST_GUARD, this.#marker.preparedName)])).rows.length > 0) await this.#setGuard([]);
+      if ((await this.#run([sql.fillText(text.FIND_LOST_GUARD, this.#marker.preparedName)])).rows.length > 0) await this.#setGuard([]);
     }
     if (this.#isPromoted && tags.includes("ROLLBACK")) await this.#tagAfterPromotion();
   }
@@ -559,7 +559,7 @@ export class Branch implements Owner {
   /** Reports whether the branch has written nothing, and makes it read-only in that case. */
   async #sealReader(): Promise<boolean> {
     this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
-    return !this.#session.callsOut && (await this.#run([sql.fill(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
+    return !this.#session.callsOut && (await this.#run([sql.fillText(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
   }
 
   /** A branch at a read-only resource is rolled back. Before a promotion, nothing has kept it from writing. */
@@ -576,7 +576,7 @@ export class Branch implements Owner {
     const error = (await endsWithin(cleanupTimeout, commit)) ? (await commit).error : new Error("the server did not answer");
     if (!error) return;
     const branch = `its branch at ${this.resource}, which only read`;
-    warn(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
+    emitWarning(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
   }
 
   async #rollBack(): Promise<void> {

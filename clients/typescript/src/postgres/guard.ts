@@ -1,7 +1,7 @@
 import { EventEmitter } from "node:events";
 
-import { share } from "../base/shared.js";
-import { handled } from "../base/time.js";
+import { shareState } from "../base/shared.js";
+import { markHandled } from "../base/time.js";
 import { currentContext, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { takeProbe } from "./locate.js";
@@ -9,7 +9,7 @@ import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
 import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
 
-const guards = share("guards", new WeakMap<Client, Guard>());
+const guards = shareState("guards", new WeakMap<Client, Guard>());
 
 /**
  * Decides whose statement a client of pg gets. It stays with the client from its first join, because the statements of
@@ -44,7 +44,7 @@ export class Guard {
     });
     client._pulseQueryQueue = (...args) => {
       let taken = takeProbe(client);
-      for (const query of this.session.takeArrivals()) taken = this.#admit(query) ? undefined : query;
+      for (const query of this.session.takeArrivals()) taken = this.#admitQuery(query) ? undefined : query;
       this.session.pulse(...args);
       if (taken) displayQuery(client, taken);
     };
@@ -81,15 +81,15 @@ export class Guard {
   /** Keeps the error of a query from ending the process if the program does not wait for it. */
   silence(query: Query): void {
     const promise = this.#promises.get(query);
-    if (promise) void handled(promise);
+    if (promise) void markHandled(promise);
     if (query instanceof EventEmitter) query.on("error", () => undefined);
   }
 
   /** Gives a query to its branch, refuses it or leaves it to pg. Reports whether pg has it. */
-  #admit(query: Query): boolean {
+  #admitQuery(query: Query): boolean {
     this.#lastArrival = query;
     const context = currentContext();
-    const owner = this.#senderOf(context) ?? this.#owner;
+    const owner = this.#findSender(context) ?? this.#owner;
     if (!owner) {
       const refusal = this.checkUnjoined?.(query);
       if (refusal) this.refuse(query, refusal);
@@ -110,7 +110,7 @@ export class Guard {
   }
 
   /** A handle is bound to its branch. The context counts only for a client that the program has lent. */
-  #senderOf({ sender, scopes }: Context): Owner | undefined {
+  #findSender({ sender, scopes }: Context): Owner | undefined {
     if (sender?.guard === this) return sender;
     return scopes.map(({ lent }) => lent.get(this)).find((owner) => owner && !this.#exempt.includes(owner));
   }

@@ -6,7 +6,7 @@ import { sep } from "node:path";
 import { types } from "node:util";
 
 import { patchMethod } from "../base/patch.js";
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import { endsWithin } from "../base/time.js";
 import type { PgClient } from "../core/lease.js";
 import { answerLocally, displayQuery, isClient, queueOf, withdrawQuery } from "./pg.js";
@@ -17,7 +17,7 @@ const probeTimeout = 1000;
 
 type OnArrival = (client: Client, answer: () => void) => void;
 
-const probes = share("probes", new Map<string, OnArrival>());
+const probes = shareState("probes", new Map<string, OnArrival>());
 // Clients whose wrapper sends one statement at a time, so that wait is in vain.
 const serialized = new WeakSet<Client>();
 let isWatching = false;
@@ -27,7 +27,7 @@ let isWatching = false;
  * probes at a time show a wrapper around a pool, which gives them to two clients. Returns no promise if the
  * connection is the client.
  */
-export function locate(connection: PgClient, count: number, found: (client: Client) => void): Promise<void> | undefined {
+export function locateClient(connection: PgClient, count: number, found: (client: Client) => void): Promise<void> | undefined {
   if (types.isProxy(connection)) {
     watchClass(Object.getPrototypeOf(connection));
   } else if (isClient(connection)) {
@@ -35,8 +35,8 @@ export function locate(connection: PgClient, count: number, found: (client: Clie
     return undefined;
   }
   if (!isWatching) watchLoadedClasses();
-  return probe(connection, count, found).then(async (hasArrived) => {
-    if (!hasArrived && watchLoadedClasses()) await probe(connection, count, found);
+  return sendProbes(connection, count, found).then(async (hasArrived) => {
+    if (!hasArrived && watchLoadedClasses()) await sendProbes(connection, count, found);
   });
 }
 
@@ -89,7 +89,7 @@ export function listLoadedPrototypes(...path: string[]): unknown[] {
     .map(([, module]) => (module?.exports as { prototype?: unknown }).prototype);
 }
 
-async function probe(connection: PgClient, count: number, found: (client: Client) => void): Promise<boolean> {
+async function sendProbes(connection: PgClient, count: number, found: (client: Client) => void): Promise<boolean> {
   const mark = `/* gavel ${randomUUID()} */`;
   let arrived = 0;
   let complete = (): void => undefined;

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 
 import type { Library } from "../base/library.js";
-import { share } from "../base/shared.js";
+import { shareState } from "../base/shared.js";
 import type { PgClient } from "../core/lease.js";
 
 export const library = {
@@ -86,7 +86,7 @@ export interface Client extends EventEmitter {
   end(ended: () => void): void;
 }
 
-const displayed = share<{ queue: Query[]; query: Query }[]>("displayedQueries", []);
+const displayed = shareState<{ queue: Query[]; query: Query }[]>("displayedQueries", []);
 
 /**
  * Puts a query that this package has taken back into the queue, until `client.query` has returned. A tracer such as dd-trace

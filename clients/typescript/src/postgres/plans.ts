@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 
 import * as text from "./branch-sql.js";
 import type { Connection } from "./pg.js";
-import { inline } from "./statements.js";
+import { inlineValues } from "./statements.js";
 import type { Statement } from "./statements.js";
 
 // A connection that lives for only a few transactions would not gain from prepared statements.
@@ -47,7 +47,7 @@ export class PlanCache {
   #encodeStatement(statement: Statement): string {
     const { template, values } = typeof statement === "string" ? { template: statement, values: [] } : statement;
     const name = this.isEnabled ? names.get(template) : undefined;
-    if (!name) return encodeParse("", inline(statement)) + encodeExecute("", []);
+    if (!name) return encodeParse("", inlineValues(statement)) + encodeExecute("", []);
     if (this.#prepared.has(name)) return encodeExecute(name, values);
     this.#prepared.add(name);
     // The statement may still exist. Close accepts an unknown name.

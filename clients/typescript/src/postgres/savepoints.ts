@@ -31,11 +31,11 @@ export class SavepointTracker {
     const { blocks = [] } = currentContext();
     for (const [i, tag] of tags.entries()) {
       if (this.#savepoints.length > 0) this.#history.push(blocks);
-      if (savepointTags.includes(tag)) this.#apply(tag, parseName(statements[i] ?? ""), blocks);
+      if (savepointTags.includes(tag)) this.#applyCommand(tag, parseName(statements[i] ?? ""), blocks);
     }
   }
 
-  #apply(tag: string, name: string, blocks: readonly number[]): void {
+  #applyCommand(tag: string, name: string, blocks: readonly number[]): void {
     const savepoints = this.#savepoints;
     if (tag === "SAVEPOINT") {
       savepoints.push({ name, owner: Math.max(0, ...blocks), setAt: newBlockId(), start: this.#history.length });

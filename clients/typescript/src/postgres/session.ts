@@ -1,13 +1,13 @@
-import { warn } from "../base/errors.js";
+import { emitWarning } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import { endsWithin } from "../base/time.js";
 import { runOutside } from "../core/context.js";
 import { STANDBY_WAIT_ROUTINE } from "./branch-sql.js";
-import { cancel } from "./cancel.js";
+import { cancelStatement } from "./cancel.js";
 import { library, queueOf } from "./pg.js";
 import type { Client, Connection, Query } from "./pg.js";
 import { PlanCache } from "./plans.js";
-import { inline } from "./statements.js";
+import { inlineValues } from "./statements.js";
 import type { Statement } from "./statements.js";
 
 // How long a statement may go on before the first cancel request, and before the last. Most end within the first.
@@ -58,23 +58,23 @@ export class Session {
     this.#pulse = client._pulseQueryQueue.bind(client);
     this.status = client.getTransactionStatus?.() ?? undefined;
     for (const query of queueOf(client)) this.#sent.add(query);
-    this.#observe(client.connection);
+    this.#observeConnection(client.connection);
     const lose = (error: Error) => {
       const expected = this.#lost !== undefined;
       this.#lost ??= error;
-      this.#wake();
+      this.#wakeWaiters();
       return expected || onLoss(error);
     };
     // A pool removes its listener from a client that is checked out, and an event without one ends the process.
     client.prependListener("error", (error: Error) => {
-      if (!lose(error) && client.listenerCount("error") === 1) warn("a client of pg lost its connection", error);
+      if (!lose(error) && client.listenerCount("error") === 1) emitWarning("a client of pg lost its connection", error);
     });
-    this.#ended = new Promise((resolve) => client.once("end", resolve)).then(() => lose(closed()));
+    this.#ended = new Promise((resolve) => client.once("end", resolve)).then(() => lose(createClosedError()));
   }
 
   /** Why the connection is unusable, if it is. */
   get lost(): Error | undefined {
-    if (this.#client._ending || !this.#client._queryable) this.#lost ??= closed();
+    if (this.#client._ending || !this.#client._queryable) this.#lost ??= createClosedError();
     return this.#lost;
   }
 
@@ -102,7 +102,7 @@ export class Session {
 
   pulse(...args: unknown[]): void {
     this.#pulse(...args);
-    if (this.isIdle) this.#wake();
+    if (this.isIdle) this.#wakeWaiters();
   }
 
   /** Waits until the server has answered all queries, or the connection is lost. */
@@ -124,7 +124,7 @@ export class Session {
       });
       if (this.lost) {
         query.handleError(this.lost, this.#client.connection);
-        this.#wake();
+        this.#wakeWaiters();
         return;
       }
       if (prefix.length > 0) addPrefix(query, () => this.plans.encode(prefix));
@@ -146,7 +146,7 @@ export class Session {
           connection.sync();
           connection.stream.uncork();
         } else {
-          connection.query(statements.map(inline).join("; "));
+          connection.query(statements.map(inlineValues).join("; "));
         }
       },
       handleDataRow: ({ fields }: { fields: (string | null)[] }) => rows.push(fields),
@@ -161,7 +161,7 @@ export class Session {
     try {
       for (let wait = firstCancel; !(await endsWithin(wait, this.idle())); wait *= 2) {
         if (wait > lastCancel) throw new Error("the statement is still running, or a cursor is open");
-        await cancel(this.#client, AbortSignal.timeout(cleanupTimeout));
+        await cancelStatement(this.#client, AbortSignal.timeout(cleanupTimeout));
       }
     } catch (error) {
       await this.close("a statement could not be cancelled", error);
@@ -170,19 +170,19 @@ export class Session {
 
   /** Closes the connection, so the server rolls back. Pools notice that before they lend it again. */
   async close(why: string, cause: unknown): Promise<void> {
-    if (!this.lost) warn(`${why}, so its connection was closed`, cause);
-    this.#lost ??= closed();
+    if (!this.lost) emitWarning(`${why}, so its connection was closed`, cause);
+    this.#lost ??= createClosedError();
     const { stream } = this.#client.connection;
     const wasOpen = !stream.destroyed;
     this.#client.end(() => undefined);
     stream.destroy();
-    this.#wake();
+    this.#wakeWaiters();
     if (wasOpen) await endsWithin(cleanupTimeout, this.#ended);
     // In older versions of pg, the program's own `end` would otherwise wait for an event that has passed.
     if (!("_ended" in this.#client)) Object.assign(this.#client.connection, { _connecting: false });
   }
 
-  #observe(connection: Connection): void {
+  #observeConnection(connection: Connection): void {
     connection.prependListener("readyForQuery", ({ status }: { status: string }) => (this.status = status));
     connection.prependListener("commandComplete", ({ text }: { text: string }) => this.#report?.tags.push(text));
     connection.prependListener("errorMessage", (error: Error) => {
@@ -210,7 +210,7 @@ export class Session {
     return isReady || this.#lost !== undefined;
   }
 
-  #wake(): void {
+  #wakeWaiters(): void {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
 }
@@ -234,6 +234,6 @@ function addPrefix(query: Query, encodePrefix: () => Buffer): void {
   };
 }
 
-function closed(): Error {
+function createClosedError(): Error {
   return new Error("the connection is closed");
 }

@@ -30,7 +30,7 @@ export function raiseFences(fences: readonly Fence[], left: number): string[] {
   return [
     "BEGIN",
     text.RAISE_MODES,
-    fill(text.RAISE_SETTINGS, serverLimit(left), fences[0]?.log ?? ""),
+    fillText(text.RAISE_SETTINGS, serverLimit(left), fences[0]?.log ?? ""),
     ...fences.map((fence) => fillFence(text.RAISE_FENCE, fence)),
     text.HOUSEKEEPING,
     "COMMIT",
@@ -54,10 +54,10 @@ export function guardBranch(
 ): Statement[] {
   const statements = [];
   if (readOnly) statements.push("SET TRANSACTION READ ONLY");
-  else if (history !== "nothing") statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
+  else if (history !== "nothing") statements.push(wrapBlock(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
   statements.push(text.DECLARE_GUARD);
   const limit = serverLimit(left);
-  statements.push(id ? bind(text.OPEN, preparedName, limit, ...tagKeys(id)) : bind(text.OPEN_UNTAGGED, preparedName, limit));
+  statements.push(id ? bindValues(text.OPEN, preparedName, limit, ...tagKeys(id)) : bindValues(text.OPEN_UNTAGGED, preparedName, limit));
   // The tag and the time limit must cover a wait for a fence.
   for (const fence of fences) statements.push(fillFence(text.CHECK_FENCE, fence));
   return statements;
@@ -65,7 +65,7 @@ export function guardBranch(
 
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
 export function nameBranch({ readOnly, preparedName }: Marker): string {
-  return (readOnly ? "SET TRANSACTION READ ONLY; " : "") + fill(text.SET_MARKER, preparedName);
+  return (readOnly ? "SET TRANSACTION READ ONLY; " : "") + fillText(text.SET_MARKER, preparedName);
 }
 
 export const idleLimit = "idle_in_transaction_session_timeout";
@@ -74,7 +74,7 @@ const units: Record<string, number> = { s: 1000, min: 60_000, h: 3_600_000, d: 8
 /** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
 export function limitIdleTime(shown: string, left: number): string {
   const current = parseInt(shown) * (units[shown.replace(/\d+/, "")] ?? 1);
-  return fill(text.SET_IDLE_LIMIT, current > 0 && current < left + serverDelay ? shown : serverLimit(left));
+  return fillText(text.SET_IDLE_LIMIT, current > 0 && current < left + serverDelay ? shown : serverLimit(left));
 }
 
 export function serverLimit(left: number): string {
@@ -95,20 +95,20 @@ export function tagOf(id: string): string {
 
 /** Returns a statement that fails unless the open transaction is the branch. */
 export function checkBranch({ preparedName }: Marker): string {
-  return block(fill(text.CHECK_MARKER_BLOCK, preparedName));
+  return wrapBlock(fillText(text.CHECK_MARKER_BLOCK, preparedName));
 }
 
 /** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
 export function prepareBranch(branch: BranchAnswer, marker: Marker): Statement[] {
   const check = bindCheck(text.CHECK, branch, marker);
-  return [...beforeCheck(branch), check, text.CLOSE_GUARD, fill(text.PREPARE, branch.preparedName), text.POSITION];
+  return [...beforeCheck(branch), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
 /** Returns the statements with which the program ends a branch on its own connection. */
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
-  const check = block(inline(bindCheck(text.CHECK_BLOCK, branch, branch)));
-  return [...beforeCheck(branch).map(inline), check, fill(text.PREPARE, branch.preparedName)];
+  const check = wrapBlock(inlineValues(bindCheck(text.CHECK_BLOCK, branch, branch)));
+  return [...beforeCheck(branch).map(inlineValues), check, fillText(text.PREPARE, branch.preparedName)];
 }
 
 const featureNotSupported = "0A000";
@@ -164,11 +164,11 @@ export function registeredIdentity({ at }: BranchAnswer): string {
 }
 
 /** Replaces the parameters of a text by the literals of strings. */
-export function fill(template: string, ...values: string[]): string {
-  return substitute(template, values.map(literal));
+export function fillText(template: string, ...values: string[]): string {
+  return substituteLiterals(template, values.map(quoteLiteral));
 }
 
-export function substitute(template: string, literals: string[]): string {
+export function substituteLiterals(template: string, literals: string[]): string {
   let result = "";
   let from = 0;
   for (let at; (at = template.indexOf("$", from)) >= 0; from = at + 2) {
@@ -177,32 +177,32 @@ export function substitute(template: string, literals: string[]): string {
   return result + template.slice(from);
 }
 
-export function inline(statement: Statement): string {
-  return typeof statement === "string" ? statement : fill(statement.template, ...statement.values);
+export function inlineValues(statement: Statement): string {
+  return typeof statement === "string" ? statement : fillText(statement.template, ...statement.values);
 }
 
-function bind(template: string, ...values: string[]): Statement {
+function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 
 function beforeCheck({ owner }: BranchAnswer): Statement[] {
-  return owner?.role ? [text.RUN_TRIGGERS, bind(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+  return owner?.role ? [text.RUN_TRIGGERS, bindValues(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
 }
 
 function bindCheck(template: string, branch: BranchAnswer, marker: Marker): Statement {
-  return bind(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
+  return bindValues(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
 }
 
 function fillFence(template: string, { name, token }: Fence): string {
-  return fill(template, name, String(BigInt.asIntN(64, token)));
+  return fillText(template, name, String(BigInt.asIntN(64, token)));
 }
 
-function block(body: string): string {
-  return `DO ${literal(body)}`;
+function wrapBlock(body: string): string {
+  return `DO ${quoteLiteral(body)}`;
 }
 
 /** The result does not depend on standard_conforming_strings. */
-function literal(value: string): string {
+function quoteLiteral(value: string): string {
   if (!/['\\]/.test(value)) return `'${value}'`;
   return `${value.includes("\\") ? "E" : ""}'${value.replace(/['\\]/g, "$&$&")}'`;
 }

@@ -2,10 +2,10 @@ import http from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 
-import { jitter } from "../base/time.js";
+import { sleepWithJitter } from "../base/time.js";
 import { barrierRefusals, CallError, parseResponse, pathOf } from "./api.js";
 import type { Answer, Method } from "./api.js";
-import { authorization, closeIdle, SecurePool } from "./credentials.js";
+import { buildAuthorization, closeIdle, SecurePool } from "./credentials.js";
 import type { TLS, Token } from "./credentials.js";
 import { KeepAlive } from "./keepalive.js";
 import type { CallAttempt, Route } from "./keepalive.js";
@@ -57,7 +57,7 @@ export class Coordinators {
     const protocols = tls === undefined ? ["http:", "https:"] : ["https:"];
     // A comma in a password splits a URL, so any entry may hold a part of the password.
     const hasCredentials = urls.join().includes("@");
-    const [first, ...others] = urls.map((url) => addressOf(parseUrl(url, protocols, hasCredentials)));
+    const [first, ...others] = urls.map((url) => parseAddress(parseUrl(url, protocols, hasCredentials)));
     if (!first) throw new TypeError("url must name a coordinator");
     this.#addresses = [first, ...others];
     this.#secure = new SecurePool(tls);
@@ -89,9 +89,9 @@ export class Coordinators {
         if (hints.nextBegin && pause === firstPause) headers["Gavel-Next-Begin"] = hints.nextBegin;
         headers["Gavel-Call"] = `${this.#keepAlive.id}/${tracked.number}`;
         const route: Route = { index, authorization: undefined };
-        if (this.#token) headers.Authorization = route.authorization = await authorization(this.#token, limits.attempt);
+        if (this.#token) headers.Authorization = route.authorization = await buildAuthorization(this.#token, limits.attempt);
         const body = typeof request === "function" ? (request as () => object)() : request;
-        const { status, text, isTracked } = await this.#post(address, method, headers, JSON.stringify(body), { ...limits, tracked });
+        const { status, text, isTracked } = await this.#postRequest(address, method, headers, JSON.stringify(body), { ...limits, tracked });
         const answer = parseResponse(method, body, status, text, address.origin);
         this.#keepAlive.recordSuccess(isTracked ? route : undefined, method, body, answer);
         return answer;
@@ -115,18 +115,18 @@ export class Coordinators {
       }
       // A slow proxy could make every attempt look lost.
       if (tracked.isAbandoned) canAbandon = false;
-      await jitter(pause);
+      await sleepWithJitter(pause);
     }
   }
 
   /** Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use. */
   async notify(method: Method, request: object, timeout: number): Promise<void> {
     const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
-    if (this.#token) headers.Authorization = await authorization(this.#token, timeout);
+    if (this.#token) headers.Authorization = await buildAuthorization(this.#token, timeout);
     const addresses = [...this.#addresses.slice(this.#current), ...this.#addresses.slice(0, this.#current)];
     for (const address of addresses) {
       try {
-        const response = await this.#post(address, method, headers, JSON.stringify(request), { attempt: timeout, isBackground: true });
+        const response = await this.#postRequest(address, method, headers, JSON.stringify(request), { attempt: timeout, isBackground: true });
         parseResponse(method, request, response.status, response.text, address.origin);
         return;
       } catch (error) {
@@ -144,8 +144,8 @@ export class Coordinators {
   async #sendKeepAlive(route: Route, request: object, timeout: number): Promise<Answer> {
     const address = this.#addresses[route.index % this.#addresses.length] ?? this.#addresses[0];
     const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
-    if (this.#token) headers.Authorization = route.authorization ??= await authorization(this.#token, timeout);
-    const response = await this.#post(address, "KeepAlive", headers, JSON.stringify(request), { attempt: timeout, isBackground: true })
+    if (this.#token) headers.Authorization = route.authorization ??= await buildAuthorization(this.#token, timeout);
+    const response = await this.#postRequest(address, "KeepAlive", headers, JSON.stringify(request), { attempt: timeout, isBackground: true })
       .catch((error: unknown) => {
         this.close(); // The next call must not take another dead connection.
         throw error;
@@ -153,7 +153,7 @@ export class Coordinators {
     return parseResponse("KeepAlive", request, response.status, response.text, address.origin);
   }
 
-  #post(
+  #postRequest(
     { hostname, port, auth, origin, prefix, isSecure }: Address,
     method: Method,
     headers: http.OutgoingHttpHeaders,
@@ -218,7 +218,7 @@ function isDefinite(method: Method, error: CallError): boolean {
   return error.isFinal && !(method === "ExecuteTransaction" && error.mayHaveEffect);
 }
 
-function addressOf(url: URL): Address {
+function parseAddress(url: URL): Address {
   const { hostname, port, auth } = urlToHttpOptions(url);
   return { hostname, port, auth, origin: url.origin, prefix: url.pathname.replace(/\/$/, ""), isSecure: url.protocol === "https:" };
 }

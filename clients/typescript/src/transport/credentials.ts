@@ -4,7 +4,7 @@ import https from "node:https";
 import { join } from "node:path";
 import { createSecureContext } from "node:tls";
 
-import { describe, warn } from "../base/errors.js";
+import { describeError, emitWarning } from "../base/errors.js";
 import { endsWithin } from "../base/time.js";
 import { CallError } from "./api.js";
 
@@ -18,14 +18,14 @@ export type TLS = string | Pick<https.AgentOptions, "ca" | "cert" | "key">;
 export type Token = string | (() => string | Promise<string>);
 
 /** Returns the value of the Authorization header. No error contains the token. */
-export async function authorization(token: Token, timeout: number): Promise<string> {
+export async function buildAuthorization(token: Token, timeout: number): Promise<string> {
   let value: unknown;
   try {
     const result = typeof token === "function" ? token() : token;
     if (typeof result !== "string" && !(await endsWithin(timeout, Promise.resolve(result)))) throw new Error("timeout");
     value = await result;
   } catch (cause) {
-    throw new CallError(`the token function failed: ${describe(cause)}`, "", { isUnsent: true, cause });
+    throw new CallError(`the token function failed: ${describeError(cause)}`, "", { isUnsent: true, cause });
   }
   if (typeof value === "string" && /^[ -~]+$/.test(value.trim())) return `Bearer ${value.trim()}`;
   // A function may have read a file that is being replaced, so its call is retried.
@@ -43,7 +43,7 @@ export class SecurePool {
   constructor(tls: TLS | undefined) {
     if (typeof tls === "string") {
       this.#directory = tls;
-      this.#version = versionOf(tls);
+      this.#version = readFileVersions(tls);
     }
     this.#agent = typeof tls === "string" ? loadAgent(tls) : new https.Agent({ keepAlive: true, ...tls });
   }
@@ -51,10 +51,10 @@ export class SecurePool {
   /** Returns the agent for the next request. */
   agent(): https.Agent {
     try {
-      if (this.#directory !== undefined) this.#reload(this.#directory);
+      if (this.#directory !== undefined) this.#reloadFiles(this.#directory);
     } catch (error) {
       // A renewal writes one file at a time, so the key may not match the certificate yet.
-      if (!this.#hasWarned) warn("the TLS files could not be reloaded, so the previous files stay in use", error);
+      if (!this.#hasWarned) emitWarning("the TLS files could not be reloaded, so the previous files stay in use", error);
       this.#hasWarned = true;
     }
     return this.#agent;
@@ -64,8 +64,8 @@ export class SecurePool {
     closeIdle(this.#agent);
   }
 
-  #reload(directory: string): void {
-    const version = versionOf(directory);
+  #reloadFiles(directory: string): void {
+    const version = readFileVersions(directory);
     if (version === this.#version) return;
     const previous = this.#agent;
     this.#agent = loadAgent(directory);
@@ -81,7 +81,7 @@ export function closeIdle(agent: Agent): void {
   for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
 }
 
-function versionOf(directory: string): string {
+function readFileVersions(directory: string): string {
   const files = ["ca.pem", "cert.pem", "key.pem"].map((name) => statSync(join(directory, name), { throwIfNoEntry: false }));
   return files.map((file) => [file?.ino, file?.size, file?.ctimeMs]).join();
 }

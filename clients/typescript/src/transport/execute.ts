@@ -30,11 +30,11 @@ export interface Executed {
   pending: string[];
 }
 
-export function encode({ resource, sql, args = [], expectRows }: Statement): object {
+export function encodeStatement({ resource, sql, args = [], expectRows }: Statement): object {
   return { resource, sql, args: args.map(encodeValue), ...(expectRows === undefined ? {} : { expectRows }) };
 }
 
-export function decode(answer: Answer): Executed {
+export function decodeResults(answer: Answer): Executed {
   const results = (answer.results ?? []).map(({ rowsAffected = "0", columns = [], rows = [] }) => ({
     rowCount: Number(rowsAffected),
     rows: rows.map(({ values = [] }) => Object.fromEntries(columns.map((c, i) => [c, decodeValue(values[i] ?? {})]))),

@@ -63,7 +63,7 @@ export class FailureReporter {
   countLocalCommit(): void {
     if (performance.now() - this.#lastFailure >= recoveryPeriod) return;
     this.#localCommits++;
-    this.#schedule();
+    this.#scheduleFlush();
   }
 
   record(failure: Failure, hasId: boolean): void {
@@ -71,22 +71,22 @@ export class FailureReporter {
     this.#lastFailure = performance.now();
     const { count = 0, begun = 0 } = this.#batch.get(key) ?? {};
     if (count > 0 || this.#batch.size < maxKeys) this.#batch.set(key, { ...failure, count: count + 1, begun: begun + Number(hasId) });
-    this.#schedule();
+    this.#scheduleFlush();
   }
 
   /** Sends the pending failures, and keeps the process alive for a short time to do so. */
   close(): Promise<void> {
     return new Promise((resolve) => {
       const limit = setTimeout(resolve, closeTimeout);
-      void this.#flush().then(() => clearTimeout(limit)).then(resolve);
+      void this.#flushBatch().then(() => clearTimeout(limit)).then(resolve);
     });
   }
 
-  #schedule(): void {
-    this.#timer ??= runInBackground(() => setTimeout(() => void this.#flush(), batchDelay).unref());
+  #scheduleFlush(): void {
+    this.#timer ??= runInBackground(() => setTimeout(() => void this.#flushBatch(), batchDelay).unref());
   }
 
-  #flush(): Promise<void> {
+  #flushBatch(): Promise<void> {
     return (this.#sending = this.#sending.then(async () => {
       clearTimeout(this.#timer);
       this.#timer = undefined;

@@ -4,8 +4,8 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { runInBackground } from "../base/background.js";
-import { warn } from "../base/errors.js";
-import { handled, parseDuration } from "../base/time.js";
+import { emitWarning } from "../base/errors.js";
+import { markHandled, parseDuration } from "../base/time.js";
 import { CallError, isBegun } from "./api.js";
 import type { Answer, Method } from "./api.js";
 
@@ -80,36 +80,36 @@ export class KeepAlive {
     if (!route || !isBegun(begun)) return;
     this.#deadlines.set(begun.transactionId, performance.now() + (parseDuration(begun.timeout) ?? 0));
     this.#wasUsed = true;
-    this.#start();
+    this.#startLoop();
   }
 
   #scheduleCheck(): void {
     if (this.#isRunning || this.#attempts.size === 0) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
-      this.#start();
+      this.#startLoop();
     }, pause).unref();
   }
 
-  #start(): void {
+  #startLoop(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    void runInBackground(() => this.#run());
+    void runInBackground(() => this.#runLoop());
   }
 
-  async #run(): Promise<void> {
+  async #runLoop(): Promise<void> {
     for (let failures = 0, overdue; this.#route && (overdue = this.#findWork()); ) {
       const route = this.#route;
       let absent: string[] = [];
       // Otherwise a kill between two calls would break no call. The first call has the same faults.
-      const overlap = setTimeout(() => void handled(this.#send(route, { client: this.id, wait }, timeout)), overlapAfter).unref();
+      const overlap = setTimeout(() => void markHandled(this.#send(route, { client: this.id, wait }, timeout)), overlapAfter).unref();
       try {
         const request = { client: this.id, wait, calls: overdue.map(({ number }) => number) };
         absent = (await this.#send(route, request, timeout)).absentCalls ?? [];
         failures = 0;
       } catch (error) {
         // The calls of the transactions report a lasting CallError.
-        if (!(error instanceof CallError)) warn("a KeepAlive call failed", error);
+        if (!(error instanceof CallError)) emitWarning("a KeepAlive call failed", error);
         else if (error.code === "unauthenticated") route.authorization = undefined;
         // After one broken connection, the same coordinator must receive the next call in time.
         if (++failures > 1) route.index++;

@@ -65,7 +65,7 @@ export class Prefetcher {
     const queue = this.#queues.get(header);
     if (queue) queue.entries.push(entry);
     else void this.#giveBack(entry);
-    this.#schedule();
+    this.#scheduleExpiry();
   }
 
   /** Returns all transactions to the coordinator. */
@@ -92,7 +92,7 @@ export class Prefetcher {
   }
 
   /** The timer keeps the process alive, so a program that ends normally leaves no transaction open. */
-  #schedule(): void {
+  #scheduleExpiry(): void {
     this.#timer ??= runInBackground(() => setTimeout(() => {
       this.#timer = undefined;
       const now = performance.now();
@@ -101,7 +101,7 @@ export class Prefetcher {
           if (this.#isUsable(entry, now)) entries.push(entry);
           else void this.#giveBack(entry);
         }
-        if (entries.length > 0) this.#schedule();
+        if (entries.length > 0) this.#scheduleExpiry();
       }
     }, maxAge / 2));
   }

@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { AbortedError, HeuristicError, InDoubtError, isRetryable, RefusedError, warn } from "../base/errors.js";
-import { formatDuration, parseDuration, pause } from "../base/time.js";
+import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError } from "../base/errors.js";
+import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import { barrierRefusals, CallError, isBegun } from "./api.js";
 import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
 import type { Coordinators, Hints } from "./coordinators.js";
@@ -82,7 +82,7 @@ export class Service {
     const end = performance.now() + patience;
     for (let delay = 20; ; delay = Math.min(delay * 1.6, 1000)) {
       const left = Math.max(end - performance.now(), 0);
-      const outcome = await this.#outcome(id, left);
+      const outcome = await this.#fetchOutcome(id, left);
       if (outcome === "COMMITTED") return;
       if (outcome === "FORGOTTEN" || performance.now() + delay > end) {
         throw inDoubtError(id, `the coordinator answered ${outcome}`, outcome);
@@ -92,7 +92,7 @@ export class Service {
   }
 
   /** Returns an outcome that is not final, or COMMITTED, and throws the others. */
-  async #outcome(id: string, left: number): Promise<string> {
+  async #fetchOutcome(id: string, left: number): Promise<string> {
     let answer: Answer;
     try {
       const limits = { attempt: Math.min(responseMargin, left + 100), start: left, total: left };
@@ -149,9 +149,9 @@ export class Service {
         : this.#coordinators.call("RollbackTransaction", { transactionId: id, reason }, notifyLimits));
     } catch (error) {
       if (!(error instanceof CallError)) throw error;
-      const outcome = error.isOutcome ? outcomeOf(error) : undefined;
+      const outcome = error.isOutcome ? parseOutcome(error) : undefined;
       if (outcome instanceof HeuristicError) return outcome;
-      if (!outcome) warn(`the rollback of transaction ${id} is left to the coordinator's timeout`, error);
+      if (!outcome) emitWarning(`the rollback of transaction ${id} is left to the coordinator's timeout`, error);
     }
     return undefined;
   }
@@ -186,7 +186,7 @@ export class Service {
         if (error instanceof CallError && error.metadata.outage === "true") return !signal.aborted && refusedError(error);
         // Without an answer, the timeout ends a deadlock.
       }
-    } while (await pause(refusalPause, signal));
+    } while (await sleepUnlessAborted(refusalPause, signal));
     return false;
   }
 }
@@ -194,11 +194,11 @@ export class Service {
 /** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */
 export function throwIfOutcome(error: unknown): CallError {
   if (!(error instanceof CallError)) throw error;
-  if (error.isOutcome) throw outcomeOf(error);
+  if (error.isOutcome) throw parseOutcome(error);
   return error;
 }
 
-function outcomeOf({ message, reason, metadata, cause }: CallError): HeuristicError | AbortedError {
+function parseOutcome({ message, reason, metadata, cause }: CallError): HeuristicError | AbortedError {
   const id = metadata.transaction_id ?? "";
   if (reason === "HEURISTIC_OUTCOME") return new HeuristicError(message, { id, cause, outcome: metadata.outcome ?? "" });
   return new AbortedError(message, {

@@ -5,7 +5,7 @@ import type { IncomingMessage } from "node:http";
 import { checkNames } from "../../base/library.js";
 import type { Library } from "../../base/library.js";
 import { patchMethod } from "../../base/patch.js";
-import { share } from "../../base/shared.js";
+import { shareState } from "../../base/shared.js";
 import { currentContext, runIn } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 
@@ -49,8 +49,8 @@ type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 // The position of the request among the parameters of each method. The response and `next` follow it.
 const layerMethods = { handleRequest: 0, handleError: 1, handle_request: 0, handle_error: 1 };
 const patchedClasses = new WeakSet();
-const latestSteps = share("express.latestSteps", new WeakMap<object, Context>());
-const errorListeners = share("express.errorListeners", new WeakMap<object, (error: unknown) => void>());
+const latestSteps = shareState("express.latestSteps", new WeakMap<object, Context>());
+const errorListeners = shareState("express.errorListeners", new WeakMap<object, (error: unknown) => void>());
 // `next` treats every other truthy argument as an error.
 const skipSignals: unknown[] = ["route", "router"];
 
@@ -68,7 +68,7 @@ export function watchExpress(request: Request, runHandler: RunHandler, listeners
       // Express may have continued in a callback, where an exception would end the process.
       listeners.onUnsupported(error);
     }
-    for (const layer of layersOf(request.route)) wrapHandler(layer, runHandler);
+    for (const layer of listLayers(request.route)) wrapHandler(layer, runHandler);
   });
   watchProperty(request, "params", () => patchLayers(request));
 }
@@ -84,7 +84,7 @@ function watchProperty(request: Request, name: "route" | "params", onChange: () 
   onChange();
 }
 
-function layersOf(router: Router | undefined): Layer[] {
+function listLayers(router: Router | undefined): Layer[] {
   return Array.isArray(router?.stack) ? (router.stack as Layer[]) : [];
 }
 
@@ -104,7 +104,7 @@ function isExpress(request: Request): boolean {
  */
 export function patchLayers(request: Request): void {
   const { app } = request;
-  const [layer] = layersOf(app?._router ?? app?.router);
+  const [layer] = listLayers(app?._router ?? app?.router);
   const prototype = layer && (Object.getPrototypeOf(layer) as Record<string, Handler>);
   if (prototype && patchedClasses.has(prototype)) return;
   if (isExpress(request)) checkNames(library, layer ? "layer" : "app", layer ?? app);

@@ -2,7 +2,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import type { IncomingMessage } from "node:http";
 
-import { share } from "../../base/shared.js";
+import { shareState } from "../../base/shared.js";
 import { bindChannel, currentContext } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 import { Handlers, hasForeignContext } from "./handlers.js";
@@ -17,7 +17,7 @@ interface HandlerCall {
 
 const prefix = "tracing:fastify.request.handler:";
 const onEnd = new WeakMap<HandlerCall, () => void>();
-const channels = share("fastify.channels", { isWatched: false });
+const channels = shareState("fastify.channels", { isWatched: false });
 
 /** Tracks the handlers of all Fastify servers in this process. */
 export function watchFastify(): void {

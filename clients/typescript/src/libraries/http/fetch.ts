@@ -1,4 +1,4 @@
-import { describe } from "../../base/errors.js";
+import { describeError } from "../../base/errors.js";
 import { Ambient } from "../../core/ambient.js";
 import type { Vote } from "../../transport/service.js";
 import { deadlineHeader, decodeVotes, idHeader, votesHeader } from "./headers.js";
@@ -34,7 +34,7 @@ export async function fetchInContext(send: typeof fetch, input: string | URL | R
     return response;
   } catch (error) {
     cancel.abort(error);
-    ambient.fail(new Error(`a request to a service failed: ${removeCredentials(describe(error))}`, { cause: error }));
+    ambient.fail(new Error(`a request to a service failed: ${removeCredentials(describeError(error))}`, { cause: error }));
     throw error;
   } finally {
     state.pendingCalls--;

@@ -2,7 +2,7 @@ import { IncomingMessage } from "node:http";
 import type { ServerResponse } from "node:http";
 import { Http2ServerRequest } from "node:http2";
 
-import { share } from "../../base/shared.js";
+import { shareState } from "../../base/shared.js";
 import { currentContext, runIn } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 import { runStep, watchExpress } from "./express.js";
@@ -13,7 +13,7 @@ interface Listeners extends ExpressListeners {
   onLostContext(): void;
 }
 
-const byRequest = share("handlers", new WeakMap<IncomingMessage, Handlers>());
+const byRequest = shareState("handlers", new WeakMap<IncomingMessage, Handlers>());
 
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 export class Handlers {

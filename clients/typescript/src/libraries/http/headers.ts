@@ -33,7 +33,7 @@ export function parseCaller(headers: Record<string, string | string[] | undefine
 }
 
 export function encodeVotes(id: string, votes: Vote[]): string {
-  const bytes = [...prefixOf(id)];
+  const bytes = [...encodePrefix(id)];
   const writeNumber = (value: number | string = 0) => {
     let rest = BigInt(value);
     for (; rest >= 0x80n; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
@@ -59,7 +59,7 @@ export function encodeVotes(id: string, votes: Vote[]): string {
 
 /** Returns undefined if the header is malformed, or belongs to another transaction. */
 export function decodeVotes(id: string, header: string): Vote[] | undefined {
-  const [bytes, prefix] = [Buffer.from(header, "base64"), prefixOf(id)];
+  const [bytes, prefix] = [Buffer.from(header, "base64"), encodePrefix(id)];
   if (header.length > maxHeader || bytes.toString("base64") !== header) return undefined;
   if (bytes.toString("hex", 0, prefix.length) !== prefix.toString("hex")) return undefined;
   const reader = new Reader(bytes, prefix.length);
@@ -67,7 +67,7 @@ export function decodeVotes(id: string, header: string): Vote[] | undefined {
   return reader.isComplete && votes.every(({ branch }) => branch > 0) ? votes : undefined;
 }
 
-function prefixOf(id: string): Buffer {
+function encodePrefix(id: string): Buffer {
   return Buffer.from([version, ...Buffer.from(id.replaceAll("-", ""), "hex")]);
 }
 

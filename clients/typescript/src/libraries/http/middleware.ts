@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { describe, RefusedError, warn } from "../../base/errors.js";
+import { describeError, emitWarning, RefusedError } from "../../base/errors.js";
 import type { Ambient } from "../../core/ambient.js";
 import { runOutside } from "../../core/context.js";
 import { patchLayers } from "./express.js";
@@ -34,18 +34,18 @@ export function createMiddleware(beginPart: (caller: Caller) => Ambient): Middle
       caller = parseCaller(request.headers);
       part = beginPart(caller);
     } catch (error) {
-      response.writeHead(caller ? 500 : 400, { "content-type": "text/plain; charset=utf-8" }).end(describe(error));
+      response.writeHead(caller ? 500 : 400, { "content-type": "text/plain; charset=utf-8" }).end(describeError(error));
       return undefined;
     }
-    runOutside(() => serve(part, request, response, next)).catch((error: unknown) => {
-      warn("the response to a caller could not be sent", error);
+    runOutside(() => serveRequest(part, request, response, next)).catch((error: unknown) => {
+      emitWarning("the response to a caller could not be sent", error);
       response.destroy();
     });
     return undefined;
   };
 }
 
-async function serve(part: Ambient, request: IncomingMessage, response: ServerResponse, next: () => unknown): Promise<void> {
+async function serveRequest(part: Ambient, request: IncomingMessage, response: ServerResponse, next: () => unknown): Promise<void> {
   const { attempt } = part;
   const buffer = new BufferedResponse(response);
   const handler = { hasThrown: false };
@@ -54,14 +54,14 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
     return part.fail(new Error("the handler threw an error", { cause }));
   };
   const onLostContext = () => {
-    warn("a request could not take part in its caller's transaction", lostContext);
+    emitWarning("a request could not take part in its caller's transaction", lostContext);
     return part.fail(new Error(lostContext));
   };
   const runHandler = async (handlers: Handlers) => {
     try {
       await handlers.run(next);
     } catch (error) {
-      warn("a handler failed within its caller's transaction", error);
+      emitWarning("a handler failed within its caller's transaction", error);
       throw failHandler(error);
     }
     await buffer.ended;
@@ -83,9 +83,9 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   // An empty list of votes means success, so a failed part without branches sends an empty header.
   const header = failure && votes.length === 0 ? "" : encodeVotes(attempt.state.id, votes);
   if (!failure || (buffer.isEnded && buffer.status >= 400)) buffer.send(header);
-  else buffer.replace(header, handler.hasThrown ? 500 : statusOf(failure), failure.message);
+  else buffer.replace(header, handler.hasThrown ? 500 : chooseStatus(failure), failure.message);
 }
 
-function statusOf({ cause }: Error): number {
+function chooseStatus({ cause }: Error): number {
   return cause instanceof RefusedError && cause.retryable ? 503 : 409;
 }

@@ -1,6 +1,6 @@
 import type { OutgoingHttpHeader, ServerResponse } from "node:http";
 
-import { handled } from "../../base/time.js";
+import { markHandled } from "../../base/time.js";
 import { currentContext } from "../../core/context.js";
 import type { Context } from "../../core/context.js";
 import { votesHeader } from "./headers.js";
@@ -41,9 +41,9 @@ export class BufferedResponse {
       headersSent: { configurable: true, get: () => this.#headStatus > 0 },
       writableEnded: { configurable: true, get: () => this.isEnded },
     });
-    this.ended = handled(new Promise((resolve, reject) => {
+    this.ended = markHandled(new Promise((resolve, reject) => {
       const append = ([chunk, encoding]: unknown[]) => {
-        this.#append(chunk, encoding);
+        this.#appendChunk(chunk, encoding);
         if (this.#size > maxBody) reject(new Error(`a response within a transaction must have at most ${String(maxBody)} bytes`));
       };
       response.write = (...args: unknown[]) => {
@@ -89,7 +89,7 @@ export class BufferedResponse {
     this.send(votes, status, message);
   }
 
-  #append(chunk: unknown, encoding: unknown): void {
+  #appendChunk(chunk: unknown, encoding: unknown): void {
     if (this.isEnded || this.#isSent) return;
     if (this.#headStatus === 0) this.#response.writeHead(this.#response.statusCode);
     if (!chunk || isCallback(chunk)) return;
