@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-const javaChecks = "checks.Checks ClientChecks SpringChecks"
+const javaChecks = "ClientChecks SpringChecks"
 
 func TestJavaChecksOnBoot3(t *testing.T) { runJavaChecks(t, "boot3", javaChecks) }
 
@@ -25,7 +25,7 @@ func TestJavaChecksOnBoot4(t *testing.T) { runJavaChecks(t, "boot4", javaChecks)
 func TestJavaWebChecks(t *testing.T) {
 	for boot, jta := range map[string]string{"boot3": "false", "boot4": "true"} {
 		t.Run(boot, func(t *testing.T) {
-			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" checks.Checks WebChecks")
+			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" WebChecks")
 		})
 	}
 }
@@ -45,8 +45,8 @@ func runJavaChecks(t *testing.T, boot, arguments string) {
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
 		b.on(t, boot, checks, home+"/driver/checks/resources")...),
-		strings.Fields(arguments)...)...)
-	t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
+		junit(strings.Fields(arguments)...)...)...)
+	t.Logf("%d checks passed", strings.Count(out, junitPassed))
 }
 
 // TestJavaPackage builds the packages with their unit tests, and an application that depends on the
@@ -124,8 +124,6 @@ func TestJavaCopiedFiles(t *testing.T) {
 		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
-		b.on(t, "boot3", checks)...), "CopiedChecks")...)
-	if strings.Contains(out, "WRONG") {
-		t.Error(out)
-	}
+		b.on(t, "boot3", checks)...), junit(".CopiedChecks")...)...)
+	t.Logf("%d checks passed", strings.Count(out, junitPassed))
 }

@@ -131,6 +131,28 @@ func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
 		more, languages.JavaLibraries(t, root, profile))...)
 }
 
+// junitPassed ends the line of a test method that has passed.
+const junitPassed = "() [OK]"
+
+// junit returns the arguments of a JVM that runs test classes. A class without a dot is in the
+// package checks, and a leading dot means no package. A leading dash marks an option of the JVM.
+func junit(arguments ...string) []string {
+	var options, classes []string
+	for _, argument := range arguments {
+		switch {
+		case strings.HasPrefix(argument, "-"):
+			options = append(options, argument)
+		case strings.Contains(argument, "."):
+			classes = append(classes, "--select-class="+strings.TrimPrefix(argument, "."))
+		default:
+			classes = append(classes, "--select-class=checks."+argument)
+		}
+	}
+	return slices.Concat(options, []string{"org.junit.platform.console.ConsoleLauncher", "execute",
+		"--fail-if-no-tests", "--disable-banner", "--disable-ansi-colors", "--details-theme=ascii"},
+		classes)
+}
+
 // javaDebian adds a pool to Debian's libraries.
 func javaDebian(jars []string) []string {
 	pool := slices.DeleteFunc(slices.Clone(jars), func(jar string) bool {

@@ -16,7 +16,7 @@ import (
 // the start with and without that setting.
 func TestSampledJTA(t *testing.T) {
 	s := newJTASuite(t)
-	s.mustRun(t, s.shop(t, "boot3"), "checks.Checks", "JtaModeChecks", "BootChecks")
+	s.mustRun(t, s.shop(t, "boot3"), junit("JtaModeChecks", "BootChecks")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.
@@ -85,5 +85,5 @@ func (s jtaSuite) mustRun(t *testing.T, classPath []string, args ...string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
+	t.Logf("%d checks passed", strings.Count(out, junitPassed))
 }

@@ -17,26 +17,26 @@ func TestJTA(t *testing.T) {
 	t.Run("table", func(t *testing.T) {
 		path := slices.DeleteFunc(s.peers(t, "boot4,narayana"),
 			func(jar string) bool { return strings.Contains(jar, "/org/springframework/") })
-		s.mustRun(t, slices.Concat(s.gavel, path), "checks.Checks", "JtaChecks")
+		s.mustRun(t, slices.Concat(s.gavel, path), junit("JtaChecks")...)
 	})
 	t.Run("bank-atomikos", func(t *testing.T) {
-		s.mustRun(t, s.peers(t, "boot4,atomikos"), "-Dspring.profiles.active=atomikos",
-			"checks.Checks", "BankChecks")
+		s.mustRun(t, s.peers(t, "boot4,atomikos"),
+			junit("-Dspring.profiles.active=atomikos", "BankChecks")...)
 	})
 	t.Run("bank-gavel", func(t *testing.T) {
-		s.mustRun(t, slices.Concat(s.gavel, s.peers(t, "boot4")), "checks.Checks", "BankChecks")
+		s.mustRun(t, slices.Concat(s.gavel, s.peers(t, "boot4")), junit("BankChecks")...)
 	})
 	for _, boot := range []string{"boot3", "boot4"} {
 		t.Run("spring-"+boot, func(t *testing.T) {
-			s.mustRun(t, s.spring(t, boot), "-Dgavel.jta=true", "checks.Checks", "SpringChecks")
+			s.mustRun(t, s.spring(t, boot), junit("-Dgavel.jta=true", "SpringChecks")...)
 		})
 		t.Run("shop-"+boot, func(t *testing.T) {
-			s.mustRun(t, s.shop(t, boot), "checks.Checks",
-				"JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")
+			s.mustRun(t, s.shop(t, boot),
+				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")...)
 		})
 		t.Run("factories-"+boot, func(t *testing.T) {
 			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)
-			s.mustRun(t, path, "checks.Checks", "FactoryChecks")
+			s.mustRun(t, path, junit("FactoryChecks")...)
 		})
 		t.Run("aot-"+boot, func(t *testing.T) { s.checkAOT(t, boot) })
 	}
@@ -84,7 +84,7 @@ func (s jtaSuite) checkAOT(t *testing.T, boot string) {
 		dir+"/sources", dir+"/resources", dir+"/classes", "example", "shop")
 	path = append(path, dir+"/resources", dir+"/classes")
 	path = append(path, languages.Javac(t, root, path, dir+"/sources"))
-	s.mustRun(t, path, "-Dspring.aot.enabled=true", "checks.Checks", "AotChecks")
+	s.mustRun(t, path, junit("-Dspring.aot.enabled=true", "AotChecks")...)
 }
 
 // checkMutants removes protections that do not depend on each other, so one JVM can test them all.
@@ -132,9 +132,9 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 	}
 	classes := languages.Javac(t, root, slices.Concat(path, javaWebClient(t)), dir)
 	out, err := s.run(t, append([]string{classes}, path...),
-		"checks.Checks", "JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")
+		junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")...)
 	for _, m := range mutants {
-		if !strings.Contains(out, "FAIL "+m.check+"\n") {
+		if !strings.Contains(out, " "+m.check+"() [X]") {
 			t.Fatalf("%s does not notice the loss of %q (%v)\n%s", m.check, m.old, err, out)
 		}
 	}

@@ -45,12 +45,12 @@ func checkWithoutCoordinator(t *testing.T, w *world) {
 	checks := languages.Javac(t, root, client, root+"/clients/java/driver/mysqlchecks")
 	jars := slices.DeleteFunc(client,
 		func(jar string) bool { return strings.HasPrefix(filepath.Base(jar), "postgresql") })
-	command := languages.JVM(append(jars, checks)...)
-	command = append(command, "MysqlChecks", "http://"+testmain.RefusingAddr(t))
+	command := append(languages.JVM(append(jars, checks)...), junit(".MysqlChecks")...)
 	for bank, m := range w.mysql {
-		command = append(command, m.jdbcURL(m.product, "stranger", bank))
+		env := []string{"GAVEL_URL=http://" + testmain.RefusingAddr(t),
+			"JDBC_URL=" + m.jdbcURL(m.product, "stranger", bank)}
+		testproc.MustRun(t, testproc.Command(env, command...))
 	}
-	testproc.MustRun(t, testproc.Command(nil, command...))
 }
 
 func stormWithKills(t *testing.T, w *world, java *language) {

@@ -51,7 +51,7 @@ func TestPoolCycles(t *testing.T) {
 		build := buildJava(t, home)
 		checks := languages.Javac(t, root, append(javaWebClient(t), build.starter),
 			home+"/driver/checks", home+"/driver/webchecks")
-		run(t, append(build.on(t, "boot3", checks), "checks.Checks", "PoolChecks")...)
+		run(t, append(build.on(t, "boot3", checks), junit("PoolChecks")...)...)
 	})
 }
 

@@ -226,15 +226,19 @@ final class Launcher {
 
 func (s sample) runJavaChecks(t *testing.T, class string) {
 	checks, path, schema := s.dir+"/clients/java/driver/checks", currentStarter(t), newName()
-	if err := os.WriteFile(checks+"/Launcher.java", []byte(javaLauncher), 0o600); err != nil {
-		t.Fatal(err)
+	launcher, lines := junit(class), testOutput{ran: `\(\) \[OK]`, failed: `(\w+)\(\) \[X]`}
+	if s.release == "bc893add" || s.release == "164c6105" { // Their checks have their own runner.
+		launcher = []string{"checks.Launcher", class}
+		lines = testOutput{ran: `^ok `, failed: `^FAIL (\w+)`}
+		if err := os.WriteFile(checks+"/Launcher.java", []byte(javaLauncher), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	path = append(path, languages.Javac(t, root, path, checks), checks+"/resources")
 	_, err := s.w.admin[bankA].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.expectTests(t, class, testOutput{ran: `^ok `, failed: `^FAIL (\w+)`}, slices.Concat(
-		[]string{"SCHEMA=" + schema}, languages.JVM(path...),
-		[]string{"checks.Launcher", class})...)
+	s.expectTests(t, class, lines,
+		slices.Concat([]string{"SCHEMA=" + schema}, languages.JVM(path...), launcher)...)
 }

@@ -172,6 +172,71 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- Pools and JDBC wrappers, for wrapperchecks. -->
+    <profile>
+      <id>wrappers</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.alibaba</groupId>
+          <artifactId>druid</artifactId>
+          <version>1.2.25</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.commons</groupId>
+          <artifactId>commons-dbcp2</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.tomcat</groupId>
+          <artifactId>tomcat-jdbc</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>com.mchange</groupId>
+          <artifactId>c3p0</artifactId>
+          <version>0.11.2</version>
+        </dependency>
+        <dependency>
+          <groupId>io.agroal</groupId>
+          <artifactId>agroal-pool</artifactId>
+          <version>3.2.1</version>
+        </dependency>
+        <dependency>
+          <groupId>p6spy</groupId>
+          <artifactId>p6spy</artifactId>
+          <version>3.9.1</version>
+        </dependency>
+        <dependency>
+          <groupId>net.ttddyy</groupId>
+          <artifactId>datasource-proxy</artifactId>
+          <version>1.11.0</version>
+        </dependency>
+        <dependency>
+          <groupId>software.amazon.jdbc</groupId>
+          <artifactId>aws-advanced-jdbc-wrapper</artifactId>
+          <version>2.6.4</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- The tests pass these jars to -javaagent. -->
+    <profile>
+      <id>tracers</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.opentelemetry.javaagent</groupId>
+          <artifactId>opentelemetry-javaagent</artifactId>
+          <version>2.20.1</version>
+        </dependency>
+        <dependency>
+          <groupId>com.datadoghq</groupId>
+          <artifactId>dd-java-agent</artifactId>
+          <version>1.54.0</version>
+        </dependency>
+        <dependency>
+          <groupId>io.sentry</groupId>
+          <artifactId>sentry-opentelemetry-agent</artifactId>
+          <version>6.14.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 
   <dependencyManagement>
@@ -225,7 +290,16 @@
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>
-      <artifactId>junit-jupiter-api</artifactId>
+      <artifactId>junit-jupiter</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.platform</groupId>
+      <artifactId>junit-platform-console</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>com.tngtech.archunit</groupId>
+      <artifactId>archunit</artifactId>
+      <version>1.4.1</version>
     </dependency>
   </dependencies>
 </project>

@@ -1,3 +1,7 @@
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
+
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.Connection;
 import java.sql.DriverManager;
@@ -8,33 +12,26 @@ import java.sql.Statement;
 import java.time.Duration;
 import java.util.Map;
 import java.util.UUID;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Uses the files to copy with pools of one connection, and prints what goes wrong. */
+/** Uses the files to copy with pools of one connection. */
 @SuppressWarnings("deprecation")
-public final class CopiedChecks {
+@TestInstance(TestInstance.Lifecycle.PER_CLASS)
+final class CopiedChecks {
   private final Gavel gavel = new Gavel(System.getenv("GAVEL_URL").split(","));
   private final HikariDataSource a = pool("JDBC_A");
   private final HikariDataSource b = pool("JDBC_B");
   private final JdbcTemplate jdbc = new JdbcTemplate(a);
   private final TransactionTemplate template = new TransactionTemplate(new GavelTransactionManager(gavel, Map.of("bank_a", a)));
 
-  public static void main(String[] args) throws SQLException {
-    CopiedChecks checks = new CopiedChecks();
-    checks.hookMarksRollback();
-    checks.hookAfterCommitGetsTheConnection();
-    checks.interruptedThreadCommits();
-    checks.connectionsCloseBeforeTheTransaction();
-    checks.lockComesBeforeTheSnapshot();
-    checks.workBeforeJoinCannotCommit();
-    System.exit(0);
-  }
-
-  private void hookMarksRollback() {
+  @Test
+  void hookMarksRollback() {
     String entry = UUID.randomUUID().toString();
     try {
       template.execute(status -> {
@@ -44,24 +41,26 @@ public final class CopiedChecks {
         }), () -> {}));
         return jdbc.update("INSERT INTO ledger VALUES (?)", entry);
       });
-      System.out.println("WRONG: the mark of a hook was ignored");
+      fail("the mark of a hook was ignored");
     } catch (UnexpectedRollbackException e) {
-      if (isCommitted(entry)) System.out.println("WRONG: a transaction that was reported as rolled back is committed");
+      assertFalse(isCommitted(entry), "a transaction that was reported as rolled back is committed");
     }
   }
 
-  private void hookAfterCommitGetsTheConnection() {
+  @Test
+  void hookAfterCommitGetsTheConnection() {
     try {
       template.execute(status -> {
         TransactionSynchronizationManager.registerSynchronization(new Hook(() -> {}, () -> jdbc.execute("SELECT 1")));
         return null;
       });
     } catch (RuntimeException e) {
-      System.out.println("WRONG: a hook after commit has failed: " + e);
+      fail("a hook after commit has failed: " + e);
     }
   }
 
-  private void interruptedThreadCommits() throws SQLException {
+  @Test
+  void interruptedThreadCommits() throws SQLException {
     String entry = UUID.randomUUID().toString();
     try (Connection connection = a.getConnection(); Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a")) {
       tx.join("bank_a", connection);
@@ -70,13 +69,14 @@ public final class CopiedChecks {
       try {
         tx.commit();
       } catch (Gavel.InDoubtException e) {
-        System.out.println("WRONG: an earlier interrupt has left a prepared branch in doubt");
+        fail("an earlier interrupt has left a prepared branch in doubt");
       }
-      if (!Thread.interrupted()) System.out.println("WRONG: the interrupt is lost");
+      assertTrue(Thread.interrupted(), "the interrupt is lost");
     }
   }
 
-  private void connectionsCloseBeforeTheTransaction() throws SQLException {
+  @Test
+  void connectionsCloseBeforeTheTransaction() throws SQLException {
     for (int i = 0; i < 20; i++) {
       try (Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a", "bank_b");
           Connection first = a.getConnection(); Connection second = b.getConnection()) {
@@ -86,13 +86,14 @@ public final class CopiedChecks {
         write(second, UUID.randomUUID().toString());
       }
       try (Connection next = a.getConnection()) {
-        if (!next.getAutoCommit()) System.out.println("WRONG: the pool hands out a connection without autocommit");
+        assertTrue(next.getAutoCommit(), "the pool hands out a connection without autocommit");
       }
     }
   }
 
   /** In a batch, and in a prepared statement. */
-  private void lockComesBeforeTheSnapshot() throws SQLException {
+  @Test
+  void lockComesBeforeTheSnapshot() throws SQLException {
     for (boolean isBatch : new boolean[] {true, false}) {
       String entry = UUID.randomUUID().toString();
       try (Connection connection = a.getConnection(); Connection other = DriverManager.getConnection(a.getJdbcUrl());
@@ -112,22 +113,23 @@ public final class CopiedChecks {
         }
         tx.commit();
       }
-      if (isCommitted(entry)) System.out.println("WRONG: the branch has read rows from before its lock; batch: " + isBatch);
+      assertFalse(isCommitted(entry), "the branch has read rows from before its lock; batch: " + isBatch);
     }
   }
 
-  private void workBeforeJoinCannotCommit() throws SQLException {
+  @Test
+  void workBeforeJoinCannotCommit() throws SQLException {
     String entry = UUID.randomUUID().toString();
     try (Connection connection = a.getConnection(); Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a")) {
       connection.setAutoCommit(false);
       write(connection, entry);
       tx.join("bank_a", connection);
       ResultSet limit = connection.createStatement().executeQuery("SHOW idle_in_transaction_session_timeout");
-      if (!limit.next() || limit.getString(1).equals("0")) System.out.println("WRONG: a paused process would keep its rows");
+      assertFalse(!limit.next() || limit.getString(1).equals("0"), "a paused process would keep its rows");
       connection.commit();
-      System.out.println("WRONG: a commit within the transaction has succeeded");
+      fail("a commit within the transaction has succeeded");
     } catch (Gavel.AbortedException e) {
-      if (isCommitted(entry)) System.out.println("WRONG: the work before join is committed");
+      assertFalse(isCommitted(entry), "the work before join is committed");
     }
   }
 

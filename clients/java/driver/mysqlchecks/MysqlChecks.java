@@ -9,44 +9,41 @@ import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.util.List;
-import javax.sql.DataSource;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
 
-/** The arguments are an address without a coordinator, and URLs without access to its tables. */
-public final class MysqlChecks {
+/** GAVEL_URL has no coordinator, and the account of JDBC_URL has no access to gavel's tables. */
+@TestInstance(TestInstance.Lifecycle.PER_CLASS)
+final class MysqlChecks {
   private static final String INSERT = "INSERT INTO ledger VALUES ('check 1'), ('check 2')";
   private static final String READ = " FROM ledger WHERE transfer LIKE 'check%' ORDER BY transfer";
   private static final Options BANK = Options.over("bank");
 
-  private MysqlChecks() {}
+  private final Gavel inTest = Gavel.builder().testMode(true).build();
+  private final HikariDataSource pool = new HikariDataSource();
 
-  public static void main(String[] args) throws SQLException {
-    Gavel inTest = Gavel.builder().address(args[0]).testMode(true).build();
-    for (String url : List.of(args).subList(1, args.length)) {
-      try (HikariDataSource pool = new HikariDataSource()) {
-        pool.setJdbcUrl(url);
-        pool.setMaximumPoolSize(1);
-        inTest.transaction(BANK, tx -> run(tx.join("bank", pool), INSERT, 0));
-        streamErrorPreventsCommit(inTest, pool, url.startsWith("jdbc:mysql"));
-        abortedConnectionLeavesUnknownPool(inTest, pool);
-        readOnlyRejectsWrites(Gavel.builder().address(args[0]).build(), pool);
-      }
-    }
+  @BeforeAll
+  void insertRows() throws SQLException {
+    pool.setJdbcUrl(System.getenv("JDBC_URL"));
+    pool.setMaximumPoolSize(1);
+    inTest.transaction(BANK, tx -> run(tx.join("bank", pool), INSERT, 0));
   }
 
-  private static void streamErrorPreventsCommit(Gavel gavel, DataSource pool, boolean isMysql) {
+  @Test
+  void streamErrorPreventsCommit() {
     String query = "SELECT IF(transfer = 'check 2', refuse('22012'), 0)" + READ;
-    assertThrows(AbortedException.class, () -> gavel.transaction(BANK, tx -> {
+    assertThrows(AbortedException.class, () -> inTest.transaction(BANK, tx -> {
       Connection bank = tx.join("bank", pool);
-      int fetchSize = isMysql ? Integer.MIN_VALUE : 1;
+      int fetchSize = pool.getJdbcUrl().startsWith("jdbc:mysql") ? Integer.MIN_VALUE : 1;
       return assertThrows(SQLException.class, () -> run(bank, query, fetchSize));
     }));
   }
 
-  private static void abortedConnectionLeavesUnknownPool(Gavel gavel, DataSource pool)
-      throws SQLException {
+  @Test
+  void abortedConnectionLeavesUnknownPool() throws SQLException {
     try (Connection lent = pool.getConnection()) {
-      assertThrows(AbortedException.class, () -> gavel.transaction(BANK,
+      assertThrows(AbortedException.class, () -> inTest.transaction(BANK,
           tx -> run(tx.join("bank", lent), "USE information_schema", 0)));
     }
     try (Connection next = pool.getConnection()) {
@@ -54,7 +51,9 @@ public final class MysqlChecks {
     }
   }
 
-  private static void readOnlyRejectsWrites(Gavel gavel, DataSource pool) throws SQLException {
+  @Test
+  void readOnlyRejectsWrites() throws SQLException {
+    Gavel gavel = Gavel.builder().build();
     Options reading = BANK.withReadOnly(true).withIsolation(Options.Isolation.SERIALIZABLE);
     int rows = gavel.transaction(reading, tx -> run(tx.join("bank", pool), "SELECT 1" + READ, 0));
     assertEquals(2, rows);

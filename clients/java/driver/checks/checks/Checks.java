@@ -1,61 +1,28 @@
 package checks;
 
-import java.lang.reflect.InvocationTargetException;
-import java.lang.reflect.Method;
-import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
-import java.util.Arrays;
-import java.util.Comparator;
 import java.util.UUID;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.MethodOrderer;
+import org.junit.jupiter.api.TestInstance;
+import org.junit.jupiter.api.TestMethodOrder;
 
-/**
- * Checks what only Java has, with the servers of integration/clients. Each public method of a
- * subclass is one check.
- */
-public abstract class Checks {
+/** The base of the tests that need servers. integration/clients starts those, and runs JUnit. */
+@TestInstance(TestInstance.Lifecycle.PER_CLASS)
+@TestMethodOrder(MethodOrderer.MethodName.class)
+abstract class Checks {
   static final String A = System.getenv("JDBC_A");
   static final String B = System.getenv("JDBC_B");
 
   /** Each check writes this into the ledgers. */
   String entry;
 
-  /** Runs the classes of this package that the arguments name. */
-  public static void main(String[] args) throws Exception {
-    int failures = 0;
-    try {
-      for (String name : args) {
-        Class<? extends Checks> type = Class.forName("checks." + name).asSubclass(Checks.class);
-        failures += type.getDeclaredConstructor().newInstance().runAll();
-      }
-    } catch (InvocationTargetException e) { // The threads of a library may keep the JVM alive.
-      failures++;
-      e.printStackTrace();
-    }
-    System.exit(failures == 0 ? 0 : 1);
-  }
-
-  final int runAll() throws IllegalAccessException {
-    int failures = 0;
-    Method[] methods = getClass().getDeclaredMethods();
-    Arrays.sort(methods, Comparator.comparing(Method::getName));
-    for (Method check : methods) {
-      if (!Modifier.isPublic(check.getModifiers())) {
-        continue;
-      }
-      entry = UUID.randomUUID().toString();
-      try {
-        check.invoke(this);
-        System.out.println("ok " + check.getName());
-      } catch (InvocationTargetException e) {
-        failures++;
-        System.out.println("FAIL " + check.getName());
-        e.getCause().printStackTrace(System.out);
-      }
-    }
-    return failures;
+  @BeforeEach
+  final void chooseEntry() {
+    entry = UUID.randomUUID().toString();
   }
 
   static int write(Connection connection, String entry) throws SQLException {

@@ -35,6 +35,7 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.Test;
 import org.postgresql.PGConnection;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
@@ -57,7 +58,8 @@ final class ClientChecks extends Checks {
     return pool;
   }
 
-  public void retriesRefuseWorkBeforeJoin() throws SQLException {
+  @Test
+  void retriesRefuseWorkBeforeJoin() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       raw.setAutoCommit(false);
       write(raw, entry);
@@ -67,7 +69,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void blockThatHasCommittedIsNotRepeated() throws SQLException {
+  @Test
+  void blockThatHasCommittedIsNotRepeated() throws SQLException {
     assertThrows(CommittedException.class, () -> gavel.transaction(BOTH.withRetries(1), tx -> {
       write(tx.join("bank_a", poolA), entry);
       tx.commit();
@@ -76,7 +79,8 @@ final class ClientChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void workBeforeJoinBelongsToTheTransaction() throws SQLException {
+  @Test
+  void workBeforeJoinBelongsToTheTransaction() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       raw.setAutoCommit(false);
       write(raw, entry);
@@ -95,7 +99,8 @@ final class ClientChecks extends Checks {
     return "SELECT 1 / count(*) FROM ledger WHERE transfer = '" + row + "'";
   }
 
-  public void lockComesBeforeTheSnapshotInABatch() throws SQLException {
+  @Test
+  void lockComesBeforeTheSnapshotInABatch() throws SQLException {
     gavel.transaction(REPEATABLE, tx -> {
       Statement statement = tx.join("bank_a", poolA).createStatement();
       String query = insert();
@@ -109,7 +114,8 @@ final class ClientChecks extends Checks {
     });
   }
 
-  public void lockComesBeforeTheSnapshotInAPreparedStatement() throws SQLException {
+  @Test
+  void lockComesBeforeTheSnapshotInAPreparedStatement() throws SQLException {
     gavel.transaction(REPEATABLE, tx -> {
       Connection a = tx.join("bank_a", poolA);
       PreparedStatement statement =
@@ -119,7 +125,8 @@ final class ClientChecks extends Checks {
     });
   }
 
-  public void lockComesBeforeTheSnapshotWithOptionsOfTheDriver() throws SQLException {
+  @Test
+  void lockComesBeforeTheSnapshotWithOptionsOfTheDriver() throws SQLException {
     for (String option : List.of("prepareThreshold=-1", "autosave=always&cleanupSavepoints=true")) {
       try (HikariDataSource pool = pool(A + "&" + option)) {
         gavel.transaction(REPEATABLE, tx -> {
@@ -132,7 +139,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void poolThatLeavesATransactionOpenIsNamed() throws SQLException {
+  @Test
+  void poolThatLeavesATransactionOpenIsNamed() throws SQLException {
     for (Options options : List.of(BOTH.withRetries(1), REPEATABLE)) {
       try (HikariDataSource pool = pool(A)) {
         pool.setAutoCommit(false);
@@ -144,7 +152,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void lockOnTheRawConnectionIsNotSilent() throws SQLException {
+  @Test
+  void lockOnTheRawConnectionIsNotSilent() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       AbortedException e = assertThrows(AbortedException.class,
           () -> gavel.transaction(REPEATABLE, tx -> {
@@ -155,7 +164,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void lockKeepsTheWorkOnTheRawConnection() throws SQLException {
+  @Test
+  void lockKeepsTheWorkOnTheRawConnection() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       gavel.transaction(REPEATABLE, tx -> {
         Connection a = tx.join("bank_a", raw);
@@ -166,7 +176,8 @@ final class ClientChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void openTransactionLocksBeforeJoin() throws SQLException {
+  @Test
+  void openTransactionLocksBeforeJoin() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       raw.setAutoCommit(false);
       String level = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
@@ -182,7 +193,8 @@ final class ClientChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void firstStatementCarriesTheOpeningAndCanRunAgain() throws SQLException {
+  @Test
+  void firstStatementCarriesTheOpeningAndCanRunAgain() throws SQLException {
     BaseConnection driverOfA;
     try (Connection only = poolA.getConnection()) {
       driverOfA = only.unwrap(BaseConnection.class);
@@ -204,7 +216,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void firstStatementReportsItsOwnResults() throws SQLException {
+  @Test
+  void firstStatementReportsItsOwnResults() throws SQLException {
     gavel.transaction(BOTH, tx -> {
       String text = "INSERT INTO ledger VALUES (?)";
       PreparedStatement insert = tx.join("bank_a", poolA).prepareStatement(text);
@@ -223,7 +236,8 @@ final class ClientChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void lateTagTravelsWithTheNextStatement() throws SQLException {
+  @Test
+  void lateTagTravelsWithTheNextStatement() throws SQLException {
     String text = "SELECT ? || count(*) FROM pg_locks "
         + "WHERE locktype = 'advisory' AND objsubid = 2 AND pid = pg_backend_pid()";
     Gavel plain = Gavel.builder().plainCommit(true).build();
@@ -249,7 +263,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void unwrapBeforeTheFirstStatementCannotCommit() throws SQLException {
+  @Test
+  void unwrapBeforeTheFirstStatementCannotCommit() throws SQLException {
     assertThrows(HeuristicException.class, () -> gavel.transaction(BOTH, tx -> {
       Connection raw = tx.join("bank_a", poolA).unwrap(BaseConnection.class);
       write(raw, entry);
@@ -258,7 +273,8 @@ final class ClientChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void executeReturnsTypedValues() throws SQLException {
+  @Test
+  void executeReturnsTypedValues() throws SQLException {
     Executed.Result result = gavel.execute(Request.of(SqlStatement.at("bank_a",
         "SELECT $1::int8, $2::bool, $3::text, $4::text, $5::numeric, $6::interval::text, $7::bytea",
         Long.MIN_VALUE, false, "", null, new BigDecimal("1.50"), Duration.ofSeconds(90),
@@ -269,7 +285,8 @@ final class ClientChecks extends Checks {
     assertEquals(-1, ((byte[]) row.get(6))[0]);
   }
 
-  public void pingFindsTheOnlyCoordinatorInCharge() throws SQLException {
+  @Test
+  void pingFindsTheOnlyCoordinatorInCharge() throws SQLException {
     gavel.ping();
     List<String> refusals = new ArrayList<>();
     for (String url : System.getenv("GAVEL_URL").split(",")) {
@@ -282,7 +299,8 @@ final class ClientChecks extends Checks {
     assertEquals(List.of("STANDBY"), refusals);
   }
 
-  public void testModeNeedsNoCoordinator() throws SQLException {
+  @Test
+  void testModeNeedsNoCoordinator() throws SQLException {
     assertEquals("", Gavel.builder().testMode(true).build().transaction(BOTH, tx -> {
       write(tx.join("bank_a", poolA), entry);
       write(tx.join("bank_b", poolB), entry);
@@ -291,7 +309,8 @@ final class ClientChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void secondJoinReturnsTheSameConnection() throws SQLException {
+  @Test
+  void secondJoinReturnsTheSameConnection() throws SQLException {
     gavel.transaction(BOTH, tx -> {
       try (Connection first = tx.join("bank_a", poolA)) {
         assertSame(first, tx.join("bank_a", poolA));
@@ -301,7 +320,8 @@ final class ClientChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void connectionOfAnotherTransactionIsRefusedAndUnharmed() throws SQLException {
+  @Test
+  void connectionOfAnotherTransactionIsRefusedAndUnharmed() throws SQLException {
     gavel.transaction(BOTH, tx -> {
       Connection a = tx.join("bank_a", poolA);
       try (Transaction other = gavel.begin(BOTH)) {
@@ -312,7 +332,8 @@ final class ClientChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void noObjectLeadsToTheRawConnection() throws SQLException {
+  @Test
+  void noObjectLeadsToTheRawConnection() throws SQLException {
     try (Transaction tx = gavel.begin(BOTH)) {
       Connection a = tx.join("bank_a", poolA);
       assertSame(a, a.createStatement().executeQuery("SELECT 1").getStatement().getConnection());
@@ -324,7 +345,8 @@ final class ClientChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void commitOnTheRawConnectionIsNotSilent() throws SQLException {
+  @Test
+  void commitOnTheRawConnectionIsNotSilent() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       assertThrows(HeuristicException.class, () -> gavel.transaction(BOTH, tx -> {
         tx.join("bank_a", raw);
@@ -337,7 +359,8 @@ final class ClientChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void connectionClosedBeforeTheCommitAborts() throws SQLException {
+  @Test
+  void connectionClosedBeforeTheCommitAborts() throws SQLException {
     assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
       try (Connection raw = poolA.getConnection()) {
         write(tx.join("bank_a", raw), entry);
@@ -347,7 +370,8 @@ final class ClientChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void exhaustedPoolFailsTheTransaction() throws SQLException {
+  @Test
+  void exhaustedPoolFailsTheTransaction() throws SQLException {
     HikariDataSource small = pool(B);
     small.setConnectionTimeout(2000);
     try (small; Connection taken = small.getConnection()) {
@@ -360,7 +384,8 @@ final class ClientChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void interruptHidesNoOutcome() throws SQLException {
+  @Test
+  void interruptHidesNoOutcome() throws SQLException {
     gavel.transaction(BOTH, tx -> {
       write(tx.join("bank_a", poolA), entry);
       write(tx.join("bank_b", poolB), entry);
@@ -371,7 +396,8 @@ final class ClientChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void rollbackEndsTheStatementOfAnotherThread() throws Exception {
+  @Test
+  void rollbackEndsTheStatementOfAnotherThread() throws Exception {
     FutureTask<Boolean> forgotten;
     try (Transaction tx = gavel.begin(BOTH.withTimeout(Duration.ofHours(1)))) {
       Statement statement = tx.join("bank_a", poolA).createStatement();
@@ -391,7 +417,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void timeoutAtAnyMomentIsAtomic() throws SQLException {
+  @Test
+  void timeoutAtAnyMomentIsAtomic() throws SQLException {
     StringBuilder committed = new StringBuilder();
     for (int millis = 1; millis < 100; millis += 3) {
       String name = entry + "/" + millis;
@@ -414,7 +441,8 @@ final class ClientChecks extends Checks {
     }
   }
 
-  public void timeoutEndsAFetch() {
+  @Test
+  void timeoutEndsAFetch() {
     AbortedException e = assertThrows(AbortedException.class,
         () -> gavel.transaction(BOTH.withTimeout(Duration.ofSeconds(1)), tx -> {
           Statement statement = tx.join("bank_a", poolA).createStatement();
@@ -426,7 +454,8 @@ final class ClientChecks extends Checks {
     assertTrue(e.isTimeout());
   }
 
-  public void closeAllRollsBack() throws SQLException {
+  @Test
+  void closeAllRollsBack() throws SQLException {
     assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
       Connection a = tx.join("bank_a", poolA);
       write(a, entry);
@@ -435,7 +464,8 @@ final class ClientChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void ignoredConflictIsStillRetryable() {
+  @Test
+  void ignoredConflictIsStillRetryable() {
     AbortedException e = assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
       Statement statement = tx.join("bank_a", poolA).createStatement();
       return assertThrows(SQLException.class, () -> statement.execute("SELECT refuse('40001')"));
@@ -443,14 +473,16 @@ final class ClientChecks extends Checks {
     assertTrue(e.isRetryable());
   }
 
-  public void globalIsolationRefusesUnwrap() throws SQLException {
+  @Test
+  void globalIsolationRefusesUnwrap() throws SQLException {
     gavel.transaction(BOTH.withGlobalIsolation(GlobalIsolation.READ_COMMITTED), tx -> {
       Connection a = tx.join("bank_a", poolA);
       return assertThrows(RefusedException.class, () -> a.unwrap(PGConnection.class));
     });
   }
 
-  public void readOnlyTransactionHasGlobalIsolation() throws SQLException {
+  @Test
+  void readOnlyTransactionHasGlobalIsolation() throws SQLException {
     Options reading = BOTH.withReadOnly(true).withGlobalIsolation(GlobalIsolation.READ_COMMITTED);
     gavel.await(gavel.transaction(reading, tx -> {
       tx.join("bank_a", poolA).createStatement().execute("SELECT 1");
@@ -462,7 +494,8 @@ final class ClientChecks extends Checks {
     assertEquals("25006", refused.getSQLState());
   }
 
-  public void awaitTellsTheOutcome() throws SQLException {
+  @Test
+  void awaitTellsTheOutcome() throws SQLException {
     gavel.await(gavel.transaction(BOTH, tx -> {
       write(tx.join("bank_a", poolA), entry);
       return tx.id();
@@ -476,7 +509,8 @@ final class ClientChecks extends Checks {
     assertThrows(RefusedException.class, tx::commit);
   }
 
-  public void lockNameMayHaveAnyText() throws SQLException {
+  @Test
+  void lockNameMayHaveAnyText() throws SQLException {
     String name = "it's \\ {fn x} ?; " + entry;
     gavel.locked(name, Duration.ofSeconds(30), Duration.ZERO, lock -> {
       assertThrows(RefusedException.class,

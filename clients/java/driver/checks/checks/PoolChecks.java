@@ -23,6 +23,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.IntFunction;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Assertions;
+import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringApplication;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -96,11 +97,13 @@ final class PoolChecks extends Checks {
     });
   }
 
-  public void namesPreventACycle() throws Exception {
+  @Test
+  void namesPreventACycle() throws Exception {
     assertEquals(Map.of(), burst(12, 3, transferWith(n -> NAMED)));
   }
 
-  public void victimHasNoNames() throws Exception {
+  @Test
+  void victimHasNoNames() throws Exception {
     Map<Integer, Throwable> errors = burst(4, 4, transferWith(n -> n == 0 ? UNNAMED : NAMED));
     expectVictim(errors);
     assertEquals(Set.of(0), errors.keySet());
@@ -108,11 +111,13 @@ final class PoolChecks extends Checks {
     assertEquals("ab", where(entry + 1));
   }
 
-  public void retriesCommit() throws Exception {
+  @Test
+  void retriesCommit() throws Exception {
     assertEquals(Map.of(), burst(12, 4, transferWith(n -> UNNAMED.withRetries(100))));
   }
 
-  public void namesOfJtaPreventACycle() throws Exception {
+  @Test
+  void namesOfJtaPreventACycle() throws Exception {
     GavelJta jta = new GavelJta(gavel, NAMED);
     assertEquals(Map.of(), burst(12, 3, (n, meet) -> {
       jta.begin();
@@ -123,7 +128,8 @@ final class PoolChecks extends Checks {
     }));
   }
 
-  public void springHasOneVictim() throws Exception {
+  @Test
+  void springHasOneVictim() throws Exception {
     try (var context = SpringApplication.run(GavelAutoConfiguration.class,
         "--gavel.resources.bank_a.url=" + A, "--gavel.resources.bank_a.hikari.maximum-pool-size=2",
         "--gavel.resources.bank_b.url=" + B, "--gavel.resources.bank_b.hikari.maximum-pool-size=2",
@@ -140,7 +146,8 @@ final class PoolChecks extends Checks {
   }
 
   /** A delay would outlast the outer transaction. */
-  public void innerTransactionDoesNotWaitForTheOuter() throws SQLException {
+  @Test
+  void innerTransactionDoesNotWaitForTheOuter() throws SQLException {
     try (Transaction outer = gavel.begin(NAMED); Transaction inner = gavel.begin(PATIENT)) {
       outer.join("bank_a", singles[0]);
       inner.join("bank_b", singles[1]);
@@ -149,7 +156,8 @@ final class PoolChecks extends Checks {
     }
   }
 
-  public void unusedNamesCauseNoTimeout() throws Exception {
+  @Test
+  void unusedNamesCauseNoTimeout() throws Exception {
     try (Transaction holder = gavel.begin(PATIENT)) {
       holder.join("bank_a", singles[0]);
       boolean hasCommitted = false;

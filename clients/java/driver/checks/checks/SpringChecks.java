@@ -27,6 +27,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -128,7 +129,8 @@ final class SpringChecks extends Checks {
     assertTrue(e.getMessage().contains(advice), e.toString());
   }
 
-  public void failedParticipantRollsBackAll() throws SQLException {
+  @Test
+  void failedParticipantRollsBackAll() throws SQLException {
     for (Propagation inner : List.of(REQUIRED, SUPPORTS, MANDATORY)) {
       assertThrows(UnexpectedRollbackException.class, () -> in(REQUIRED, () -> {
         write(a, entry);
@@ -138,7 +140,8 @@ final class SpringChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void suspendedTransactionStaysSeparate() throws SQLException {
+  @Test
+  void suspendedTransactionStaysSeparate() throws SQLException {
     for (Propagation inner : List.of(REQUIRES_NEW, NOT_SUPPORTED)) {
       failIn(REQUIRED, () -> {
         write(a, entry);
@@ -149,7 +152,8 @@ final class SpringChecks extends Checks {
     }
   }
 
-  public void transactionWithinSupportsHasOtherConnections() throws SQLException {
+  @Test
+  void transactionWithinSupportsHasOtherConnections() throws SQLException {
     in(SUPPORTS, () -> {
       items.count();
       write(a, entry);
@@ -158,7 +162,8 @@ final class SpringChecks extends Checks {
     assertEquals("a/", where(entry) + "/" + where(entry + "inner"));
   }
 
-  public void mandatoryAndNeverAreChecked() {
+  @Test
+  void mandatoryAndNeverAreChecked() {
     assertThrows(IllegalTransactionStateException.class, () -> in(MANDATORY, () -> {}));
     assertThrows(IllegalTransactionStateException.class,
         () -> in(REQUIRED, () -> in(NEVER, () -> {})));
@@ -167,7 +172,8 @@ final class SpringChecks extends Checks {
             .publish("bank_a", new Message("t", "", new byte[0])));
   }
 
-  public void nestedUndoesBothDatabases() throws SQLException {
+  @Test
+  void nestedUndoesBothDatabases() throws SQLException {
     in(REQUIRED, () -> {
       write(a, entry);
       failIn(NESTED, () -> in(NESTED, () -> writeBoth(entry + "inner")));
@@ -177,7 +183,8 @@ final class SpringChecks extends Checks {
     assertEquals("ab/", where(entry) + "/" + where(entry + "inner"));
   }
 
-  public void nestedRollbackWithEntitiesIsRefused() {
+  @Test
+  void nestedRollbackWithEntitiesIsRefused() {
     newItem();
     assertThrows(UnexpectedRollbackException.class, () -> in(REQUIRED, () ->
         assertThrows(NestedTransactionNotSupportedException.class, () -> in(NESTED, () -> {
@@ -187,7 +194,8 @@ final class SpringChecks extends Checks {
     assertEquals(0, storedPrice());
   }
 
-  public void rollbackRulesApply() throws SQLException {
+  @Test
+  void rollbackRulesApply() throws SQLException {
     Application.Rules rules = context.getBean(Application.Rules.class);
     assertThrows(IOException.class, () -> rules.rollbackFor(() -> writeBoth(entry)));
     assertEquals("", where(entry));
@@ -195,7 +203,8 @@ final class SpringChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void readOnlyRefusesWrites() {
+  @Test
+  void readOnlyRefusesWrites() {
     newItem();
     TransactionTemplate reading = template();
     reading.setReadOnly(true);
@@ -205,7 +214,8 @@ final class SpringChecks extends Checks {
         () -> reading.executeWithoutResult(s -> write(b, entry)));
   }
 
-  public void timeoutHasSpringsClasses() {
+  @Test
+  void timeoutHasSpringsClasses() {
     TransactionTemplate brief = template();
     brief.setTimeout(1);
     assertThrows(TransactionTimedOutException.class, () -> brief.execute(status ->
@@ -214,7 +224,8 @@ final class SpringChecks extends Checks {
         "SELECT current_setting('statement_timeout')::interval > '1min'", Boolean.class)));
   }
 
-  public void errorAtCommitHasSpringsClasses() {
+  @Test
+  void errorAtCommitHasSpringsClasses() {
     Map.of("40001", CannotAcquireLockException.class,
         "23503", DataIntegrityViolationException.class)
         .forEach((state, type) -> assertThrows(type, () -> in(REQUIRED, () ->
@@ -222,7 +233,8 @@ final class SpringChecks extends Checks {
     assertThrows(UnexpectedRollbackException.class, () -> in(REQUIRED, this::exceedLimit));
   }
 
-  public void synchronizationsGetTheOutcome() {
+  @Test
+  void synchronizationsGetTheOutcome() {
     List<Integer> seen = new ArrayList<>();
     Runnable listen = () -> TransactionSynchronizationManager.registerSynchronization(
         new TransactionSynchronization() {
@@ -242,7 +254,8 @@ final class SpringChecks extends Checks {
         TransactionSynchronization.STATUS_ROLLED_BACK), seen);
   }
 
-  public void vetoByTransactionExceptionRollsBack() throws SQLException {
+  @Test
+  void vetoByTransactionExceptionRollsBack() throws SQLException {
     assertThrows(IllegalTransactionStateException.class, () -> in(REQUIRED, () -> {
       writeBoth(entry);
       TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
@@ -256,7 +269,8 @@ final class SpringChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void workAfterCommitIsKept() throws SQLException {
+  @Test
+  void workAfterCommitIsKept() throws SQLException {
     in(REQUIRED, () -> {
       write(a, entry);
       TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
@@ -271,7 +285,8 @@ final class SpringChecks extends Checks {
     assertEquals(0, storedPrice());
   }
 
-  public void onlyResourcesAndIndependentBeansRunStatements() throws SQLException {
+  @Test
+  void onlyResourcesAndIndependentBeansRunStatements() throws SQLException {
     failIn(REQUIRED, () -> {
       write(jdbc("wrapper"), entry);
       write(jdbc("audit"), entry + "audit");
@@ -290,13 +305,15 @@ final class SpringChecks extends Checks {
     assertEquals("b", where(entry));
   }
 
-  public void connectionFromBeforeTheTransactionIsRefused() throws SQLException {
+  @Test
+  void connectionFromBeforeTheTransactionIsRefused() throws SQLException {
     try (Connection early = b.getDataSource().getConnection()) {
       in(REQUIRED, () -> expectAdvice("would commit alone", () -> write(early, entry)));
     }
   }
 
-  public void otherManagersCannotCommitAlone() throws SQLException {
+  @Test
+  void otherManagersCannotCommitAlone() throws SQLException {
     TransactionTemplate jdbc =
         new TransactionTemplate(new JdbcTransactionManager(b.getDataSource()));
     TransactionTemplate jpa = new TransactionTemplate(new JpaTransactionManager(factory));
@@ -317,7 +334,8 @@ final class SpringChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void cacheFollowsTheOutcome() {
+  @Test
+  void cacheFollowsTheOutcome() {
     newItem();
     in(REQUIRED, () -> item().price = 1);
     assertTrue(factory.getCache().contains(Item.class, entry));
@@ -328,7 +346,8 @@ final class SpringChecks extends Checks {
     assertEquals(List.of(1, 1), List.of(item().price, storedPrice()));
   }
 
-  public void versionsAreCheckedBeforePrepare() throws SQLException {
+  @Test
+  void versionsAreCheckedBeforePrepare() throws SQLException {
     newItem();
     // Hibernate writes this increment after its flush.
     assertThrows(OptimisticLockingFailureException.class, () -> in(REQUIRED, () -> {
@@ -339,7 +358,8 @@ final class SpringChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void openInViewSharesItsSession() {
+  @Test
+  void openInViewSharesItsSession() {
     newItem();
     factory.getCache().evictAll();
     OpenEntityManagerInViewInterceptor view = new OpenEntityManagerInViewInterceptor();
@@ -364,7 +384,8 @@ final class SpringChecks extends Checks {
     }
   }
 
-  public void labelThatWouldBeIgnoredIsRefused() {
+  @Test
+  void labelThatWouldBeIgnoredIsRefused() {
     PlatformTransactionManager manager = context.getBean(PlatformTransactionManager.class);
     DefaultTransactionAttribute attribute = new DefaultTransactionAttribute();
     attribute.setLabels(List.of("gavel.global-isolation=read-committed"));
@@ -373,7 +394,8 @@ final class SpringChecks extends Checks {
     expectAdvice("a label of gavel must be", () -> manager.getTransaction(attribute));
   }
 
-  public void poolsKeepTheirTypeAndLeakNothing() {
+  @Test
+  void poolsKeepTheirTypeAndLeakNothing() {
     in(REQUIRED, () -> b.execute("SELECT 1"));
     for (String bean : List.of("dataSource", "bank_b")) {
       HikariDataSource pool = context.getBean(bean, HikariDataSource.class);
@@ -382,7 +404,8 @@ final class SpringChecks extends Checks {
     assertEquals(7, context.getBean("bank_b", HikariDataSource.class).getMaximumPoolSize());
   }
 
-  public void wrongSettingsStopTheStart() {
+  @Test
+  void wrongSettingsStopTheStart() {
     Map<String, Map<String, Object>> all = Map.of(
         "at least one database", Map.of(),
         "either url or data-source", Map.of("gavel.resources.a.username", "app"),

@@ -23,6 +23,7 @@ import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.hibernate.Session;
 import org.hibernate.context.spi.CurrentTenantIdentifierResolver;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.SpringApplication;
@@ -142,7 +143,8 @@ final class WebChecks extends Checks {
     });
   }
 
-  public void hooksAndCacheSeeTheOutcomeOfTheCaller() throws Exception {
+  @Test
+  void hooksAndCacheSeeTheOutcomeOfTheCaller() throws Exception {
     Item item = new Item();
     item.id = entry;
     items.save(item);
@@ -165,7 +167,8 @@ final class WebChecks extends Checks {
     }
   }
 
-  public void readOnlyCallerCommitsAServiceWithoutWork() throws Exception {
+  @Test
+  void readOnlyCallerCommitsAServiceWithoutWork() throws Exception {
     CompletableFuture<Integer> outcome = new CompletableFuture<>();
     TransactionTemplate reading = new TransactionTemplate(manager);
     reading.setReadOnly(true);
@@ -177,7 +180,8 @@ final class WebChecks extends Checks {
     assertEquals(TransactionSynchronization.STATUS_COMMITTED, outcome.get(2, TimeUnit.MINUTES));
   }
 
-  public void longFlushedResponseCommits() throws SQLException {
+  @Test
+  void longFlushedResponseCommits() throws SQLException {
     String text = "é".repeat(100_000);
     assertEquals(text, writeAnd(response -> {
       response.setContentType("text/plain;charset=UTF-8");
@@ -188,20 +192,23 @@ final class WebChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void errorPageRollsBack() throws SQLException {
+  @Test
+  void errorPageRollsBack() throws SQLException {
     expectRollback("sold out", () -> writeAnd(response -> {
       response.sendError(410, "sold out");
       return null;
     }));
   }
 
-  public void handledExceptionRollsBack() throws SQLException {
+  @Test
+  void handledExceptionRollsBack() throws SQLException {
     expectRollback("409", () -> writeAnd(response -> {
       throw new ArithmeticException();
     }));
   }
 
-  public void savepointCannotUndoACall() throws SQLException {
+  @Test
+  void savepointCannotUndoACall() throws SQLException {
     TransactionTemplate nested = new TransactionTemplate(manager);
     nested.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
     template.executeWithoutResult(status -> {
@@ -216,7 +223,8 @@ final class WebChecks extends Checks {
         }))));
   }
 
-  public void hookOfTheServiceCanBeginATransaction() throws Exception {
+  @Test
+  void hookOfTheServiceCanBeginATransaction() throws Exception {
     FutureTask<Integer> hook = new FutureTask<>(() -> template.execute(status -> write()));
     template.execute(status -> call("/", response -> {
       TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
@@ -231,7 +239,8 @@ final class WebChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void outermostMethodOfTheServiceFlushes() {
+  @Test
+  void outermostMethodOfTheServiceFlushes() {
     Item item = new Item();
     item.id = entry;
     Supplier<String> count =
@@ -242,7 +251,8 @@ final class WebChecks extends Checks {
     }) + count.get())));
   }
 
-  public void tenantOfTheHandlerIsUsedOrRefused() throws SQLException {
+  @Test
+  void tenantOfTheHandlerIsUsedOrRefused() throws SQLException {
     var tenants = SharedEntityManagerCreator
         .createSharedEntityManager(context.getBean("tenants", EntityManagerFactory.class));
     Handler handler = response -> {
@@ -256,7 +266,8 @@ final class WebChecks extends Checks {
     }
   }
 
-  public void unsupportedResponsesRollBack() throws SQLException {
+  @Test
+  void unsupportedResponsesRollBack() throws SQLException {
     expectRollback("asynchronous", () -> writeAnd(response -> (Callable<Integer>) this::write));
     expectRollback("more than", () -> writeAnd(response -> {
       response.getWriter().print("x".repeat(17 << 20));
@@ -266,20 +277,23 @@ final class WebChecks extends Checks {
         () -> template.execute(status -> call("/buffered", response -> write())));
   }
 
-  public void rollbackMarkOfTheServiceReplacesItsSuccess() throws SQLException {
+  @Test
+  void rollbackMarkOfTheServiceReplacesItsSuccess() throws SQLException {
     expectRollback("409", () -> writeAnd(response -> template.execute(inner -> {
       inner.setRollbackOnly();
       return "done";
     })));
   }
 
-  public void stricterLevelIsRefused() throws SQLException {
+  @Test
+  void stricterLevelIsRefused() throws SQLException {
     TransactionTemplate strict = new TransactionTemplate(manager);
     strict.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
     expectRollback("on the pool", () -> writeAnd(response -> strict.execute(inner -> "done")));
   }
 
-  public void isolatedCallerRejectsAServiceWithoutBarriers() throws SQLException {
+  @Test
+  void isolatedCallerRejectsAServiceWithoutBarriers() throws SQLException {
     DefaultTransactionAttribute isolated = new DefaultTransactionAttribute();
     isolated.setLabels(List.of("gavel.global-isolation=read-committed"));
     var status = manager.getTransaction(isolated);
@@ -287,17 +301,20 @@ final class WebChecks extends Checks {
     expectRollback("solation", () -> manager.commit(status));
   }
 
-  public void callUnderALockIsRefused() throws SQLException {
+  @Test
+  void callUnderALockIsRefused() throws SQLException {
     expectRollback("token of lock", () -> context.getBean(Gavel.class)
         .locked(entry, Duration.ofMinutes(5), Duration.ZERO, lock -> writeAnd(response -> "")));
   }
 
-  public void pendingCallRollsBack() throws SQLException {
+  @Test
+  void pendingCallRollsBack() throws SQLException {
     expectRollback("has not arrived",
         () -> context.getBean(Gavel.class).transaction(Options.over(), tx -> tx.beginCall("/")));
   }
 
-  public void copiedHeaderIsRemovedOutsideATransaction() {
+  @Test
+  void copiedHeaderIsRemovedOutsideATransaction() {
     context.getBean(Controller.class).handler = response -> "alone";
     assertEquals("alone",
         rest.post().uri("/").header(ServiceCall.ID_HEADER, "copied").retrieve().body(String.class));

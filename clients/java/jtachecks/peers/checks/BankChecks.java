@@ -12,6 +12,7 @@ import jakarta.persistence.EntityManagerFactory;
 import jakarta.transaction.UserTransaction;
 import java.sql.SQLException;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.NestedRuntimeException;
@@ -37,38 +38,44 @@ final class BankChecks extends Checks {
     assertFalse(bank.isConfirmed(entry));
   }
 
-  public void bothBanksCommit() throws SQLException {
+  @Test
+  void bothBanksCommit() throws SQLException {
     bank.book(entry, () -> assertFalse(bank.isConfirmed(entry)));
     assertEquals("ab", where(entry));
     assertTrue(bank.isConfirmed(entry));
   }
 
-  public void flushedChangesRollBack() throws SQLException {
+  @Test
+  void flushedChangesRollBack() throws SQLException {
     bookAndFail(entry, bank::flush);
     expectRollback();
   }
 
-  public void failedFlushRollsBack() throws SQLException {
+  @Test
+  void failedFlushRollsBack() throws SQLException {
     NestedRuntimeException error = assertThrows(NestedRuntimeException.class,
         () -> bank.book(entry, () -> b.update("INSERT INTO ledger VALUES (?)", entry)));
     assertEquals("23505", ((SQLException) error.getRootCause()).getSQLState());
     expectRollback();
   }
 
-  public void failedPrepareRollsBack() throws SQLException {
+  @Test
+  void failedPrepareRollsBack() throws SQLException {
     b.update("INSERT INTO acct VALUES (?, 0)", entry);
     assertThrows(UnexpectedRollbackException.class,
         () -> bank.book(entry, () -> b.update("UPDATE acct SET bal = 200000 WHERE id = ?", entry)));
     expectRollback();
   }
 
-  public void failedParticipantRollsBack() throws SQLException {
+  @Test
+  void failedParticipantRollsBack() throws SQLException {
     assertThrows(UnexpectedRollbackException.class,
         () -> bank.book(entry, () -> bookAndFail(entry + 1, () -> {})));
     expectRollback();
   }
 
-  public void suspendedTransactionStaysSeparate() throws SQLException {
+  @Test
+  void suspendedTransactionStaysSeparate() throws SQLException {
     bookAndFail(entry, () -> {
       bank.flush();
       bank.bookSeparately(entry + 1);
@@ -78,7 +85,8 @@ final class BankChecks extends Checks {
     assertEquals("ab", where(entry + 1));
   }
 
-  public void jdbcSeesFlushedEntities() throws SQLException {
+  @Test
+  void jdbcSeesFlushedEntities() throws SQLException {
     bank.book(entry, () -> {
       bank.flush();
       assertEquals(1, b.update("DELETE FROM ledger WHERE transfer = ?", entry));
@@ -86,7 +94,8 @@ final class BankChecks extends Checks {
     assertEquals("a", where(entry));
   }
 
-  public void ownEntityManagerCommits() throws SQLException {
+  @Test
+  void ownEntityManagerCommits() throws SQLException {
     bank.book(entry, () -> {
       try (EntityManager own = context.getBean(EntityManagerFactory.class).createEntityManager()) {
         own.persist(new Entry(entry + 1));
@@ -95,7 +104,8 @@ final class BankChecks extends Checks {
     assertEquals("ab/a", where(entry) + "/" + where(entry + 1));
   }
 
-  public void userTransactionEnclosesMethods() throws Exception {
+  @Test
+  void userTransactionEnclosesMethods() throws Exception {
     UserTransaction user = context.getBean(UserTransaction.class);
     user.begin();
     bank.book(entry, bank::flush);

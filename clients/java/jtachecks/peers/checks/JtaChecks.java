@@ -30,6 +30,7 @@ import javax.sql.DataSource;
 import javax.sql.XAConnection;
 import org.hibernate.SessionFactory;
 import org.hibernate.cfg.Configuration;
+import org.junit.jupiter.api.Test;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.ds.PGSimpleDataSource;
 import org.postgresql.xa.PGXADataSource;
@@ -49,7 +50,8 @@ final class JtaChecks extends Checks {
     return source;
   }
 
-  public void gavelFollowsTheTable() throws Exception {
+  @Test
+  void gavelFollowsTheTable() throws Exception {
     runTable(new JtaTable.Product("gavel", jta, jta, jta, a, b));
   }
 
@@ -59,7 +61,8 @@ final class JtaChecks extends Checks {
     return com.arjuna.ats.jta.TransactionManager.transactionManager();
   }
 
-  public void narayanaFollowsTheTable() throws Exception {
+  @Test
+  void narayanaFollowsTheTable() throws Exception {
     TransactionManager manager = startNarayana();
     runTable(new JtaTable.Product("narayana", manager,
         com.arjuna.ats.jta.UserTransaction.userTransaction(),
@@ -96,7 +99,8 @@ final class JtaChecks extends Checks {
     assertEquals(List.of(), wrong);
   }
 
-  public void gavelFreesThePoolOfAForgottenTransaction() throws Exception {
+  @Test
+  void gavelFreesThePoolOfAForgottenTransaction() throws Exception {
     try (HikariDataSource pool = new HikariDataSource()) {
       pool.setJdbcUrl(A);
       pool.setMaximumPoolSize(1);
@@ -106,7 +110,8 @@ final class JtaChecks extends Checks {
     }
   }
 
-  public void narayanaFreesThePoolOfAForgottenTransaction() throws Exception {
+  @Test
+  void narayanaFreesThePoolOfAForgottenTransaction() throws Exception {
     TransactionManager manager = startNarayana();
     forgetTransaction(manager, agroal(A, manager, 1));
   }
@@ -133,7 +138,8 @@ final class JtaChecks extends Checks {
     return unwrapped;
   }
 
-  public void foreignResourceIsRefusedByName() throws Exception {
+  @Test
+  void foreignResourceIsRefusedByName() throws Exception {
     PGXADataSource source = new PGXADataSource();
     source.setUrl(B);
     XAConnection foreign = source.getXAConnection();
@@ -145,7 +151,8 @@ final class JtaChecks extends Checks {
     assertTrue(message.contains("PGXAConnection") && message.contains("outbox"), message);
   }
 
-  public void boundTransactionKeepsItsWork() throws Exception {
+  @Test
+  void boundTransactionKeepsItsWork() throws Exception {
     Transaction transaction = gavel.begin(Options.over());
     write(transaction.join("bank_a", connect(A)), entry);
     jta.bind(transaction);
@@ -155,7 +162,8 @@ final class JtaChecks extends Checks {
     assertEquals("ab", where(entry));
   }
 
-  public void secondPoolOfOneResourceIsRefused() throws Exception {
+  @Test
+  void secondPoolOfOneResourceIsRefused() throws Exception {
     jta.begin();
     write(a.getConnection(), entry);
     assertThrows(SQLException.class,
@@ -163,7 +171,8 @@ final class JtaChecks extends Checks {
     assertThrows(RollbackException.class, jta::commit);
   }
 
-  public void hibernateFlushesAtTheCommit() throws Exception {
+  @Test
+  void hibernateFlushesAtTheCommit() throws Exception {
     Configuration settings = new Configuration().addAnnotatedClass(Entry.class)
         .setProperty("hibernate.cache.use_second_level_cache", "false")
         .setProperty("hibernate.transaction.coordinator_class", "jta");

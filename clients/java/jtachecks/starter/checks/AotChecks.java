@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.SQLException;
+import org.junit.jupiter.api.Test;
 import org.springframework.aot.AotDetector;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContext;
@@ -12,7 +13,8 @@ import shop.Shop;
 
 /** Runs the shop from the code that Spring's AOT step has generated. */
 final class AotChecks extends Checks {
-  public void generatedContextIsAtomic() throws SQLException {
+  @Test
+  void generatedContextIsAtomic() throws SQLException {
     assertTrue(AotDetector.useGeneratedArtifacts());
     ApplicationContext context = new SpringApplicationBuilder(Shop.class).main(Shop.class).run();
     BootChecks.awaitHealthy(context);

@@ -25,6 +25,7 @@ import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.apache.activemq.ActiveMQConnectionFactory;
 import org.apache.activemq.broker.BrokerService;
+import org.junit.jupiter.api.Test;
 import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
@@ -105,14 +106,16 @@ final class BootChecks extends Checks {
     assertTrue(events.list.toString().contains(advice), events.list.toString());
   }
 
-  public void jmsWarnsOrMustBeIndependent() {
+  @Test
+  void jmsWarnsOrMustBeIndependent() {
     ApplicationContextRunner application = runner.withBean("queues", ConnectionFactory.class,
         () -> new ActiveMQConnectionFactory("vm://none?create=false"));
     expectWarning("[queues] cannot take", () -> expectStart(application));
     expectRefusal(application.withPropertyValues("gavel.jta=true"), "[queues] cannot take");
   }
 
-  public void transactedJmsSessionFollowsTheOutcome() throws Exception {
+  @Test
+  void transactedJmsSessionFollowsTheOutcome() throws Exception {
     // This is only a part of the broker's ids, for which it would open a socket.
     System.setProperty("activemq.idgenerator.localport", "1");
     BrokerService broker = new BrokerService();
@@ -136,7 +139,8 @@ final class BootChecks extends Checks {
     broker.stop();
   }
 
-  public void secondManagerAndUnguardedPoolMustBeIndependent() {
+  @Test
+  void secondManagerAndUnguardedPoolMustBeIndependent() {
     DataSource pool = new DriverManagerDataSource(B);
     ApplicationContextRunner application = runner
         .withBean("other", JdbcTransactionManager.class, () -> new JdbcTransactionManager(pool))
@@ -146,7 +150,8 @@ final class BootChecks extends Checks {
     expectStart(application.withPropertyValues("gavel.jta=true", "gavel.independent=early,other"));
   }
 
-  public void secondManagerCannotCommitAloneWithoutJta() {
+  @Test
+  void secondManagerCannotCommitAloneWithoutJta() {
     runner.withBean("other", DataSource.class, () -> new DriverManagerDataSource(B))
         .run(context -> {
           for (String pool : List.of("bank_b", "other")) {
@@ -160,7 +165,8 @@ final class BootChecks extends Checks {
         });
   }
 
-  public void templateWithHiddenPoolMustBeIndependent() {
+  @Test
+  void templateWithHiddenPoolMustBeIndependent() {
     JdbcTemplate own = new JdbcTemplate(new DriverManagerDataSource(B));
     ApplicationContextRunner application = runner.withPropertyValues("gavel.jta=true")
         .withBean("own", JdbcTemplate.class, () -> own).withBean("named",
@@ -169,11 +175,13 @@ final class BootChecks extends Checks {
     expectStart(application.withPropertyValues("gavel.independent=own"));
   }
 
-  public void jtaFactoryWithHiddenPoolMustBeIndependent() {
+  @Test
+  void jtaFactoryWithHiddenPoolMustBeIndependent() {
     expectRefusal(withAuditFactory("gavel.jta=true"), "declare its DataSource as a bean");
   }
 
-  public void nullDefinitionHasTheDefaults() {
+  @Test
+  void nullDefinitionHasTheDefaults() {
     runner.run(context -> {
       PlatformTransactionManager manager = context.getBean(PlatformTransactionManager.class);
       manager.commit(manager.getTransaction(null));
@@ -198,7 +206,8 @@ final class BootChecks extends Checks {
   }
 
   /** Hibernate deletes a reference without loading it, so the session has no entities. */
-  public void savepointCannotUndoAPendingDelete() {
+  @Test
+  void savepointCannotUndoAPendingDelete() {
     for (String mode : List.of("gavel.jta=true", "gavel.jta=false")) {
       runner.withUserConfiguration(FactoryOfBank.class).withPropertyValues(mode).run(context -> {
         var entries = SharedEntityManagerCreator
@@ -220,7 +229,8 @@ final class BootChecks extends Checks {
             () -> newFactory(new DriverManagerDataSource(B)));
   }
 
-  public void changeOfAnIndependentEntityMustBeSaved() {
+  @Test
+  void changeOfAnIndependentEntityMustBeSaved() {
     withAuditFactory("gavel.independent=audit", "gavel.jta=true").run(context -> {
       var factory = context.getBean(EntityManagerFactory.class);
       var audit = SharedEntityManagerCreator.createSharedEntityManager(factory);
@@ -244,7 +254,8 @@ final class BootChecks extends Checks {
     });
   }
 
-  public void changeOfAnIndependentEntityWarnsWithoutJta() {
+  @Test
+  void changeOfAnIndependentEntityWarnsWithoutJta() {
     withAuditFactory("gavel.independent=audit").run(context -> {
       var audit = SharedEntityManagerCreator
           .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
@@ -254,7 +265,8 @@ final class BootChecks extends Checks {
     });
   }
 
-  public void independentFactoryNeedsItsOwnTransaction() {
+  @Test
+  void independentFactoryNeedsItsOwnTransaction() {
     withAuditFactory()
         .withPropertyValues("gavel.independent=audit").run(context -> {
           var factory = context.getBean(EntityManagerFactory.class);
@@ -292,7 +304,8 @@ final class BootChecks extends Checks {
     }
   }
 
-  public void oneDatabaseNeedsNoCoordinator() throws Exception {
+  @Test
+  void oneDatabaseNeedsNoCoordinator() throws Exception {
     runWithoutCoordinator("gavel.plain-commit=true", context ->
         template(context).executeWithoutResult(status -> {
           JdbcTemplate a = jdbc(context, "bank_a");
@@ -303,7 +316,8 @@ final class BootChecks extends Checks {
     assertEquals("a[]", where(entry) + tokens);
   }
 
-  public void testModeNeedsNoCoordinator() throws Exception {
+  @Test
+  void testModeNeedsNoCoordinator() throws Exception {
     runWithoutCoordinator("gavel.test-mode=true", context -> {
       template(context).executeWithoutResult(status -> {
         writeBoth(context, entry);
@@ -315,11 +329,13 @@ final class BootChecks extends Checks {
     assertEquals("ab[]", where(entry) + tokens);
   }
 
-  public void healthIsOffWithoutJta() {
+  @Test
+  void healthIsOffWithoutJta() {
     runner.run(context -> assertFalse(context.containsBean("gavelHealthIndicator")));
   }
 
-  public void healthIsDownAndTheTokenFileIsReread() throws Exception {
+  @Test
+  void healthIsDownAndTheTokenFileIsReread() throws Exception {
     Path file = Files.writeString(Path.of("token"), "unused");
     runWithoutCoordinator("gavel.token-file=token", context -> {
       for (String token : List.of("first", "second")) {
@@ -357,7 +373,8 @@ final class BootChecks extends Checks {
     return new SpelExpressionParser().parseExpression(expression).getValue(context.getBean(bean));
   }
 
-  public void sliceRollsBothBanksBack() throws Exception {
+  @Test
+  void sliceRollsBothBanksBack() throws Exception {
     Slice slice = new SliceOfResources();
     Method test = Slice.class.getMethod("test");
     TestContextManager spring = new TestContextManager(slice.getClass());
@@ -368,7 +385,8 @@ final class BootChecks extends Checks {
     assertEquals("", where(entry));
   }
 
-  public void sliceKeepsItsOwnDatabase() {
+  @Test
+  void sliceKeepsItsOwnDatabase() {
     assertFalse(new TestContextManager(SliceWithOwnDatabase.class).getTestContext()
         .getApplicationContext().containsBean("bank_a"));
   }

@@ -1,11 +1,13 @@
 package checks;
 
 import java.util.List;
+import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** The detection of other systems' beans, with their real types. No such bean is created. */
 final class FactoryChecks extends Checks {
-  public void otherBeansWarnOrMustBeIndependent() throws ClassNotFoundException {
+  @Test
+  void otherBeansWarnOrMustBeIndependent() throws ClassNotFoundException {
     for (String type : List.of("io.r2dbc.spi.ConnectionFactory",
         "jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory",
         "jakarta.transaction.TransactionManager", "jakarta.transaction.UserTransaction",

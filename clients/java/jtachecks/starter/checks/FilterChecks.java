@@ -11,6 +11,7 @@ import jakarta.servlet.Filter;
 import java.util.List;
 import java.util.Map;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
@@ -104,7 +105,8 @@ final class FilterChecks extends Checks {
         "SELECT count(*) FROM " + SCHEMA + ".invoice_aud WHERE account = ?", Integer.class, entry);
   }
 
-  public void auditReachesItsShardOrIsRefused() {
+  @Test
+  void auditReachesItsShardOrIsRefused() {
     expectAdvice("before GavelFilter", () -> call("/"));
     call("/routed");
     assertEquals(List.of(0, 1), List.of(countAudits("bank_a"), countAudits("bank_b")));

@@ -18,6 +18,7 @@ import java.util.List;
 import java.util.function.Consumer;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
+import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -36,7 +37,8 @@ final class JtaModeChecks extends ShopChecks {
     super(true);
   }
 
-  public void everySessionFollowsTheOutcome() throws SQLException {
+  @Test
+  void everySessionFollowsTheOutcome() throws SQLException {
     List<Consumer<Object>> all = new ArrayList<>(ownSessions());
     all.add(shared::persist);
     all.add(entity -> factory.unwrap(SessionFactory.class).getCurrentSession().persist(entity));
@@ -49,11 +51,13 @@ final class JtaModeChecks extends ShopChecks {
     }
   }
 
-  public void actuatorReportsTheCoordinator() {
+  @Test
+  void actuatorReportsTheCoordinator() {
     BootChecks.awaitHealthy(context);
   }
 
-  public void connectionOfDoWorkStaysUsable() throws SQLException {
+  @Test
+  void connectionOfDoWorkStaysUsable() throws SQLException {
     bill(entity -> {
       Connection kept = shared.unwrap(Session.class).doReturningWork(connection -> connection);
       new JdbcTemplate(new SingleConnectionDataSource(kept, true))
@@ -62,20 +66,23 @@ final class JtaModeChecks extends ShopChecks {
     assertEquals("ab", where(entry));
   }
 
-  public void tableGeneratorWorks() {
+  @Test
+  void tableGeneratorWorks() {
     Shop.Ticket ticket = new Shop.Ticket();
     template.executeWithoutResult(status -> shared.persist(ticket));
     assertNotNull(shared.find(Shop.Ticket.class, ticket.id));
   }
 
-  public void eachRowReachesItsShard() throws SQLException {
+  @Test
+  void eachRowReachesItsShard() throws SQLException {
     template.executeWithoutResult(status -> storeAt("b"));
     assertEquals("b", where(entry));
     template.executeWithoutResult(status -> List.of("a", "b").forEach(this::storeAt));
     assertEquals("ab", where(entry));
   }
 
-  public void sessionOfTheViewJoinsWithoutACall() {
+  @Test
+  void sessionOfTheViewJoinsWithoutACall() {
     Long id = bill(shared::persist).id;
     try (EntityManager view = factory.createEntityManager()) {
       TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(view));
@@ -87,7 +94,8 @@ final class JtaModeChecks extends ShopChecks {
     assertEquals("changed", shared.find(Shop.Invoice.class, id).account);
   }
 
-  public void hooksWaitForTheUserTransaction() throws Exception {
+  @Test
+  void hooksWaitForTheUserTransaction() throws Exception {
     List<String> seen = new ArrayList<>();
     Consumer<Object> listen = entity -> TransactionSynchronizationManager.registerSynchronization(
         new TransactionSynchronization() {
@@ -106,7 +114,8 @@ final class JtaModeChecks extends ShopChecks {
     expectBills(1);
   }
 
-  public void forgottenUserTransactionRefusesLaterMethods() throws Exception {
+  @Test
+  void forgottenUserTransactionRefusesLaterMethods() throws Exception {
     jta.bind(context.getBean(Gavel.class).begin(Options.over().withTimeout(Duration.ofMillis(1))));
     try {
       while (jta.getStatus() == Status.STATUS_ACTIVE) {
@@ -121,13 +130,15 @@ final class JtaModeChecks extends ShopChecks {
     }
   }
 
-  public void jtaCannotCommitForSpring() throws SQLException {
+  @Test
+  void jtaCannotCommitForSpring() throws SQLException {
     assertThrows(UnexpectedRollbackException.class,
         () -> bill(entity -> assertThrows(RollbackException.class, jta::commit)));
     expectBills(0);
   }
 
-  public void springsOwnJtaManagerWorks() throws SQLException {
+  @Test
+  void springsOwnJtaManagerWorks() throws SQLException {
     new TransactionTemplate(new JtaTransactionManager(jta, jta))
         .execute(status -> bill(shared::persist));
     expectBills(1);

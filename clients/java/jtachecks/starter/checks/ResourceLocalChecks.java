@@ -7,6 +7,7 @@ import jakarta.persistence.EntityManager;
 import jakarta.transaction.UserTransaction;
 import java.sql.SQLException;
 import java.util.function.Consumer;
+import org.junit.jupiter.api.Test;
 import shop.Shop;
 
 /** With resource-local factories, a write is right or refused. */
@@ -17,19 +18,22 @@ final class ResourceLocalChecks extends ShopChecks {
     super(false);
   }
 
-  public void sharedSessionCommitsWithItsAudit() throws SQLException {
+  @Test
+  void sharedSessionCommitsWithItsAudit() throws SQLException {
     bill(shared::persist);
     expectBills(1);
   }
 
-  public void ownSessionsAreRefused() throws SQLException {
+  @Test
+  void ownSessionsAreRefused() throws SQLException {
     for (Consumer<Object> store : ownSessions()) {
       expectAdvice(CURE, () -> bill(store));
       expectBills(0);
     }
   }
 
-  public void unwrittenAuditIsRefused() throws SQLException {
+  @Test
+  void unwrittenAuditIsRefused() throws SQLException {
     try (EntityManager own = factory.createEntityManager()) {
       expectAdvice(CURE, () -> bill(entity -> {
         own.getTransaction().begin();
@@ -40,7 +44,8 @@ final class ResourceLocalChecks extends ShopChecks {
     expectBills(0);
   }
 
-  public void ownSessionMayOnlyRead() {
+  @Test
+  void ownSessionMayOnlyRead() {
     Long id = bill(shared::persist).id;
     Consumer<String> rename = account -> template.executeWithoutResult(status -> {
       try (EntityManager own = factory.createEntityManager()) {
@@ -52,7 +57,8 @@ final class ResourceLocalChecks extends ShopChecks {
     expectAdvice(CURE, () -> rename.accept("changed"));
   }
 
-  public void userTransactionIsRefused() throws Exception {
+  @Test
+  void userTransactionIsRefused() throws Exception {
     UserTransaction user = context.getBean(UserTransaction.class);
     user.begin();
     bill(shared::persist);
@@ -60,7 +66,8 @@ final class ResourceLocalChecks extends ShopChecks {
     expectBills(0);
   }
 
-  public void shardMustBeChosenBeforeTheTransaction() throws SQLException {
+  @Test
+  void shardMustBeChosenBeforeTheTransaction() throws SQLException {
     expectAdvice(CURE, () -> template.executeWithoutResult(status -> storeAt("b")));
     assertEquals("", where(entry));
     Shop.Shards.KEY.set("b");
