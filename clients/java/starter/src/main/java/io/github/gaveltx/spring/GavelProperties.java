@@ -100,6 +100,10 @@ public record GavelProperties(
     }
   }
 
+  Policy policy() {
+    return Policy.of(jta);
+  }
+
   String beanName(String resource) {
     String existing = resources.get(resource).dataSource;
     return existing == null ? resource : existing;

@@ -26,12 +26,13 @@ final class HealthIndicatorFactory implements FactoryBean<Object> {
       .filter(name -> ClassUtils.isPresent(name, LOADER)).findFirst()
       .map(name -> ClassUtils.resolveClassName(name, LOADER)).orElse(null);
 
-  /** Follows Boot's settings. The default needs gavel.jta, so an upgrade changes no probe. */
+  /** Follows Boot's settings. */
   static final class IsEnabled implements Condition {
     @Override
     public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
       Environment settings = context.getEnvironment();
-      boolean byDefault = settings.getProperty("gavel.jta", Boolean.class, false)
+      Policy policy = Policy.of(settings.getProperty("gavel.jta", Boolean.class, false));
+      boolean byDefault = policy.hasHealthIndicator()
           && settings.getProperty("management.health.defaults.enabled", Boolean.class, true);
       return TYPE != null && !settings.getProperty("gavel.test-mode", Boolean.class, false)
           && settings.getProperty("management.health.gavel.enabled", Boolean.class, byDefault);

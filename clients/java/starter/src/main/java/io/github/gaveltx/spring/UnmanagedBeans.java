@@ -7,7 +7,6 @@ import java.util.Set;
 import java.util.TreeSet;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -56,10 +55,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
         + "writes would commit separately: remove them, or allow that in gavel.independent. "
         + "Declare the DataSource of a template as a bean, send messages through GavelOutbox, "
         + "and use transacted sessions for JMS.";
-    if (properties.jta()) {
-      throw new IllegalStateException(message);
-    }
-    LogFactory.getLog(UnmanagedBeans.class).warn(message);
+    properties.policy().refuseOrWarn(UnmanagedBeans.class, new IllegalStateException(message));
   }
 
   private Stream<String> findAll(List<String> types) {

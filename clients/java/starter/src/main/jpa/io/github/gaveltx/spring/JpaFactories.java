@@ -33,7 +33,7 @@ final class JpaFactories
     this.properties = properties;
     this.beans = beans;
     this.tracker = SingletonSupplier.of(
-        () -> new SessionTracker(beans.getBean(GavelJta.class), properties.jta()));
+        () -> new SessionTracker(beans.getBean(GavelJta.class), properties.policy()));
   }
 
   /**
@@ -46,7 +46,7 @@ final class JpaFactories
         && !properties.independent().contains(name)) {
       factory.getJpaPropertyMap()
           .put("hibernate.transaction.jta.platform", tracker.obtain().newPlatform());
-      if (properties.jta() && factory.getDataSource() != null
+      if (properties.policy().hasJtaSessions() && factory.getDataSource() != null
           && !wraps(factory, DataSources.Independent.class)) {
         factory.setJtaDataSource(factory.getDataSource());
       }

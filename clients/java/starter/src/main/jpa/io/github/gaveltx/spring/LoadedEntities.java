@@ -5,7 +5,6 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.Set;
-import org.apache.commons.logging.LogFactory;
 import org.hibernate.FlushMode;
 import org.hibernate.SessionEventListener;
 import org.hibernate.collection.spi.PersistentCollection;
@@ -20,13 +19,13 @@ import org.springframework.dao.InvalidDataAccessApiUsageException;
  */
 final class LoadedEntities implements Synchronization {
   /** Without gavel.jta a change only causes a warning, because it may be meant for memory only. */
-  private final boolean isStrict;
+  private final Policy policy;
   private final Set<SessionImplementor> sessions = newIdentitySet();
   private final Set<Object> changed = newIdentitySet();
   private final Set<Object> saved = newIdentitySet();
 
-  LoadedEntities(boolean isStrict) {
-    this.isStrict = isStrict;
+  LoadedEntities(Policy policy) {
+    this.policy = policy;
   }
 
   private static <T> Set<T> newIdentitySet() {
@@ -85,10 +84,7 @@ final class LoadedEntities implements Synchronization {
     String message = "an entity of " + changed.iterator().next().getClass() + " has changes that "
         + "this transaction cannot commit: write to an independent factory through its own "
         + "transaction manager, or detach the entity";
-    if (isStrict) {
-      throw new InvalidDataAccessApiUsageException(message);
-    }
-    LogFactory.getLog(LoadedEntities.class).warn(message);
+    policy.refuseOrWarn(LoadedEntities.class, new InvalidDataAccessApiUsageException(message));
   }
 
   /** A session can outlive the transaction, and Hibernate cannot remove a listener. */

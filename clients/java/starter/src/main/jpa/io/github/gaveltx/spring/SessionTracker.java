@@ -28,11 +28,6 @@ import org.springframework.util.ClassUtils;
 
 /** Finds the sessions that handle entities in a transaction, by listening to Hibernate's events. */
 final class SessionTracker {
-  /** The events that store or remove an entity. Only Hibernate 6 has the last three. */
-  private static final Set<String> WRITES =
-      Set.of("create", "merge", "delete", "replicate", "save", "update", "save-update");
-  /** The other events that give a session an entity. */
-  private static final Set<String> READS = Set.of("load", "post-load", "lock");
   /** The base class of the events differs between versions of Hibernate. */
   private static final ClassValue<Method> GET_SESSION = new ClassValue<>() {
     @Override
@@ -48,14 +43,13 @@ final class SessionTracker {
   final Set<TransactionCoordinator> managed = ConcurrentHashMap.newKeySet();
 
   private final GavelJta jta;
-  /** The setting gavel.jta. */
-  private final boolean isStrict;
+  private final Policy policy;
   private final Map<SessionFactory, Mode> modes = new ConcurrentHashMap<>();
   private final Map<SessionFactory, Factory> factories = new ConcurrentHashMap<>();
 
-  SessionTracker(GavelJta jta, boolean isStrict) {
+  SessionTracker(GavelJta jta, Policy policy) {
     this.jta = jta;
-    this.isStrict = isStrict;
+    this.policy = policy;
   }
 
   Object newPlatform() {
@@ -102,6 +96,7 @@ final class SessionTracker {
 
   /** A routing factory can stop being independent, and Hibernate rejects a second listener. */
   private void registerFactory(SessionFactoryImplementor hibernate, Factory factory) {
+    HibernateEvents.checkPresent(HibernateEvents.listInstalled());
     if (factories.put(hibernate, factory) == null) {
       addListeners(hibernate, true);
       addListeners(hibernate, false);
@@ -120,8 +115,9 @@ final class SessionTracker {
       return null;
     };
     ServiceRegistry services = factory.getServiceRegistry();
+    Map<String, String> names = forWrites ? HibernateEvents.WRITES : HibernateEvents.READS;
     for (EventType<?> event : EventType.values()) {
-      if ((forWrites ? WRITES : READS).contains(event.eventName())) {
+      if (names.containsKey(event.eventName())) {
         appendListener(services.requireService(EventListenerRegistry.class), event, listener);
       }
     }
@@ -163,7 +159,7 @@ final class SessionTracker {
   private LoadedEntities loadedEntities() {
     LoadedEntities entities = (LoadedEntities) jta.getResource(LoadedEntities.class);
     if (entities == null) {
-      entities = new LoadedEntities(isStrict);
+      entities = new LoadedEntities(policy);
       jta.putResource(LoadedEntities.class, entities);
       jta.registerInterposedSynchronization(entities);
     }
