@@ -95,7 +95,8 @@ public final class Gavel {
   /** The patience is how long a commit asks for its outcome. */
   Gavel(Duration patience, String... urls) {
     this.patience = patience;
-    this.urls = List.of(urls);
+    // Errors must not reveal the credentials of a URL, which are never sent.
+    this.urls = List.of(urls).stream().map(url -> url.replaceFirst("//[^/]*@", "//")).toList();
     json = new ObjectMapper();
     // Version 1.1, because closing the connection is what cancels AwaitDeadlock.
     http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).connectTimeout(Duration.ofSeconds(3)).build();

@@ -19,7 +19,7 @@ final class Endpoint {
   /** Firewalls drop idle connections without notice. */
   private static final Duration MAX_IDLE = Duration.ofSeconds(30);
   /** URI does not parse a host with an underscore, such as a service of Docker Compose. */
-  private static final Pattern URL = Pattern.compile("(?<scheme>https?)://(?:[^/@]*@)?"
+  private static final Pattern URL = Pattern.compile("(?<scheme>https?)://"
       + "(?<authority>(?<host>[\\w.-]+|\\[[\\w:.%]+])(?::(?<port>\\d{1,5}))?)(?<path>/[!-~]*)?");
 
   private record Idle(HttpConnection connection, SSLContext context, Background.Task expiry) {}
@@ -41,16 +41,17 @@ final class Endpoint {
 
   /** Takes null for the system's authorities. */
   Endpoint(String address, Supplier<SSLContext> tls, Background background) {
-    this.url = address.strip().replaceAll("/+$", "");
+    // The client does not use the credentials of a URL, and errors must not reveal them.
+    this.url = address.strip().replaceAll("/+$", "").replaceFirst("^(https?://)[^/]*@", "$1");
     Matcher parts = URL.matcher(url);
     if (!parts.matches() || parsePort(parts) > 65535) {
-      throw new IllegalArgumentException(
-          "address must be like https://HOST:PORT (got " + address + ")");
+      // Any part of an invalid address may belong to a password.
+      throw new IllegalArgumentException("address must be like https://HOST:PORT");
     }
     boolean isSecure = parts.group("scheme").equals("https");
     if (tls != null && !isSecure) {
       throw new IllegalArgumentException(
-          "address must begin with https:// if tls is set (got " + address + ")");
+          "address must begin with https:// if tls is set (got " + url + ")");
     }
     this.authority = parts.group("authority");
     this.host = parts.group("host");

@@ -54,6 +54,20 @@ class EndpointTest {
     server.close();
   }
 
+  @Test
+  void errorsDoNotRevealTheCredentialsOfTheAddress() throws IOException {
+    String address = "http://user:secret@127.0.0.1:" + server.getLocalPort();
+    endpoint = new Endpoint(address, null, new Background());
+    Future<String> call = post();
+    server.accept().close();
+    assertFalse(failureOf(call).getMessage().contains("secret"));
+    for (String wrong : List.of(address, "user:secret@host", "https://user:secret/1@host")) {
+      Exception refusal = assertThrows(IllegalArgumentException.class,
+          () -> new Endpoint(wrong, Tls::systemContext, new Background()));
+      assertFalse(refusal.getMessage().contains("secret"), wrong);
+    }
+  }
+
   private Future<String> post() {
     return threads.submit(() -> endpoint.post("/m", "", "", TIMEOUT).body());
   }
