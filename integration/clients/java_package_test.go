@@ -46,7 +46,7 @@ func runJavaChecks(t *testing.T, boot, arguments string) {
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
 		b.on(t, boot, checks, home+"/driver/checks/resources")...),
 		junit(strings.Fields(arguments)...)...)...)
-	t.Logf("%d checks passed", strings.Count(out, junitPassed))
+	logJUnitCount(t, out)
 }
 
 // TestJavaPackage builds the packages with their unit tests, and an application that depends on the
@@ -125,5 +125,5 @@ func TestJavaCopiedFiles(t *testing.T) {
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
 		b.on(t, "boot3", checks)...), junit(".CopiedChecks")...)...)
-	t.Logf("%d checks passed", strings.Count(out, junitPassed))
+	logJUnitCount(t, out)
 }

@@ -4,6 +4,7 @@ package clients
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -131,8 +132,13 @@ func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
 		more, languages.JavaLibraries(t, root, profile))...)
 }
 
-// junitPassed ends the line of a test method that has passed.
-const junitPassed = "() [OK]"
+// junitPassed and junitFailed match the end of a test's line. A slow test has its duration there.
+const junitPassed, junitFailed = `\(\)(?: \d+ ms)? \[OK]`, `\(\)(?: \d+ ms)? \[X]`
+
+func logJUnitCount(t *testing.T, out string) {
+	t.Helper()
+	t.Log(regexp.MustCompile(`\d+ tests successful`).FindString(out))
+}
 
 // junit returns the arguments of a JVM that runs test classes. A class without a dot is in the
 // package checks, and a leading dot means no package. A leading dash marks an option of the JVM.

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
@@ -17,6 +16,16 @@ import (
 func TestSampledJTA(t *testing.T) {
 	s := newJTASuite(t)
 	s.mustRun(t, s.shop(t, "boot3"), junit("JtaModeChecks", "BootChecks")...)
+}
+
+// TestJavaSeams checks the client's layers, and its use of wrappers and of other libraries' names.
+func TestJavaSeams(t *testing.T) {
+	s := newJTASuite(t)
+	path := slices.Concat(s.gavel, []string{s.base}, languages.JavaLibraries(t, root, "boot3"))
+	units := languages.Javac(t, root, path, s.home+"/client/src/test", s.home+"/starter/src/test")
+	const pkg = "io.github.gaveltx."
+	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
+		pkg+"LayersTest", pkg+"SessionTest", pkg+"spring.HibernateEventsTest")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.
@@ -85,5 +94,5 @@ func (s jtaSuite) mustRun(t *testing.T, classPath []string, args ...string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	t.Logf("%d checks passed", strings.Count(out, junitPassed))
+	logJUnitCount(t, out)
 }

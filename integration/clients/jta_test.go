@@ -5,6 +5,7 @@ package clients
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -134,7 +135,7 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 	out, err := s.run(t, append([]string{classes}, path...),
 		junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")...)
 	for _, m := range mutants {
-		if !strings.Contains(out, " "+m.check+"() [X]") {
+		if !regexp.MustCompile(" " + m.check + junitFailed).MatchString(out) {
 			t.Fatalf("%s does not notice the loss of %q (%v)\n%s", m.check, m.old, err, out)
 		}
 	}

@@ -226,7 +226,7 @@ final class Launcher {
 
 func (s sample) runJavaChecks(t *testing.T, class string) {
 	checks, path, schema := s.dir+"/clients/java/driver/checks", currentStarter(t), newName()
-	launcher, lines := junit(class), testOutput{ran: `\(\) \[OK]`, failed: `(\w+)\(\) \[X]`}
+	launcher, lines := junit(class), testOutput{ran: junitPassed, failed: `(\w+)` + junitFailed}
 	if s.release == "bc893add" || s.release == "164c6105" { // Their checks have their own runner.
 		launcher = []string{"checks.Launcher", class}
 		lines = testOutput{ran: `^ok `, failed: `^FAIL (\w+)`}

@@ -133,6 +133,18 @@ final class CopiedChecks {
     }
   }
 
+  @Test
+  void commitsWithForcedBinaryTransfer() throws SQLException {
+    String entry = UUID.randomUUID().toString();
+    try (Connection connection = DriverManager.getConnection(a.getJdbcUrl() + "&prepareThreshold=-1");
+        Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a")) {
+      tx.join("bank_a", connection);
+      write(connection, entry);
+      tx.commit();
+    }
+    assertTrue(isCommitted(entry));
+  }
+
   private boolean isCommitted(String entry) {
     return !jdbc.queryForList("SELECT 1 FROM ledger WHERE transfer = ?", entry).isEmpty();
   }

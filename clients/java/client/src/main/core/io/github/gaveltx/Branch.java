@@ -44,6 +44,8 @@ abstract class Branch {
   final Connection guarded;
 
   final Transaction transaction;
+  final Wrapped wrapped;
+  /** The outermost wrapper. */
   final Connection connection;
   /** A statement has reported changed rows. Other statements may have written too. */
   volatile boolean hasWritten;
@@ -68,12 +70,13 @@ abstract class Branch {
   private boolean running;
 
   Branch(Transaction transaction, Background background, Slot slot, Object source,
-      Connection connection) throws SQLException {
+      Wrapped wrapped) throws SQLException {
     this.transaction = transaction;
     this.background = background;
     this.slot = slot;
     this.source = source;
-    this.connection = connection;
+    this.wrapped = wrapped;
+    this.connection = wrapped.outer();
     this.wasAutoCommit = connection.getAutoCommit();
     this.barrier = transaction.addBarrier();
     this.guarded = Guard.wrap(transaction, this, connection);
@@ -137,6 +140,9 @@ abstract class Branch {
     runExclusively(false, () -> {
       connection.setAutoCommit(false);
       start();
+      if (source == connection) {
+        wrapped.markUsed();
+      }
       return null;
     });
   }
@@ -378,7 +384,7 @@ abstract class Branch {
 
   void disconnect() {
     try {
-      connection.abort(Runnable::run);
+      wrapped.abortSession();
     } catch (SQLException | RuntimeException e) {
       warn("could not be closed", e);
     }

@@ -20,7 +20,8 @@ import java.util.regex.Pattern;
  * Sends the opening of a branch, or its late tag, in one round trip with the program's next
  * prepared statement. JDBC has no pipeline, so this class records the parameters, and sets them
  * again on a combined statement that has both texts. The combined statement holds the results until
- * the program's statement runs again or is closed.
+ * the program's statement runs again or is closed. It is not used if a wrapper or an agent may read
+ * the text.
  */
 final class FirstStatement {
   /** A single statement that takes the snapshot, and cannot end the transaction. */
@@ -74,11 +75,11 @@ final class FirstStatement {
   }
 
   /** Runs the opening, whose last statement alone returns rows, and then the program's method. */
-  Object run(Connection connection, Sql.Bound opening, String method) throws SQLException {
+  Object run(Connection connection, Bound opening, String method) throws SQLException {
     PreparedStatement statement = connection.prepareStatement(opening.text() + ";" + text);
     combined = statement;
     statement.setQueryTimeout(original.getQueryTimeout());
-    Session.bind(statement, opening);
+    opening.bindTo(statement);
     for (Parameter parameter : parameters) {
       Object[] args = parameter.args().clone();
       args[0] = (Integer) args[0] + opening.values().size();

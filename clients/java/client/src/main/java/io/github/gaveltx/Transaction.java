@@ -224,10 +224,10 @@ public final class Transaction implements AutoCloseable {
     if (!MysqlBranch.supports(product)) {
       return new PostgresBranch(this, background, slot, source, Session.of(connection, product));
     }
-    MysqlBranch.checkCanJoin(connection, locks);
+    Wrapped wrapped = MysqlBranch.admit(connection, locks);
     // XA START needs the prepared name, so the branch cannot begin plainly and be promoted later.
     isPlain = isTest;
-    return new MysqlBranch(this, background, assignSlot(slot.resource()), source, connection);
+    return new MysqlBranch(this, background, assignSlot(slot.resource()), source, wrapped);
   }
 
   private Branch findBranch(String resource) {
@@ -247,7 +247,9 @@ public final class Transaction implements AutoCloseable {
       throw new RefusedException("MySQL and MariaDB have no outbox: publish at a PostgreSQL "
           + "resource of the transaction, not at " + resource);
     }
-    try (PreparedStatement insert = branch.guarded.prepareStatement(Sql.PUBLISH)) {
+    checkOpen();
+    Connection driver = Guard.wrap(this, branch, branch.wrapped.findDriver());
+    try (PreparedStatement insert = driver.prepareStatement(Sql.PUBLISH)) {
       insert.setString(1, message.topic());
       insert.setString(2, message.key());
       insert.setBytes(3, message.payload());

@@ -22,11 +22,15 @@ final class Eviction {
     this.hikari = source instanceof DataSource pool ? findHikari(pool, connection) : null;
   }
 
+  static boolean isFromHikari(Connection connection) {
+    return connection.getClass().getName().startsWith(HIKARI);
+  }
+
   private static Object findHikari(DataSource pool, Connection connection) throws SQLException {
-    Class<?> lent = connection.getClass();
-    if (!lent.getName().startsWith(HIKARI)) {
-      return null;
+    if (!isFromHikari(connection)) {
+      return null; // evictConnection ignores a wrapped connection.
     }
+    Class<?> lent = connection.getClass();
     try {
       Class<?> type = Class.forName(HIKARI + "HikariDataSource", false, lent.getClassLoader());
       return pool.isWrapperFor(type) ? pool.unwrap(type) : null;
@@ -52,7 +56,7 @@ final class Eviction {
   /** A pool drops a connection when it sees a connection error. */
   private void provokeError() {
     try (connection; Statement statement = connection.createStatement()) {
-      statement.execute("DO 0");
+      statement.execute("SELECT 1");
     } catch (SQLException expected) {
       Background.LOG.log(System.Logger.Level.TRACE, "the pool has seen the abort", expected);
     }

@@ -21,6 +21,10 @@ import java.util.regex.Pattern;
  * rolls back an open branch and detaches a prepared branch.
  */
 final class MysqlBranch extends Branch {
+  private static final Wrapped.Finder FINDER = new Wrapped.Finder(
+      "com.mysql.cj.jdbc.JdbcConnection", "org.mariadb.jdbc.Connection",
+      "org.mariadb.jdbc.MariaDbConnection");
+  /** These names admit a connection whose wrappers cannot unwrap. */
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
   private static final int XID_FORMAT = 0x47564C31;
   /** The groups are the gtrid and the bqual. Neither needs escaping. */
@@ -51,10 +55,11 @@ final class MysqlBranch extends Branch {
     return "MySQL".equalsIgnoreCase(product) || "MariaDB".equalsIgnoreCase(product);
   }
 
-  /** Refuses a connection that cannot join, before any statement. */
-  static void checkCanJoin(Connection connection, List<Lock> locks) throws SQLException {
+  /** Finds the driver, or refuses a connection that cannot join, before any statement. */
+  static Wrapped admit(Connection connection, List<Lock> locks) throws SQLException {
+    Wrapped wrapped = FINDER.inspect(connection);
     String driver = connection.getMetaData().getDriverName();
-    if (!DRIVERS.contains(driver)) {
+    if (wrapped.driverType() == null && !DRIVERS.contains(driver)) {
       throw new RefusedException("a connection of the driver " + driver
           + " cannot join: use MySQL Connector/J or MariaDB Connector/J");
     }
@@ -62,11 +67,12 @@ final class MysqlBranch extends Branch {
       throw new RefusedException("MySQL and MariaDB cannot check the token of lock "
           + locks.get(0).name() + ": lock a row in the transaction instead");
     }
+    return wrapped;
   }
 
   MysqlBranch(Transaction transaction, Background background, Slot slot, Object source,
-      Connection connection) throws SQLException {
-    super(transaction, background, slot, source, connection);
+      Wrapped wrapped) throws SQLException {
+    super(transaction, background, slot, source, wrapped);
     Matcher parts = NAME.matcher(slot.name());
     if (!parts.matches()) {
       throw new RefusedException("the coordinator has sent an invalid prepared name");
@@ -101,7 +107,7 @@ final class MysqlBranch extends Branch {
     }
     // The server frees the rows of a paused process at least a second after the timeout.
     setWaitTimeout(Math.min(server.waitTimeout(), transaction.deadline.left().toSeconds() + 2));
-    for (String mode : Sql.modes(transaction.isolation(), List.of(), slot.readOnly())) {
+    for (String mode : StandardSql.modes(transaction.isolation(), List.of(), slot.readOnly())) {
       query(mode);
     }
     query("XA START " + xid);
@@ -267,12 +273,12 @@ final class MysqlBranch extends Branch {
 
   /** Writes the row that proves the branch's outcome, and returns its number. */
   private String insertRow() throws SQLException {
-    try (Statement insert = connection.createStatement()) {
+    try (Statement insert = wrapped.findDriver().createStatement()) {
       runCancellably(insert, () -> insert.executeUpdate(
           "INSERT INTO gavel.branch (name, db, connection, user) VALUES (" + name
               + ", COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())",
           Statement.RETURN_GENERATED_KEYS));
-      return Sql.readRow(insert.getGeneratedKeys()).get(0);
+      return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
     } catch (SQLException e) {
       throw explainSetup(e);
     }
@@ -346,9 +352,7 @@ final class MysqlBranch extends Branch {
     if (isClean && !wasCancelled && !connection.isClosed()) {
       super.giveBack();
     } else {
-      if (!connection.isClosed()) {
-        disconnect();
-      }
+      disconnect();
       eviction.run();
     }
   }
@@ -363,8 +367,8 @@ final class MysqlBranch extends Branch {
 
   /** Runs one statement, and returns its first row if it has one. */
   private List<String> query(String sql) throws SQLException {
-    try (Statement statement = connection.createStatement()) {
-      return statement.execute(sql) ? Sql.readRow(statement.getResultSet()) : List.of();
+    try (Statement statement = wrapped.findDriver().createStatement()) {
+      return statement.execute(sql) ? StandardSql.readRow(statement.getResultSet()) : List.of();
     }
   }
 }

@@ -105,7 +105,9 @@ final class Opening {
     try {
       if (lead.locks && !lead.setsMode) {
         // While it waits here, the coordinator can find a deadlock.
-        session.query(String.join("; ", lead.early));
+        for (String statement : lead.early) {
+          session.repeatStatement(statement);
+        }
       }
       session.connection.rollback();
       declareCursor(first);

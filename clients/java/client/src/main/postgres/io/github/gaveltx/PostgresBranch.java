@@ -42,7 +42,7 @@ final class PostgresBranch extends Branch {
 
   PostgresBranch(Transaction transaction, Background background, Slot slot, Object source,
       Session session) throws SQLException {
-    super(transaction, background, slot, source, session.connection);
+    super(transaction, background, slot, source, session.wrapped);
     this.session = session;
     this.marker = slot.name();
     // A second guard would fail, and take the transaction of the first one along.
@@ -110,8 +110,8 @@ final class PostgresBranch extends Branch {
       checks.add(Sql.refuseEarlyNumber(wasOpen));
     }
     // The guard comes first, because its time limit and tag must cover a wait for a fence.
-    Sql.Bound guard = newGuard().after(checks);
-    String level = session.queryAfter(listModes(first), guard).get(0);
+    Bound guard = newGuard().after(checks);
+    String level = session.queryAfter(listModes(first), first, guard).get(0);
     for (Lock lock : transaction.locks) {
       session.query(Sql.withLock(BranchSql.CHECK_FENCE, lock));
     }
@@ -119,10 +119,10 @@ final class PostgresBranch extends Branch {
   }
 
   private List<String> listModes(List<String> first) {
-    return Sql.modes(transaction.isolation(), first, slot.readOnly());
+    return StandardSql.modes(transaction.isolation(), first, slot.readOnly());
   }
 
-  private Sql.Bound newGuard() {
+  private Bound newGuard() {
     String id = transaction.id();
     openedWithoutId = id.isEmpty();
     hasTag = !openedWithoutId;
@@ -131,7 +131,7 @@ final class PostgresBranch extends Branch {
 
   @Override
   boolean hasPrefix() {
-    return isDeferred() || opening == null && needsTag();
+    return !session.isObserved && (isDeferred() || opening == null && needsTag());
   }
 
   @Override
@@ -163,7 +163,7 @@ final class PostgresBranch extends Branch {
 
   private Object runWithTag(FirstStatement statement, String method, Call<Object> alone)
       throws SQLException {
-    Sql.Bound tag = Sql.bindTag(transaction.id());
+    Bound tag = Sql.bindTag(transaction.id());
     try {
       Object result = observeCall(() -> statement.run(connection, tag, method));
       hasTag = true;
@@ -240,7 +240,7 @@ final class PostgresBranch extends Branch {
       return null;
     }
     state = State.ENDED;
-    String tag = hasTag ? "" : Sql.tag(transaction.id()) + ";";
+    List<String> tag = hasTag ? List.of() : List.of(Sql.tag(transaction.id()));
     try {
       List<List<String>> rows = session.plans().prepareBranch(session, tag, slot, marker);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));

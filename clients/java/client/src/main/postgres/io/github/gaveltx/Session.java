@@ -1,6 +1,7 @@
 package io.github.gaveltx;
 
 import java.sql.Connection;
+import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
@@ -18,7 +19,12 @@ import org.postgresql.util.PSQLException;
 import org.postgresql.util.PSQLWarning;
 import org.postgresql.util.ServerErrorMessage;
 
-/** A connection of pgjdbc, under any wrappers. Only this class refers to the driver. */
+/**
+ * A connection of pgjdbc, under any wrappers. Only this class refers to the driver.
+ *
+ * <p>JDBC has no transaction status, so it uses names that pgjdbc calls internal: BaseConnection,
+ * getTransactionState, and TransactionState with IDLE and FAILED. {@link #of} tries each of them.
+ */
 final class Session {
   /** The result of {@link BranchSql#CALLS_OUT} for each physical connection. */
   private static final Map<BaseConnection, Boolean> CALLS_OUT =
@@ -28,12 +34,16 @@ final class Session {
 
   /** The connection as the program gave it. Pools and tracers see what is sent through it. */
   final Connection connection;
+  final Wrapped wrapped;
+  final boolean isObserved;
 
   private final BaseConnection driver;
 
-  private Session(Connection connection, BaseConnection driver) {
+  private Session(Connection connection, BaseConnection driver) throws SQLException {
     this.connection = connection;
     this.driver = driver;
+    this.wrapped = new Wrapped(connection, BaseConnection.class, driver);
+    this.isObserved = wrapped.isObserved();
   }
 
   /** Refuses everything but pgjdbc, before any statement. */
@@ -45,12 +55,14 @@ final class Session {
       if (!connection.isWrapperFor(BaseConnection.class)) {
         throw new RefusedException(advice);
       }
-      // JDBC has no transaction status, so this uses an interface that pgjdbc calls internal.
       Session session = new Session(connection, connection.unwrap(BaseConnection.class));
       session.isIdle();
+      session.hasFailed();
       return session;
     } catch (LinkageError e) {
-      throw new RefusedException(advice).causedBy(e);
+      DatabaseMetaData found = connection.getMetaData();
+      throw new RefusedException(advice + " (got " + found.getDriverName() + " "
+          + found.getDriverVersion() + ", which lacks " + e.getMessage() + ")").causedBy(e);
     }
   }
 
@@ -73,7 +85,7 @@ final class Session {
    * order, and leaves the transaction failed at the first error.
    */
   boolean canCombine() throws SQLException {
-    return isIdle() && !driver.getAutoCommit() && driver.getPrepareThreshold() >= 0
+    return isIdle() && !driver.getAutoCommit() && !describesFirst()
         && driver.getAutosave() == AutoSave.NEVER
         && driver.getPreferQueryMode() != PreferQueryMode.SIMPLE;
   }
@@ -132,21 +144,21 @@ final class Session {
 
   /** Runs statements in one message, and returns the first row of the last query. */
   List<String> query(String sql) throws SQLException {
-    return getLastRow(queryAll(sql, false));
+    return getLastRow(queryAll(wrapped.findDriver(), sql, false));
   }
 
   /** Runs like {@link #query(String)}, through the driver's statement cache. */
-  List<String> query(Sql.Bound sql) throws SQLException {
-    try (PreparedStatement statement = connection.prepareStatement(sql.text())) {
+  List<String> query(Bound sql) throws SQLException {
+    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(sql.text())) {
       statement.setFetchSize(0);
-      bind(statement, sql);
+      sql.bindTo(statement);
       return getLastRow(readResults(statement, statement.execute()));
     }
   }
 
   /** Commits without PREPARE. It also fails if the wait for a standby was cancelled. */
   void commit() throws SQLException {
-    try (PreparedStatement statement = connection.prepareStatement(Sql.COMMIT.text())) {
+    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(Sql.COMMIT.text())) {
       statement.setFetchSize(0);
       statement.execute();
       for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {
@@ -158,29 +170,54 @@ final class Session {
     }
   }
 
-  static void bind(PreparedStatement statement, Sql.Bound sql) throws SQLException {
-    for (int i = 0; i < sql.values().size(); i++) {
-      statement.setString(i + 1, sql.values().get(i));
-    }
-  }
-
-  /** Runs statements before the snapshot is taken, and then a query. */
-  List<String> queryAfter(List<String> first, Sql.Bound second) throws SQLException {
-    // With this setting, pgjdbc has a whole text parsed before it runs, which takes the snapshot.
-    if (driver.getPrepareThreshold() >= 0) {
+  /**
+   * Runs statements before the snapshot is taken, and then a query.
+   *
+   * @param repeated has the statements of {@code first} that the program wrote
+   */
+  List<String> queryAfter(List<String> first, List<String> repeated, Bound second)
+      throws SQLException {
+    if (!describesFirst() && (repeated.isEmpty() || !isObserved)) {
       return query(second.after(first));
     }
-    query(String.join(";", first));
+    for (String statement : first) {
+      if (repeated.contains(statement)) {
+        repeatStatement(statement);
+      } else {
+        query(statement);
+      }
+    }
     return query(second);
   }
 
-  /** Returns the first row of each query. It fails after a WARNING that a standby may lack work. */
-  List<List<String>> queryDurably(String sql) throws SQLException {
-    return queryAll(sql, true);
+  /** Runs a statement of the program, which a wrapper may rewrite or reject. */
+  void repeatStatement(String sql) throws SQLException {
+    queryAll(connection, sql, false);
   }
 
-  private List<List<String>> queryAll(String sql, boolean durably) throws SQLException {
-    try (Statement statement = connection.createStatement()) {
+  /**
+   * Returns the first row of each query. It fails after a WARNING that a standby may lack work.
+   * Only the last statement of each text may return rows.
+   */
+  List<List<String>> queryDurably(List<String> texts) throws SQLException {
+    List<List<String>> rows = new ArrayList<>();
+    for (String text : describesFirst() ? texts : List.of(String.join(";", texts))) {
+      rows.addAll(queryAll(wrapped.findDriver(), text, true));
+    }
+    return rows;
+  }
+
+  /**
+   * With prepareThreshold=-1, pgjdbc has a whole text described before it runs. That takes the
+   * snapshot, and pgjdbc 42.7 then confuses the columns of the text's queries.
+   */
+  private boolean describesFirst() {
+    return driver.getPrepareThreshold() < 0;
+  }
+
+  private static List<List<String>> queryAll(Connection target, String sql, boolean durably)
+      throws SQLException {
+    try (Statement statement = target.createStatement()) {
       statement.setEscapeProcessing(false);
       statement.setFetchSize(0);
       List<List<String>> rows = readResults(statement, statement.execute(sql));
@@ -204,7 +241,7 @@ final class Session {
     boolean hasRows = startsWithRows;
     for (; hasRows || statement.getUpdateCount() >= 0; hasRows = statement.getMoreResults()) {
       if (hasRows) {
-        rows.add(Sql.readRow(statement.getResultSet()));
+        rows.add(StandardSql.readRow(statement.getResultSet()));
       }
     }
     return rows;

@@ -1,7 +1,5 @@
 package io.github.gaveltx;
 
-import java.sql.ResultSet;
-import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -24,37 +22,15 @@ final class Sql {
   private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
   private static final String SET_OWNER_CALL = BranchSql.SET_OWNER.substring("SELECT ".length());
 
-  /** A text with a value for each "?". The driver caches the plan if the text is constant. */
-  record Bound(String text, List<String> values) {
-    /** Puts statements without parameters in front. */
-    Bound after(List<String> statements) {
-      return statements.isEmpty()
-          ? this
-          : new Bound(String.join(";", statements) + ";" + text, values);
-    }
-  }
-
   private Sql() {}
 
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
-  static String raiseFences(List<Lock> locks, Duration left) {
+  static List<String> raiseFences(List<Lock> locks, Duration left) {
     List<String> statements = new ArrayList<>(List.of(BranchSql.RAISE_MODES,
         inlineArgs(BranchSql.RAISE_SETTINGS, Long.toString(left.toMillis()), locks.get(0).log)));
     locks.forEach(lock -> statements.add(withLock(BranchSql.RAISE_FENCE, lock)));
     statements.add(BranchSql.HOUSEKEEPING);
-    return String.join(";", statements) + ";COMMIT";
-  }
-
-  /** Returns the statements that must precede the snapshot. */
-  static List<String> modes(Options.Isolation isolation, List<String> first, boolean readOnly) {
-    List<String> statements = new ArrayList<>();
-    if (isolation != Options.Isolation.DEFAULT) {
-      statements.add("SET TRANSACTION ISOLATION LEVEL " + isolation.name().replace('_', ' '));
-    }
-    statements.addAll(first);
-    if (readOnly) {
-      statements.add("SET TRANSACTION READ ONLY");
-    }
+    statements.add("COMMIT");
     return statements;
   }
 
@@ -104,19 +80,22 @@ final class Sql {
   }
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
-  static String prepare(Slot slot, String marker) {
-    return (slot.owner().isEmpty() ? "" : inlineArgs(BranchSql.SET_OWNER, slot.owner()) + ";")
-        + withCheck(BranchSql.CHECK, slot, marker) + ";" + endBranch(slot) + BranchSql.POSITION;
+  static List<String> prepare(Slot slot, String marker) {
+    String check = withCheck(BranchSql.CHECK, slot, marker);
+    String end = endBranch(slot) + BranchSql.POSITION;
+    return slot.owner().isEmpty()
+        ? List.of(check, end)
+        : List.of(inlineArgs(BranchSql.SET_OWNER, slot.owner()), check, end);
   }
 
   /**
    * Is {@link #prepare} with the names of prepared statements. The server evaluates arguments
    * first, so an unused fourth argument of the check sets the owner.
    */
-  static String prepareWithPlans(Slot slot, String marker, String check, String position) {
+  static List<String> prepareWithPlans(Slot slot, String marker, String check, String position) {
     String setOwner = slot.owner().isEmpty() ? "NULL" : inlineArgs(SET_OWNER_CALL, slot.owner());
-    return "EXECUTE " + check + withCheck("($1, $2, $3, ", slot, marker) + setOwner + ");"
-        + endBranch(slot) + "EXECUTE " + position;
+    return List.of("EXECUTE " + check + withCheck("($1, $2, $3, ", slot, marker) + setOwner + ")",
+        endBranch(slot) + "EXECUTE " + position);
   }
 
   private static String withCheck(String text, Slot slot, String marker) {
@@ -144,16 +123,6 @@ final class Sql {
     return Map.of("xid", check.get(0),
         "identity", Map.of("system", system, "database", identity[1]),
         "position", Map.of("timeline", Long.parseLong(check.get(2), 16), "lsn", lsn));
-  }
-
-  /** Returns the first row, or an empty list. */
-  static List<String> readRow(ResultSet rows) throws SQLException {
-    List<String> row = new ArrayList<>();
-    int columns = rows.next() ? rows.getMetaData().getColumnCount() : 0;
-    for (int i = 1; i <= columns; i++) {
-      row.add(rows.getString(i));
-    }
-    return row;
   }
 
   private static List<String> orderArgs(BranchSql.Jdbc statement, String... arguments) {
