@@ -44,12 +44,15 @@ func TestClients(t *testing.T) {
 	clients := filepath.Join(root, "clients")
 	t.Run("python", func(t *testing.T) {
 		python := languages.Python(t)
-		must(t, []string{"PYTHONDONTWRITEBYTECODE=1",
-			"PYTHONPATH=" + languages.PythonClient(t, root, python)},
-			python, filepath.Join(clients, "python", "tests", "test_gavel.py"))
+		env := []string{"PYTHONDONTWRITEBYTECODE=1",
+			"PYTHONPATH=" + languages.PythonClient(t, root, python)}
+		for _, file := range []string{"test_gavel.py", "test_leads.py"} {
+			must(t, env, python, filepath.Join(clients, "python", "tests", file))
+		}
 	})
 	t.Run("typescript", func(t *testing.T) {
-		must(t, nil, "node", "--test",
-			filepath.Join(languages.TypeScriptClient(t, root), "test", "client.test.mjs"))
+		tests := filepath.Join(languages.TypeScriptClient(t, root), "test")
+		must(t, nil, "node", "--test", filepath.Join(tests, "client.test.mjs"),
+			filepath.Join(tests, "leads.test.mjs"))
 	})
 }

@@ -99,6 +99,8 @@ func plainBehaviours() []behaviour {
 		{name: "plain-timeout", check: plainTimeout, feature: true},
 		{name: "plain-in-doubt", check: plainInDoubt, feature: true},
 		{name: "plain-lock", check: plainLock, feature: true},
+		{name: "lock-after-notify", check: lockAfterNotify, feature: true,
+			only: transports + " psycopg2 bare-jdbc"},
 		{name: "late-join", check: lateJoin, feature: true},
 	}
 }

@@ -94,6 +94,30 @@ func lockTable(c *trial) {
 	c.expectCommit(attempt([]step{lock}, c.debit, c.credit))
 }
 
+// lockAfterNotify: NOTIFY takes no snapshot, and survives a restart of the branch. A later lock
+// that cannot precede the snapshot is not refused.
+func lockAfterNotify(c *trial) {
+	c.usePlainCommit()
+	expectCommit := func(level string, steps ...step) {
+		c.expectNotification(bankA, func(channel string) {
+			notify := sql(bankA, "NOTIFY "+channel)
+			tx := single(slices.Concat([]step{notify}, steps, []step{c.debit})...)
+			tx.Isolation = level
+			c.expectDebit(c.attempt(tx))
+		})
+	}
+	lock := sql(bankA, lockAccounts)
+	insert, query := c.newRow()
+	expectCommit("repeatable read", sql(bankA, setLockTimeout), insert, lock, sql(bankA, query))
+	expectCommit("repeatable read", nested(bankA, lock))
+
+	table := newName()
+	c.exec(bankA, "CREATE TABLE "+table+" (); GRANT ALL ON "+table+" TO app")
+	c.serial.Lock()
+	defer c.serial.Unlock()
+	expectCommit("serializable", sql(bankA, "LOCK TABLE "+table))
+}
+
 // serializableLock: PostgreSQL would keep the predicate locks of a prepared branch that got its
 // number, from an ACCESS EXCLUSIVE lock, before its snapshot.
 func serializableLock(c *trial) {

@@ -35,8 +35,8 @@ func (c *trial) forbidCoordinator() {
 	}
 }
 
-// expectNotification calls run with a step that notifies at a bank, and waits for the notification.
-func (c *trial) expectNotification(bank string, run func(notify step)) {
+// expectNotification calls run with a channel, and waits for a notification on it at a bank.
+func (c *trial) expectNotification(bank string, run func(channel string)) {
 	listener, err := c.admin[bank].Acquire(c.t.Context())
 	if err != nil {
 		c.must(err)
@@ -46,7 +46,7 @@ func (c *trial) expectNotification(bank string, run func(notify step)) {
 	defer conn.Close(c.t.Context())
 	_, err = conn.Exec(c.t.Context(), "LISTEN "+channel)
 	c.must(err)
-	if run(sql(bank, "SELECT 1 FROM pg_notify('"+channel+"', '')")); c.failure() != nil {
+	if run(channel); c.failure() != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), c.limit)
@@ -69,7 +69,8 @@ func plainCommit(c *trial) {
 	}
 
 	c.usePlainCommit()
-	c.expectNotification(bankA, func(notify step) {
+	c.expectNotification(bankA, func(channel string) {
+		notify := sql(bankA, "SELECT 1 FROM pg_notify('"+channel+"', '')")
 		c.forbidCoordinator()
 		c.expectDebit(c.attempt(single(c.debit, notify, temporaryTable(bankA))))
 	})

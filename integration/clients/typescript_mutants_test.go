@@ -54,6 +54,8 @@ func typeScriptMutants() []mutant {
 			old: "name === sql.tagOf(this.#state.id)", new: "true", says: "deadline exceeded"},
 		{behaviour: "opening-in-text", library: "pg", file: branch,
 			old: "lead.readsName", new: "false", says: "the program read the tag"},
+		{behaviour: "lock-after-notify", library: "pg-client", file: branch,
+			old: "lead = strict;", new: ";", says: "0A000"},
 		{behaviour: "first-query", library: "pg-client", file: branch,
 			old: " || lead.hasQuery)", new: ")", says: "SQLState:22012"},
 		{behaviour: "opening-in-text", library: "pg", file: branch,

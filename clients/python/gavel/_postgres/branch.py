@@ -119,9 +119,13 @@ class Branch(Guard):
         self.barrier = Barrier(self.scope, self.resource, self.statements, self.driver, barriers)
 
     async def before_opening_text(self, opening: Opening, lead: Lead) -> None:
-        is_early = self.has_cursor and self._is_snapshot_early(opening, lead)
         if self.driver.has_hidden_calls():
             await self._check_hidden_calls(opening)
+        strict = opening.cut_at_passive(lead)
+        if strict is not lead and lead.assigns_number and (lead.sets_serializable or await self._is_serializable()):
+            # Before the snapshot, this lock would be refused.
+            lead.statements, lead.has_query = strict.statements, True
+        is_early = self.has_cursor and self._is_snapshot_early(opening, lead)
         first = lead.before_cursor(is_nested=self.is_nested)
         if self.driver.allows_hidden_calls and not (lead.locks or lead.sets_mode):
             first = []
@@ -130,7 +134,7 @@ class Branch(Guard):
                 await self._restart(opening)
                 if first != []:
                     await self._postpone_cursor()
-        if self.opening and self.has_cursor and self.keeps_snapshot and lead.locks:
+        if self.opening and self.has_cursor and self.keeps_snapshot and strict.locks:
             raise self._fail_as_too_late()
         if not self.has_cursor and first is not None:
             async with self._interposing():
@@ -181,12 +185,17 @@ class Branch(Guard):
         if not had_hidden_calls:
             self.driver.watch_hidden_calls()
 
+    async def _is_serializable(self) -> bool:
+        async with self._interposing():
+            is_open = self.driver.status() is Status.OPEN
+            return is_open and await self.driver.fetch(["SHOW transaction_isolation"]) == ["serializable"]
+
     def _is_snapshot_early(self, opening: Opening, lead: Lead) -> bool:
         """Reports whether the branch must begin again for a text, or could not do so after it."""
         if lead.sets_mode or not (lead.is_literal or lead.has_savepoint):
             return True
         needs_snapshot = lead.has_query or lead.has_savepoint
-        if self.driver.allows_hidden_calls:
+        if needs_snapshot and self.driver.allows_hidden_calls:
             # Beginning again would release the branch's locks, or put the cursor where a hidden call can remove it.
             earlier = Lead(statements=opening.statements)
             needs_snapshot &= not (earlier.locks or earlier.has_savepoint)
@@ -252,7 +261,7 @@ class Branch(Guard):
     async def _check_hidden_calls(self, opening: Opening) -> None:
         """Keeps the effects of calls that the guard did not see. Raises if one may have been a late LOCK TABLE."""
         opening.can_restart = False
-        if not self.keeps_snapshot or self.driver.status() is not Status.OPEN:
+        if opening.has_passive or not self.keeps_snapshot or self.driver.status() is not Status.OPEN:
             return
         locks = await self.driver.fetch([sql.COUNT_LOCKS])
         if int(locks[1]) > int(self._known_locks[1]):

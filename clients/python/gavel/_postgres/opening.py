@@ -11,21 +11,23 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-_TOKEN = re.compile(
-    r"""; | --[^\n\r]* | /\* | "[^"]*"? | '[^']*'?
-    | (?<![\w$]) (?: [Ee]'(?:[^'\\]|\\.|'')*'? | (\$(?!\d)\w*\$) .*? (?:\1|\Z) )""",
-    re.S | re.X,
-)
+from . import branch_sql as sql
+
+_DELIMITER = re.compile(sql.DELIMITER_PATTERN)
+_ESCAPED = re.compile(sql.ESCAPED_PATTERN)
 _COMMENT_MARK = re.compile(r"/\*|\*/|\Z")
-_LEAD = re.compile(r"(?:SET|RESET|SHOW|LOCK|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK(?:\s+\w+)?\s+TO|FETCH|MOVE)\b", re.I)
-_QUERY = re.compile(r"\s*(?:SELECT|INSERT|UPDATE|DELETE|WITH)\b", re.I)
+_LEAD = re.compile(sql.LEAD_PATTERN, re.I)
+_QUERY = re.compile(sql.QUERY_PATTERN, re.I)
+_PASSIVE = re.compile(sql.PASSIVE_PATTERN, re.I)
+_MODE = re.compile(sql.MODE_PATTERN, re.I)
+_SERIALIZABLE = re.compile(sql.SERIALIZABLE_PATTERN, re.I)
+_EXCLUSIVE = re.compile(sql.EXCLUSIVE_PATTERN, re.I)
+_FETCH = re.compile(sql.FETCH_PATTERN, re.I)
+_END = re.compile(sql.END_PATTERN, re.I)
+_ONCE = re.compile(f"{sql.ONCE_PATTERN}|{sql.ONCE_MODE_PATTERN}", re.I)
 _LOCK = re.compile(r"LOCK\b", re.I)
-_MODE = re.compile(r"(?:SET|RESET|BEGIN|START)\b[^']*\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)", re.I)
 _SAVEPOINT = re.compile(r"SAVEPOINT\b", re.I)
 _SHOW = re.compile(r"SHOW\b", re.I)
-_FETCH = re.compile(r"(?:FETCH|MOVE)\b", re.I)
-_ONCE = re.compile(r"(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\b|[^']*(?:DEFERRABLE|TRANSACTION\s+SNAPSHOT)", re.I)
-_END = re.compile(r"(?:COMMIT|END|PREPARE\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\s+\w+)?\s+TO\b))\b", re.I)
 _ROLLBACK = re.compile(r"\bROLLBACK\b", re.I)
 
 TOO_LATE = (
@@ -42,17 +44,35 @@ def _split(text: str) -> Iterator[str]:
     """Yields the statements of a text, without comments."""
     parts: list[str] = []
     at = 0
-    while token := _TOKEN.search(text, at):
-        parts.append(text[at : token.start()])
-        at, depth = token.end(), int(token[0] == "/*")
-        while depth and (mark := _COMMENT_MARK.search(text, at)):
-            at, depth = mark.end(), {"/*": depth + 1, "*/": depth - 1, "": 0}[mark[0]]
-        if token[0] == ";":
+    while mark := _DELIMITER.search(text, at):
+        parts.append(text[at : mark.start()])
+        at = mark.end()
+        if mark[0] == ";":
             yield "".join(parts).strip()
             parts = []
-        else:
-            parts.append(" " if token[0][0] in "-/" else token[0])
+        elif mark[0] == "/*":
+            at = _skip_comment(text, at)
+            parts.append(" ")
+        elif not mark[0].startswith("--"):
+            at = _skip_quoted(text, at, mark[0])
+            parts.append(text[mark.start() : at])
     yield "".join([*parts, text[at:]]).strip()
+
+
+def _skip_comment(text: str, at: int) -> int:
+    depth = 1
+    while depth and (mark := _COMMENT_MARK.search(text, at)):
+        at, depth = mark.end(), depth + (1 if mark[0] == "/*" else -1)
+    return at
+
+
+def _skip_quoted(text: str, at: int, quote: str) -> int:
+    if quote in ("E'", "e'"):
+        quote = "'"
+        while part := _ESCAPED.match(text, at):
+            at = part.end()
+    end = text.find(quote, at)
+    return len(text) if end < 0 else end + len(quote)
 
 
 @dataclass
@@ -73,6 +93,15 @@ class Lead:
     @property
     def sets_mode(self) -> bool:
         return any(map(_MODE.match, self.statements))
+
+    @property
+    def sets_serializable(self) -> bool:
+        return any(map(_SERIALIZABLE.match, self.statements))
+
+    @property
+    def assigns_number(self) -> bool:
+        """A lock is ACCESS EXCLUSIVE, so it assigns the transaction's number."""
+        return any(map(_EXCLUSIVE.match, self.statements))
 
     @property
     def has_savepoint(self) -> bool:
@@ -123,8 +152,18 @@ class Opening:
     statements: list[str] = field(default_factory=list)
     #: The last text has failed. Beginning again would hide that.
     has_failed: bool = False
+    #: The branch has run a passive statement, such as NOTIFY. No later LOCK TABLE is refused.
+    has_passive: bool = False
+
+    def cut_at_passive(self, lead: Lead) -> Lead:
+        """Returns the lead that a text has if a passive statement counts as a query."""
+        for i, statement in enumerate(lead.statements):
+            if self.has_passive or _PASSIVE.match(statement):
+                return Lead(lead.text, lead.statements[:i])
+        return lead
 
     def add(self, lead: Lead, *, has_failed: bool) -> None:
+        self.has_passive |= any(map(_PASSIVE.match, lead.statements))
         self.has_failed = has_failed
         self.has_only_leads &= not lead.has_query
         # A rollback to an earlier savepoint undoes all of a text that has failed. It does not move a cursor back.

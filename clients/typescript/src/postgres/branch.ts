@@ -79,6 +79,8 @@ export class Branch implements Owner {
   #hasCursor = false;
   // The cursor may be within a savepoint of the program, and a rollback to that would remove it.
   #isNested = false;
+  /** The branch has run a passive statement, such as NOTIFY. No later LOCK TABLE is refused. */
+  #hasPassive = false;
   // The session's application_name, once the branch has replaced that by its tag.
   #application: string | undefined;
   // The isolation level. It is known with the cursor.
@@ -469,6 +471,10 @@ export class Branch implements Owner {
       // A guard directly before the first query has taken the snapshot at the right time.
       restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
       lead = new Lead(statement);
+      const strict = lead.cutAtPassive(this.#hasPassive);
+      this.#hasPassive ||= strict !== lead;
+      // Before the snapshot, this lock would be refused.
+      if (strict !== lead && lead.assignsNumber && (lead.setsSerializable || (await this.#isSerializable()))) lead = strict;
       const first = lead.beforeCursor(this.#isNested);
       const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
       if (restart && this.#hasCursor && isEarly) {
@@ -476,7 +482,7 @@ export class Branch implements Owner {
         this.#history = "leads";
         await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
       }
-      if (lead.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
+      if (strict.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
       // A failed transaction cannot commit, with or without the cursor.
       if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
       if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
@@ -489,9 +495,14 @@ export class Branch implements Owner {
       throw error;
     }
     await this.#send(query, [], lead.setsMode && this.#hasCursor);
-    this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? [...restart, ...lead.undone] : undefined;
+    this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? restart : undefined;
+    for (const undone of lead.undone) this.#restart?.push(undone);
     this.#isOpening = !(lead.hasQuery && this.#hasCursor);
     if (!this.#hasCursor && this.#session.status === "T") await this.#tagSession([]);
+  }
+
+  async #isSerializable(): Promise<boolean> {
+    return this.#session.status === "T" && (await this.#show([], "transaction_isolation")) === "serializable";
   }
 
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */

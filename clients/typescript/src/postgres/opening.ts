@@ -2,31 +2,62 @@
 // so they may run without the cursor. This module finds them at the start of a text;
 // docs/internals/clients.md has the rules.
 
-const token = /;|--[^\n\r]*|\/\*|"[^"]*"?|'[^']*'?|(?<![\w$])(?:[Ee]'(?:[^'\\]+|\\.|'')*'?|(\$(?!\d)[\w\x80-\uffff]*\$).*?(?:\1|$))/gs;
+import * as patterns from "./branch-sql.js";
+
+const atStart = (pattern: string) => new RegExp(`^(?:${pattern})`, "i");
+
+const delimiter = new RegExp(`${patterns.DELIMITER_PATTERN}|$`, "g");
+const escaped = new RegExp(patterns.ESCAPED_PATTERN, "y");
 const commentMark = /\/\*|\*\/|$/g;
-const lead = /^(?:SET|RESET|SHOW|LOCK|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK(?:\s+\w+)?\s+TO|FETCH|MOVE)\b/i;
 const lock = /^LOCK\b/i;
-const mode = /^(?:SET|RESET|BEGIN|START)\b[^']*\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)/i;
-const once = /^(?:(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\b|[^']*(?:DEFERRABLE|TRANSACTION\s+SNAPSHOT))/i;
-const ending = /^(?:COMMIT|END|PREPARE\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\s+\w+)?\s+TO\b))\b/i;
+const lead = atStart(patterns.LEAD_PATTERN);
+const query = atStart(patterns.QUERY_PATTERN);
+const passive = atStart(patterns.PASSIVE_PATTERN);
+const mode = atStart(patterns.MODE_PATTERN);
+const serializable = atStart(patterns.SERIALIZABLE_PATTERN);
+const exclusive = atStart(patterns.EXCLUSIVE_PATTERN);
+const fetching = atStart(patterns.FETCH_PATTERN);
+const once = atStart(`${patterns.ONCE_PATTERN}|${patterns.ONCE_MODE_PATTERN}`);
+const ending = atStart(patterns.END_PATTERN);
 
 /** Yields the statements of a text, without comments. */
 export function* split(text: string): Generator<string> {
-  let at = 0;
-  const next = (pattern: RegExp) => {
-    const match = Object.assign(pattern, { lastIndex: at }).exec(text);
-    const found = [text.slice(at, match?.index), match?.[0] ?? ""] as const;
-    at = match ? pattern.lastIndex : text.length;
-    return found;
-  };
-  for (let statement = ""; at < text.length; ) {
-    const [before, found] = next(token);
-    for (let depth = found === "/*" ? 1 : 0; depth > 0 && at < text.length; ) depth += next(commentMark)[1] === "/*" ? 1 : -1;
-    statement += before + (/^[-/;]/.test(found) ? " " : found);
-    if (found !== ";" && at < text.length) continue;
+  for (let at = 0, statement = ""; at < text.length; ) {
+    const mark = matchFrom(delimiter, text, at);
+    const start = delimiter.lastIndex - mark.length;
+    statement += text.slice(at, start);
+    at = delimiter.lastIndex;
+    if (mark === "/*") {
+      at = skipComment(text, at);
+      statement += " ";
+    } else if (mark !== ";" && !mark.startsWith("--")) {
+      at = skipQuoted(text, at, mark);
+      statement += text.slice(start, at);
+    }
+    if (mark !== ";" && at < text.length) continue;
     if (statement.trim()) yield statement.trim();
     statement = "";
   }
+}
+
+/** Returns the next match, or "". The pattern's `lastIndex` is then the end of the match. */
+function matchFrom(pattern: RegExp, text: string, at: number): string {
+  pattern.lastIndex = at;
+  return pattern.exec(text)?.[0] ?? "";
+}
+
+function skipComment(text: string, at: number): number {
+  for (let depth = 1; depth > 0; at = commentMark.lastIndex) depth += matchFrom(commentMark, text, at) === "/*" ? 1 : -1;
+  return at;
+}
+
+function skipQuoted(text: string, at: number, quote: string): number {
+  if (quote === "E'" || quote === "e'") {
+    quote = "'";
+    while (matchFrom(escaped, text, at)) at = escaped.lastIndex;
+  }
+  const end = text.indexOf(quote, at);
+  return end < 0 ? text.length : end + quote.length;
 }
 
 /** Reports whether a text starts with a query or DML, so the guard can come directly before it. */
@@ -41,12 +72,13 @@ export class Lead {
   readonly #text: string;
   readonly #statements: string[] = [];
 
-  constructor(text: string) {
+  /** The statement after the first `limit` counts as a query. */
+  constructor(text: string, limit = Infinity) {
     this.#text = text;
     // Most texts need no splitting, and some are very long.
-    this.hasQuery = /^\s*\w/.test(text) && !lead.test(text.trimStart());
+    this.hasQuery = query.test(text);
     for (const statement of this.hasQuery ? [] : split(text)) {
-      this.hasQuery = !lead.test(statement);
+      this.hasQuery = this.#statements.length === limit || !lead.test(statement);
       if (this.hasQuery) break;
       this.#statements.push(statement);
     }
@@ -60,6 +92,15 @@ export class Lead {
     return this.#statements.some((text) => mode.test(text));
   }
 
+  get setsSerializable(): boolean {
+    return this.#statements.some((text) => serializable.test(text));
+  }
+
+  /** A lock is ACCESS EXCLUSIVE, so it assigns the transaction's number. */
+  get assignsNumber(): boolean {
+    return this.#statements.some((text) => exclusive.test(text));
+  }
+
   get hasSavepoint(): boolean {
     return this.#statements.some((text) => /^SAVEPOINT\b/i.test(text));
   }
@@ -71,7 +112,13 @@ export class Lead {
 
   /** The statements whose effects a rollback undoes. It does not move a cursor back. */
   get undone(): string[] {
-    return this.#statements.filter((text) => !/^(?:FETCH|MOVE)\b/i.test(text));
+    return this.#statements.filter((text) => !fetching.test(text));
+  }
+
+  /** Returns the lead that the text has if a passive statement, such as NOTIFY, counts as a query. */
+  cutAtPassive(followsPassive: boolean): Lead {
+    const index = this.#statements.findIndex((text) => followsPassive || passive.test(text));
+    return index < 0 ? this : new Lead(this.#text, index);
   }
 
   /**

@@ -2,7 +2,6 @@ package io.github.gaveltx;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
@@ -12,73 +11,93 @@ import java.util.regex.Pattern;
  */
 final class Lead {
   private static final String COMMENT = "--[^\\n\\r]*+|/\\*(?:[^*/]|\\*(?!/)|/(?!\\*))*+\\*/";
-  private static final Pattern GAP = compile("(?:[\\s;]|" + COMMENT + ")*+");
-  /** Those of the group can be repeated. The guard must not be set within a savepoint. */
-  private static final Pattern WORD =
-      compile("(?:(SET|RESET|SHOW|LOCK|BEGIN|START)|SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b");
   /** It does not match a nested comment, a parameter, or a backslash before a quote. */
-  private static final Pattern STATEMENT = compile("(?:[^;'\"$?{/-]|" + COMMENT
-      + "|-(?!-)|/(?!\\*)|\"[^\"]*+\"|'(?:[^'\\\\]|\\\\[^'])*+')*+(?=;|\\z)");
-  private static final Pattern LOCK = compile("\\bLOCK\\b");
-  private static final Pattern MODE =
-      compile("(?:SET|RESET|BEGIN|START)\\b.*\\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)");
+  private static final Pattern PLAIN = compile("(?:[^'\"$?{/-]|" + COMMENT
+      + "|-(?!-)|/(?!\\*)|\"[^\"]*+\"|'(?:[^'\\\\]|\\\\[^'])*+')*+");
+  private static final Pattern LOCK = compile("LOCK\\b");
+  private static final Pattern LEAD = compile(BranchSql.LEAD_PATTERN);
+  private static final Pattern QUERY = compile(BranchSql.QUERY_PATTERN);
+  private static final Pattern PASSIVE = compile(BranchSql.PASSIVE_PATTERN);
+  private static final Pattern MODE = compile(BranchSql.MODE_PATTERN);
+  private static final Pattern SERIALIZABLE = compile(BranchSql.SERIALIZABLE_PATTERN);
+  private static final Pattern EXCLUSIVE = compile(BranchSql.EXCLUSIVE_PATTERN);
+  private static final Pattern ONCE = compile(BranchSql.ONCE_PATTERN);
 
   /** Those that can be repeated, up to the first that cannot. */
   final List<String> statements = new ArrayList<>();
   /** The statements up to the last one that must come before the snapshot. */
-  List<String> early = List.of();
+  final List<String> early = new ArrayList<>();
   /** The text has nothing but the statements. */
   boolean isWhole = true;
   /** A statement that takes the snapshot follows. */
   boolean hasQuery;
   boolean locks;
   boolean setsMode;
-  /** A LOCK TABLE may follow a statement that cannot be repeated. */
+  boolean setsSerializable;
+  /** A LOCK TABLE cannot be repeated, or follows a statement that cannot. */
   boolean locksLate;
+  /** A lock is ACCESS EXCLUSIVE, so it assigns the transaction's number. */
+  boolean assignsNumber;
+  /** One statement is passive, such as NOTIFY. */
+  boolean hasPassive;
 
   /** Reads the texts of one call, such as those of a batch. */
   Lead(List<String> texts) {
-    for (int i = 0; i < texts.size() && !hasQuery; i++) {
-      read(texts.get(i));
-    }
+    this(texts, false);
   }
 
-  private void read(String text) {
-    Matcher next = GAP.matcher(text);
-    for (int at = 0; lookingAt(next, GAP, at) && next.end() < text.length(); at = next.end()) {
-      int start = next.end();
-      boolean hasWord = lookingAt(next, WORD, start);
-      isWhole &= hasWord && next.group(1) != null;
-      if (!hasWord || !lookingAt(next, STATEMENT, start)) {
-        isWhole = false;
-        hasQuery = !hasWord && !text.startsWith("/*", start);
-        locksLate |= !hasQuery && LOCK.matcher(text).find(start);
+  private Lead(List<String> texts, boolean endsAtPassive) {
+    for (int i = 0; i < texts.size() && !hasQuery; i++) {
+      readText(texts.get(i), endsAtPassive);
+    }
+    isWhole &= !hasQuery;
+  }
+
+  /** Returns the lead that the texts have if a passive statement counts as a query. */
+  static Lead beforePassive(List<String> texts) {
+    return new Lead(texts, true);
+  }
+
+  private void readText(String text, boolean endsAtPassive) {
+    hasQuery = startsWith(text, QUERY);
+    if (hasQuery) {
+      return; // Most texts need no splitting, and some are very long.
+    }
+    for (SqlSplitter splitter = new SqlSplitter(text); splitter.next(); ) {
+      String statement = splitter.statement();
+      hasQuery = !startsWith(statement, LEAD) || endsAtPassive && startsWith(statement, PASSIVE);
+      if (hasQuery) {
         return;
       }
-      add(next.group());
+      isWhole = isWhole && !startsWith(statement, ONCE)
+          && PLAIN.matcher(splitter.source()).matches();
+      addStatement(statement);
     }
   }
 
-  private void add(String statement) {
-    boolean isLock = LOCK.matcher(statement).lookingAt();
-    boolean isMode = MODE.matcher(statement).lookingAt();
+  private void addStatement(String statement) {
+    boolean isLock = startsWith(statement, LOCK);
+    boolean isMode = startsWith(statement, MODE);
+    assignsNumber |= startsWith(statement, EXCLUSIVE);
+    hasPassive |= startsWith(statement, PASSIVE);
     if (!isWhole) {
       locksLate |= isLock;
       return;
     }
-    statements.add(statement + "\n"); // It may end with a comment.
+    statements.add(statement);
     locks |= isLock;
     setsMode |= isMode;
+    setsSerializable |= startsWith(statement, SERIALIZABLE);
     if (isLock || isMode) {
-      early = List.copyOf(statements);
+      early.addAll(statements.subList(early.size(), statements.size()));
     }
   }
 
-  private static boolean lookingAt(Matcher matcher, Pattern pattern, int at) {
-    return matcher.usePattern(pattern).region(at, matcher.regionEnd()).lookingAt();
+  private static boolean startsWith(String text, Pattern pattern) {
+    return pattern.matcher(text).lookingAt();
   }
 
   private static Pattern compile(String pattern) {
-    return Pattern.compile(pattern, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
+    return Pattern.compile(pattern, Pattern.CASE_INSENSITIVE);
   }
 }

@@ -14,6 +14,8 @@ final class Opening {
   /** The error of a SET TRANSACTION that comes too late. */
   static final String SNAPSHOT_TAKEN = "25001";
 
+  private static final Lead QUERY = new Lead(List.of("SELECT"));
+
   /** Begins the branch with statements before its snapshot, and returns the isolation level. */
   interface Beginning {
     String send(List<String> first) throws SQLException;
@@ -34,6 +36,9 @@ final class Opening {
   private boolean isOver;
   /** The level is above READ COMMITTED. */
   private boolean keepsSnapshot;
+  private boolean isSerializable;
+  /** The branch has run a passive statement, such as NOTIFY. No later LOCK TABLE is refused. */
+  private boolean hasPassive;
   /** The result of {@link BranchSql#COUNT_LOCKS} after the last statement that was seen. */
   private List<String> knownLocks = List.of("0", "0");
 
@@ -60,14 +65,19 @@ final class Opening {
       return call.run();
     }
     Lead lead = new Lead(texts);
+    Lead strict = hasPassive ? QUERY : lead.hasPassive ? Lead.beforePassive(texts) : lead;
+    if (lead.assignsNumber && (isSerializable || lead.setsSerializable)) {
+      lead = strict; // Before the snapshot, this lock would be refused.
+    }
     if (canRestart && (lead.setsMode || keepsSnapshot && lead.locks)) {
       restartBranch(lead);
-    } else if (lead.hasQuery) {
+    } else if (strict.hasQuery) {
       checkUnseenLock();
     }
-    if (!isOver && keepsSnapshot && (lead.locksLate || lead.locks && !canRestart)) {
+    if (!isOver && keepsSnapshot && (strict.locksLate || strict.locks && !canRestart)) {
       throw failAsTooLate(null);
     }
+    hasPassive |= lead.hasPassive;
     boolean couldRestart = canRestart;
     canRestart = false; // After an error, the program may roll back to a savepoint and go on.
     T result;
@@ -84,7 +94,8 @@ final class Opening {
 
   /** Throws if a statement that bypassed the guard may have been a LOCK TABLE. */
   void checkUnseenLock() throws SQLException {
-    if (hasGaps && keepsSnapshot && !isOver && !session.isIdle() && !session.hasFailed()) {
+    if (hasGaps && keepsSnapshot && !isOver && !hasPassive
+        && !session.isIdle() && !session.hasFailed()) {
       String againstWriters = session.query(BranchSql.COUNT_LOCKS).get(1);
       if (Long.parseLong(againstWriters) > Long.parseLong(knownLocks.get(1))) {
         throw fail.apply(new SQLException("above READ COMMITTED, LOCK TABLE must come before the "
@@ -118,7 +129,9 @@ final class Opening {
   }
 
   private void declareCursor(List<String> first) throws SQLException {
-    keepsSnapshot = !beginning.send(first).startsWith("read ");
+    String level = beginning.send(first);
+    keepsSnapshot = !level.startsWith("read ");
+    isSerializable = level.equals("serializable");
     if (keepsSnapshot && isIsolated) {
       throw new RefusedException(Barrier.OTHER_LEVEL);
     }

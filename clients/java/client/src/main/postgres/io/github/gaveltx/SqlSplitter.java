@@ -1,0 +1,82 @@
+package io.github.gaveltx;
+
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** Splits a text into statements, as PostgreSQL does with standard_conforming_strings. */
+final class SqlSplitter {
+  private static final Pattern DELIMITER = Pattern.compile(BranchSql.DELIMITER_PATTERN);
+  private static final Pattern ESCAPED = Pattern.compile(BranchSql.ESCAPED_PATTERN);
+  private static final Pattern COMMENT_MARK = Pattern.compile("/\\*|\\*/|\\z");
+
+  private final String text;
+  private final Matcher delimiter;
+  private String statement = "";
+  private int start;
+  private int at;
+
+  SqlSplitter(String text) {
+    this.text = text;
+    this.delimiter = DELIMITER.matcher(text);
+  }
+
+  /** Moves to the next statement that is not empty, and reports whether there is one. */
+  boolean next() {
+    start = at;
+    do {
+      statement = readStatement().toString().trim();
+    } while (statement.isEmpty() && at < text.length());
+    return !statement.isEmpty();
+  }
+
+  /** Returns the current statement without comments. */
+  String statement() {
+    return statement;
+  }
+
+  /** Returns the current statement as it was written. */
+  String source() {
+    return text.substring(start, at);
+  }
+
+  private StringBuilder readStatement() {
+    StringBuilder result = new StringBuilder();
+    while (delimiter.find(at)) {
+      String mark = delimiter.group();
+      result.append(text, at, delimiter.start());
+      at = delimiter.end();
+      if (mark.equals(";")) {
+        return result;
+      } else if (mark.equals("/*")) {
+        skipComment();
+        result.append(' ');
+      } else if (!mark.startsWith("--")) {
+        skipQuoted(mark);
+        result.append(text, delimiter.start(), at);
+      }
+    }
+    result.append(text, at, text.length());
+    at = text.length();
+    return result;
+  }
+
+  private void skipComment() {
+    Matcher mark = COMMENT_MARK.matcher(text);
+    for (int depth = 1; depth > 0 && mark.find(at); at = mark.end()) {
+      depth += mark.group().equals("/*") ? 1 : -1;
+    }
+  }
+
+  private void skipQuoted(String opening) {
+    String closing = opening;
+    if (opening.equalsIgnoreCase("E'")) {
+      closing = "'";
+      Matcher part = ESCAPED.matcher(text);
+      while (part.region(at, text.length()).lookingAt()) {
+        at = part.end();
+      }
+    }
+    int end = text.indexOf(closing, at);
+    at = end < 0 ? text.length() : end + closing.length();
+  }
+}
