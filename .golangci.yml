@@ -84,7 +84,7 @@ linters:
           files:
             - $all
             - '!${config-path}/{integration,benchmarks,internal/testutil,txn/point}/**'
-            - '!${config-path}/cmd/gavel/internal/{testing,lab/drill,lab/bench/shared}/**'
+            - '!${config-path}/cmd/gavel/internal/{testing,lab/drill}/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/internal/testutil
             - pkg: github.com/gavel-tx/gavel/cmd/gavel/internal/testing

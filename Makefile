@@ -61,8 +61,8 @@ run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --for
 packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go'))))
 
 # The nested modules, whose dependencies users of gavel do not inherit.
-MODULES := integration/libraries integration/deploy cmd/gavel/internal/lab/bench/plot
-QUICK   := ./... ./integration/deploy/compose ./cmd/gavel/internal/lab/bench/plot
+MODULES := integration/libraries integration/deploy benchmarks/plot
+QUICK   := ./... ./integration/deploy/compose ./benchmarks/plot
 TAGGED   = $(call packages_with,^//go:build integration|testmain\.Quick)
 # The gate runs these packages under the race detector. % matches the packages below a folder.
 RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./internal/relay \
@@ -153,10 +153,10 @@ PGLOG_ARGS  ?=
 PEERS_ARGS  ?=
 BENCH       := build/bench
 BENCH_PAGE  := docs/reference/benchmarks.md
-RUN_READS   = $(GO) run ./cmd/gavel/internal/lab/bench/reads -gavel bin/gavel
+RUN_READS   = $(GO) run ./benchmarks/reads -gavel bin/gavel
 RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.md $(ISOLATION_ARGS)
-RUN_PGLOG   = $(GO) run ./cmd/gavel/internal/lab/bench/shared -pglog -rounds 9 -kills 20 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
-PEERS       := cmd/gavel/internal/lab/bench/peers
+RUN_PGLOG   = $(GO) run ./benchmarks/shared -pglog -rounds 9 -kills 20 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
+PEERS       := benchmarks/peers
 RUN_PEERS   = scripts/with-postgres $(GO) run ./$(PEERS) -rounds 5 $(PEERS_ARGS)
 # $(call publish_section,FILE) replaces the section of the page whose heading is the second line of FILE.
 publish_section = awk 'NR == FNR { if (FNR == 2) heading = $$0; if (FNR > 1) text = text $$0 "\n"; next } \
@@ -169,10 +169,10 @@ publish_peers = $(if $(findstring -only,$(PEERS_ARGS)),,$(call publish_section,$
 bench-report: build
 	mkdir -p $(BENCH)
 	bin/gavel bench --report $(BENCH)/report.json --report $(BENCH)/report.md $(BENCH_ARGS)
-	$(GO) -C cmd/gavel/internal/lab/bench/plot run . -in "$(abspath $(BENCH))/report.json" -out "$(abspath $(BENCH))/report.svg"
+	$(GO) -C benchmarks/plot run . -in "$(abspath $(BENCH))/report.json" -out "$(abspath $(BENCH))/report.svg"
 
 bench: bench-report ## what a commit costs, against the same by hand, and how fast a standby takes over; its first report alone takes 15 minutes
-	$(GO) run ./cmd/gavel/internal/lab/bench/shared -gavel bin/gavel -out $(BENCH)/shared.md $(SHARED_ARGS)
+	$(GO) run ./benchmarks/shared -gavel bin/gavel -out $(BENCH)/shared.md $(SHARED_ARGS)
 	$(RUN_PGLOG)
 	$(RUN_READS) -out $(BENCH)/reads.md $(READS_ARGS)
 	$(RUN_ISOLATION)

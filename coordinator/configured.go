@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/guess"
+	"github.com/gavel-tx/gavel/internal/usertext/guess"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -26,6 +26,8 @@ func sources(t *testing.T) []string {
 	must(t, filepath.WalkDir(filepath.Join(root, "coordinator/health"), s.read))
 	// These types are the JSON of gavel outbox ls.
 	must(t, filepath.WalkDir(filepath.Join(root, "internal/relay"), s.read))
+	// These types are the JSON report of gavel bench.
+	must(t, filepath.WalkDir(filepath.Join(root, "internal/bench"), s.read))
 	for _, name := range s.asked {
 		if value, ok := s.constants[name]; ok {
 			name = value

@@ -17,7 +17,7 @@ import (
 // forbiddenImports has, for each rule of depguard, packages with an import that breaks the rule.
 var forbiddenImports = map[string]map[string]string{
 	"product": {"client": self + "internal/testutil/proxy", "newfolder": self + "integration/sim",
-		"cmd/gavel/internal/lab/demo": self + "benchmarks/section"},
+		"cmd/gavel/internal/lab/demo": self + "benchmarks/internal/section"},
 	"libraries":  {"outbox": self + "cmd/gavel/console", "internal/testutil/x": self + "examples"},
 	"vocabulary": {"txn": self + "txlog", "participant": self + "participant/login"},
 	"below-coordinator": {"txlog/vfs": self + "coordinator", "participant/kv": self + "client",

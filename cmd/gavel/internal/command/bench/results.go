@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/bench"
 )
 
 // writeResults prints the essence and writes the reports.

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/bench"
 )
 
 // TestWhole is all of it, on two real servers, but short: every line moves money, none is lost, and

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/subprocess/child"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/subprocess/child"
 	participants "github.com/gavel-tx/gavel/participant/remote"
 	"github.com/gavel-tx/gavel/txn"
 )

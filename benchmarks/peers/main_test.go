@@ -1,0 +1,104 @@
+//go:build soak
+
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+)
+
+// gavel is the path of the binary.
+var gavel string
+
+// TestMain also runs as the Go worker.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "worker" {
+		main()
+		return
+	}
+	testmain.Run(m, testdb.SharedGavel(&gavel))
+}
+
+// runReport builds the workers, and returns the report of a run.
+func runReport(t *testing.T, args ...string) string {
+	t.Helper()
+	workers := t.TempDir()
+	if out, err := exec.Command("workers/build.sh", workers).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var report strings.Builder
+	err := run(t.Context(), append(args, "-gavel", gavel, "-workers", workers,
+		"-out", filepath.Join(t.TempDir(), "report.md")), io.MultiWriter(&report, t.Output()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return report.String()
+}
+
+// No coordinator can finish a branch behind a failed sidecar, so each fault must show in the table.
+func TestEachFaultOfTheSidecarLastsUntilTheReturn(t *testing.T) {
+	report := runReport(t, "-recovery", "-observe", "6s",
+		"-only", "sidecar/(killed|paused|cut-off)")
+	for _, f := range []fault{killed, paused, cutOff} {
+		_, row, _ := strings.Cut(report, "| sidecar | "+string(f)+" | go-gavel |")
+		if locked, _, _ := strings.Cut(row, "|"); !strings.Contains(locked, "**return + ") {
+			t.Errorf("%s: the undecided transfer was locked for %q", f, locked)
+		}
+	}
+}
+
+func TestEveryLineIsReported(t *testing.T) {
+	report := runReport(t, "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
+	// Each branch has BEGIN, UPDATE, PREPARE TRANSACTION and COMMIT PREPARED.
+	wanted := []string{"| " + pythonByHand + " | 8.0 | 0.0 |", "narayana-jta-", "- machine: "}
+	for _, pair := range listComparisons() {
+		wanted = append(wanted, "| "+pair[0]+" against "+pair[1]+" | **")
+	}
+	for _, want := range wanted {
+		if !strings.Contains(report, want) {
+			t.Errorf("the report has no %q", want)
+		}
+	}
+}
+
+func TestAuditRejectsIncompleteTransfers(t *testing.T) {
+	srv := testdb.StartPostgres(t, pghost.Config{})
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE app")
+	testdb.CreateDatabase(t, srv, "a")
+	testdb.CreateDatabase(t, srv, "b")
+	var r rig
+	r.Servers = []*pghost.Server{srv, srv}
+	pair, err := r.createAccounts(t.Context(), "a", "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range pair {
+		defer b.admin.Close(context.Background())
+	}
+	for _, step := range []struct {
+		database, sql string
+		want          error
+	}{
+		{"a", "SELECT", bench.ErrAudit},
+		{"a", "UPDATE acct SET bal = -1 WHERE id = 0", bench.ErrAudit},
+		{"b", "UPDATE acct SET bal = 1 WHERE id = 1", nil},
+		{"b", "BEGIN; PREPARE TRANSACTION 'left'", bench.ErrAudit},
+		{"b", "ROLLBACK PREPARED 'left'", nil},
+	} {
+		testdb.Exec(t, srv, step.database, step.sql)
+		if err := pair.audit(t.Context(), sums{}.addTransfers(1, 2)); !errors.Is(err, step.want) {
+			t.Errorf("after %s: got %v, want %v", step.sql, err, step.want)
+		}
+	}
+}

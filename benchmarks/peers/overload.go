@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/subprocess/child"
+)
+
+const overloadHeading = `
+## An overloaded machine without faults
+
+For %v, %d callers in each language competed for %d pairs of rows, next to %d busy loops.
+
+| line | committed | failed | slowest transfer |
+|---|---|---|---|
+`
+
+const (
+	burnersPerCPU     = 8
+	contendedAccounts = 4
+)
+
+// measureOverload is the control run: nothing fails, so gavel must not react to a failure.
+func (r *rig) measureOverload(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.overload+2*stepTimeout)
+	defer cancel()
+	d := r.newDeployment("overload", layout{hasCoordinators: true, hasSidecar: true})
+	defer func() { err = errors.Join(err, d.close(ctx)) }()
+	if err := d.start(ctx); err != nil {
+		return err
+	}
+	var streams []*stream
+	for _, name := range listClients() {
+		app, err := d.startApplication(ctx, line{name: name}, bankB)
+		if err != nil {
+			return err
+		}
+		streams = append(streams, &stream{app: app, databases: 2})
+	}
+	burners := burnersPerCPU * runtime.NumCPU()
+	if err := withBurners(burners, func() { d.contend(ctx, streams) }); err != nil {
+		return err
+	}
+	locked, err := d.audit(ctx, time.Now().Add(longestAftermath))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(r.Report, overloadHeading, r.overload, applicationPool, contendedAccounts, burners)
+	r.writeOutcomes(streams)
+	for i, p := range d.coordinators {
+		fmt.Fprintf(r.Report, "\nThe coordinator that started as the %s:\n\n",
+			[]string{"owner", "standby"}[i])
+		if err := r.writeCounters(ctx, p); err != nil {
+			return err
+		}
+	}
+	if failed := len(d.ledger.listFailures()); failed > 0 || locked > 0 {
+		return fmt.Errorf("%d transfers failed, and %d accounts are still locked", failed, locked)
+	}
+	return r.writeVersions(ctx)
+}
+
+func withBurners(n int, f func()) error {
+	for range n {
+		cmd := exec.Command("sh", "-c", "while :; do :; done")
+		cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
+		burner, err := subprocess.Start(cmd, func() {})
+		if err != nil {
+			return err
+		}
+		defer burner.Kill()
+	}
+	f()
+	return nil
+}
+
+// contend runs transfers without a pause. All of them lock bankA first, so they cannot deadlock.
+func (d *deployment) contend(ctx context.Context, streams []*stream) {
+	var accounts [contendedAccounts]int
+	for i := range accounts {
+		accounts[i] = d.ledger.newAccount()
+	}
+	end := time.Now().Add(d.rig.overload)
+	var callers sync.WaitGroup
+	for _, s := range slices.Repeat(streams, applicationPool) {
+		callers.Go(func() {
+			for ctx.Err() == nil && time.Now().Before(end) {
+				t := s.app.start(accounts[rand.IntN(len(accounts))], s.databases)
+				s.add(t)
+				t.await(ctx)
+			}
+		})
+	}
+	callers.Wait()
+}
+
+// idPattern matches the transaction ids that make equal errors differ.
+var idPattern = regexp.MustCompile(`[0-9a-f-]{32,}`)
+
+func (r *rig) writeOutcomes(streams []*stream) {
+	counts := map[string]int{}
+	for _, s := range streams {
+		all, failures := s.list(), s.listFailures()
+		var slowest time.Duration
+		for _, t := range all {
+			slowest = max(slowest, t.ended.Sub(t.started))
+		}
+		for _, t := range failures {
+			counts[fmt.Sprintf("%s, %s: %s", s.app.worker.name, t.outcome,
+				idPattern.ReplaceAllString(t.message, "ID"))]++
+		}
+		r.AddRow(s.app.worker.name, fmt.Sprint(len(all)-len(failures)), fmt.Sprint(len(failures)),
+			formatSeconds(slowest))
+	}
+	for _, text := range slices.Sorted(maps.Keys(counts)) {
+		fmt.Fprintf(r.Report, "\n- %d × %s\n", counts[text], text)
+	}
+}
+
+// writeCounters prints outcomes by cause and refusals by reason. They include the attempts that a
+// client has retried.
+func (r *rig) writeCounters(ctx context.Context, p *child.Process) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.HTTP+"/metrics", nil)
+	if err != nil {
+		return err
+	}
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("read %s: %s", req.URL, resp.Status)
+	}
+	metrics, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{"gavel_log_owner", "gavel_transactions_total",
+		"gavel_refused_total", "gavel_calls_refused_total", "gavel_alarms_total"} {
+		series := regexp.MustCompile(`(?m)^`+name+`(\{.*\})? [1-9].*$`).
+			FindAllString(string(metrics), -1)
+		if series == nil {
+			series = []string{name + ": no series above 0"}
+		}
+		fmt.Fprintf(r.Report, "    %s\n", strings.Join(series, "\n    "))
+	}
+	return nil
+}

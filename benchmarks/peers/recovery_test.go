@@ -1,0 +1,65 @@
+//go:build soak
+
+package main
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/bench"
+)
+
+func atSecond(n int64) time.Time { return time.Unix(n, 0) }
+
+func newEndedTransfer(from, to int64, o outcome) *transfer {
+	t := &transfer{creditedBank: bankB, started: atSecond(from), done: make(chan struct{})}
+	t.finish(o, "")
+	t.ended = atSecond(to)
+	return t
+}
+
+func TestLedgerComparesBalancesWithOutcomes(t *testing.T) {
+	for _, c := range []struct {
+		outcome       outcome
+		debit, credit int
+		want          error
+	}{
+		{committed, -1, 1, nil},
+		{committed, 0, 0, bench.ErrAudit},
+		{committed, -2, 2, bench.ErrAudit},
+		{rolledBack, 0, 0, nil},
+		{rolledBack, -1, 1, bench.ErrAudit},
+		{unavailable, -1, 1, bench.ErrAudit},
+		{unknown, 0, 0, nil},
+		{unknown, -1, 1, nil},
+		{unknown, -1, 0, bench.ErrAudit},
+	} {
+		var l ledger
+		l.add(newEndedTransfer(0, 1, c.outcome))
+		if _, err := l.check(balances{{0: c.debit}, {1: c.credit}}); !errors.Is(err, c.want) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		if locked, err := l.check(balances{{0: c.debit}}); locked != 1 || err != nil {
+			t.Errorf("%+v with a locked credit: got %d locked accounts, %v", c, locked, err)
+		}
+	}
+}
+
+func TestStandstillShowsHowTheWaitEnded(t *testing.T) {
+	run := trial{failed: atSecond(10), returned: atSecond(50), loadStopped: atSecond(60)}
+	for want, transfers := range map[string][]*transfer{
+		"2.0 s": {newEndedTransfer(0, 9, committed), newEndedTransfer(9, 12, committed)},
+		"4.0 s (1 failed)": {newEndedTransfer(11, 12, rolledBack),
+			newEndedTransfer(14, 15, committed)},
+		"3.0 s":                      {newEndedTransfer(49, 52, committed)},
+		"**return + 1.0 s**":         {newEndedTransfer(11, 51, committed)},
+		"**not ended after 49.0 s**": {{started: atSecond(11)}},
+	} {
+		var s stream
+		s.transfers = transfers
+		if got := run.formatStandstill(&s); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

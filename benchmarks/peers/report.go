@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gavel-tx/gavel/benchmarks/internal/section"
+	"github.com/gavel-tx/gavel/internal/bench"
+)
+
+const ratesHeading = `
+## Compared with Atomikos, Narayana and hand-written code
+
+A transfer updates a row on one PostgreSQL server, then a row on another, and returns when both have
+committed. Each caller has its own rows. All lines use the same databases, which were set up by
+` + "`gavel init`" + `. gavel's clients use a coordinator server and have plain commit turned on.
+Everything ran on one machine, over TCP without TLS. ` + "`make bench-peers`" + ` repeats the run.
+
+The first table has transfers per second, as the median of %d rounds of %v. The lines ran in a new
+order in each round. After each measurement, the balances matched the reported transfers (%s in
+all), and no branch was prepared.
+
+`
+
+const ratiosHeading = `
+Each line has a connection to each database for each caller, up to %d. With "hosts apart", a proxy
+delays the traffic between the application, the coordinator and each database, so the coordinator
+is on its own host. Narayana's log stays on the application's host. The measured round trip was
+%.2f ms.
+
+A ratio compares two rates of the same round. The table has the median, with minimum and maximum in
+brackets. **Below 1, gavel is slower.**
+
+`
+
+const costsHeading = `
+The last table has the cost of one transfer. Statements are counted with one caller, and include the
+coordinator's background work. CPU time is measured with 32 callers. "JIT" is the share of one CPU
+that the JVM's compiler still used in these measurements, after the warm-up.
+
+`
+
+func (r *rig) addHeader(titles ...string) {
+	r.AddRow(titles...)
+	fmt.Fprintf(r.Report, "|---|%s\n", strings.Repeat("---:|", len(titles)-1))
+}
+
+func (c *comparison) writeReport(ctx context.Context) error {
+	loads, titles := append(listLocalLoads(), apart), []string{"line"}
+	for _, ld := range loads {
+		titles = append(titles, ld.title)
+	}
+	fmt.Fprintf(c.Report, ratesHeading, c.Rounds, c.Duration,
+		bench.FormatNumber(float64(-c.sums[0].debited)))
+	c.addHeader(titles...)
+	for _, w := range c.workers {
+		c.addLoadRow(w.name, loads, func(ld load) string {
+			if !w.hasLoad(ld) {
+				return ""
+			}
+			return bench.FormatNumber(bench.SpreadOf(c.listRates(w.name, ld)).Median)
+		})
+	}
+	fmt.Fprintln(c.Report)
+	for _, w := range c.workers {
+		fmt.Fprintf(c.Report, "- **%s**: %s\n", w.name, w.description)
+	}
+	fmt.Fprintf(c.Report, ratiosHeading, maxPool, 1000*c.roundTrip.Seconds())
+	c.addHeader(titles...)
+	for _, pair := range listComparisons() {
+		c.addLoadRow(pair[0]+" against "+pair[1], loads, func(ld load) string {
+			rates, base := c.listRates(pair[0], ld), c.listRates(pair[1], ld)
+			if rates == nil || base == nil {
+				return ""
+			}
+			return section.FormatRatio(rates, base)
+		})
+	}
+	c.writeCosts()
+	return c.writeVersions(ctx)
+}
+
+// addLoadRow leaves out a row that has no figures.
+func (c *comparison) addLoadRow(title string, loads []load, format func(load) string) {
+	row := []string{title}
+	for _, ld := range loads {
+		row = append(row, format(ld))
+	}
+	if slices.Max(row[1:]) != "" {
+		c.AddRow(row...)
+	}
+}
+
+func (c *comparison) listRates(line string, ld load) (rates []float64) {
+	for _, s := range c.samples[cell{line, ld}] {
+		rates = append(rates, float64(s.transfers)/s.seconds)
+	}
+	return rates
+}
+
+func (c *comparison) writeCosts() {
+	fmt.Fprint(c.Report, costsHeading)
+	c.addHeader("line", "application's statements", "coordinator's statements", "application, µs",
+		"coordinator, µs", "PostgreSQL, µs", "JIT")
+	for _, w := range c.workers {
+		var total sample
+		for _, s := range c.samples[cell{w.name, busy}] {
+			total.add(s)
+		}
+		row := []string{w.name}
+		for _, n := range c.statements[w.name] {
+			row = append(row, fmt.Sprintf("%.1f", n))
+		}
+		for _, seconds := range []float64{total.application, total.coordinator, total.databases} {
+			row = append(row, bench.FormatNumber(1e6*seconds/float64(total.transfers)))
+		}
+		var jit string
+		if w.isJava() {
+			jit = fmt.Sprintf("%.0f%%", 100*total.compilerShare())
+		}
+		c.AddRow(append(row, jit)...)
+	}
+}
+
+// writeVersions begins the list of conditions, which package section completes.
+func (r *rig) writeVersions(ctx context.Context) error {
+	out, err := exec.CommandContext(ctx, filepath.Join(r.workersDir, "run"), "versions").Output()
+	if err != nil {
+		return fmt.Errorf("read the versions of the workers: %w", err)
+	}
+	fmt.Fprintf(r.Report, "\n- versions: %s\n- run: %s",
+		strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", ", "),
+		r.Machine.When.Format("2006-01-02 15:04 MST"))
+	return nil
+}

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/benchmarks/internal/section"
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+)
+
+const (
+	// manyClients is the larger of the two numbers of clients.
+	manyClients = 32
+	// maxRetries is how often a transaction is repeated before it counts as failed.
+	maxRetries = 5
+)
+
+const isolationHeading = `
+## Isolation for writers
+
+The transfer of the README at each level of client.GlobalIsolation: an UPDATE at one PostgreSQL
+database, then one at another, acknowledged when both have committed. Each database has %d
+accounts, which are chosen at random. Servers, coordinator and clients ran on one machine. A rate is
+the median of %d rounds, with minimum and maximum in brackets; a ratio compares two measurements
+of %v in the same round. A transaction has failed if it still meets a conflict after %d retries.
+After each measurement, the sum of the balances was unchanged.
+
+| transfer | clients | level | transfers | against the default | retries per 100 | failed |
+|---|---:|---|---:|---:|---:|---:|
+`
+
+func (r *rig) measureIsolation(ctx context.Context) error {
+	for _, resource := range r.Resources {
+		if err := createWatchedTable(ctx, resource.DSN); err != nil {
+			return fmt.Errorf("set up %s: %w", resource.Name, err)
+		}
+	}
+	embedded, err := r.OpenEmbedded(ctx, r.Resources[2:])
+	if err == nil {
+		err = embedded.Settle(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(r.Report, isolationHeading, bench.DefaultAccounts, r.Rounds, r.Duration, maxRetries)
+	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
+		client.Serializable}
+	for _, w := range []workload{
+		{"at one database", r.conn, r.DBs[0], r.DBs[0], levels[:2]},
+		{"coordinator process", r.conn, r.DBs[0], r.DBs[1], levels},
+		{"embedded coordinator", embedded, r.DBs[2], r.DBs[3], levels},
+	} {
+		for _, clients := range []int{1, manyClients} {
+			if err := r.compareLevels(ctx, w, clients); err != nil {
+				return fmt.Errorf("%s: %w", w.title, err)
+			}
+		}
+	}
+	return nil
+}
+
+// createWatchedTable sets a database up for the serializable level.
+func createWatchedTable(ctx context.Context, dsn string) error {
+	conn, err := pgconn.Connect(ctx, dsn)
+	if err != nil {
+		return err
+	}
+	err = conn.Exec(ctx, strings.Join(pgbranch.WatchSchema(), ";")).Close()
+	return errors.Join(err, conn.Close(ctx))
+}
+
+// workload is a kind of transfer. Its levels are compared with the first level.
+type workload struct {
+	title    string
+	decider  client.Decider
+	from, to *pgxtx.DB
+	levels   []client.Level
+}
+
+func (r *rig) compareLevels(ctx context.Context, w workload, clients int) error {
+	var lines []*levelLine
+	var loads []bench.Load
+	for _, level := range w.levels {
+		var snapshots []client.ReadOption
+		if level == client.RepeatableRead || level == client.Strict {
+			snapshots = []client.ReadOption{w.from, w.to}
+		}
+		l := &levelLine{workload: w}
+		l.client = client.New(w.decider, client.GlobalIsolation(level, snapshots...),
+			client.Retry(maxRetries), client.Trace(l))
+		lines, loads = append(lines, l), append(loads, bench.LineFunc(l.transfer).ClosedLoop)
+	}
+	all, err := r.Compare(ctx, clients, loads...)
+	for i, series := range all {
+		ratio, calls := "", lines[i].calls.Load()
+		if i > 0 {
+			ratio = section.FormatRatio(series.PerSecond, all[0].PerSecond)
+		}
+		r.AddRow(w.title, strconv.Itoa(clients), cmp.Or(string(w.levels[i]), "default"),
+			section.FormatSpread(series.PerSecond, 0, "/s"), ratio,
+			fmt.Sprintf("%.1f", 100*float64(lines[i].tries.Load()-calls)/float64(calls)),
+			fmt.Sprintf("%d of %d", lines[i].failed.Load(), calls))
+	}
+	return err
+}
+
+// levelLine makes transfers at one level. Its counters include the warm-ups.
+type levelLine struct {
+	workload
+	client               *client.Client
+	calls, failed, tries atomic.Int64
+}
+
+// transfer counts a call of InTx that runs out of retries as failed, and calls InTx again.
+func (l *levelLine) transfer(ctx context.Context, t bench.Transfer) error {
+	const add = "UPDATE " + bench.AccountTable +
+		" SET balance = balance + $1 WHERE id = $2 RETURNING balance"
+	if l.from == l.to {
+		slices.Sort(t.Accounts) // Locking the rows in order avoids deadlocks.
+	}
+	for ; ; l.failed.Add(1) {
+		l.calls.Add(1)
+		err := l.client.InTx(ctx, func(ctx context.Context) error {
+			if err := l.from.QueryRow(ctx, add, -1, t.Accounts[0]).Scan(new(int64)); err != nil {
+				return err
+			}
+			return l.to.QueryRow(ctx, add, 1, t.Accounts[1]).Scan(new(int64))
+		})
+		aborted, ok := errors.AsType[*client.AbortedError](err)
+		if !ok || !aborted.Retryable || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// Start implements client.Tracer, to count tries. The function of InTx cannot count them: it is not
+// called if the snapshots could not be opened.
+func (l *levelLine) Start(
+	ctx context.Context, s client.Span,
+) (context.Context, func(client.SpanEnd)) {
+	if s.Kind == client.SpanTransaction {
+		l.tries.Add(1)
+	}
+	return ctx, func(client.SpanEnd) {}
+}

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gavel-tx/gavel/benchmarks/internal/section"
+	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+	"github.com/gavel-tx/gavel/txlog/pglog"
+	"github.com/gavel-tx/gavel/txlog/vfs"
+)
+
+const pglogHeading = `
+## A log in PostgreSQL, and replicas
+
+Applications embed the coordinator, and make transfers with the SDK's defaults. Their log has its
+own PostgreSQL server, without a standby. All ran on one machine, with the two databases. Each
+figure is a median, with minimum and maximum in brackets; figures that are compared were measured
+in turn. ` + "`make bench-pglog`" + ` measures only these.
+
+After a kill, the slowest client can wait for a row that an orphaned branch of the killed process
+has locked. The sweep rolls that branch back when its grace period ends.
+
+| figure | result | details |
+|---|---|---|
+`
+
+// busyClients is how many clients make transfers while throughput is measured.
+const busyClients = 32
+
+// startLogServer starts the server of the logs, and makes the databases their witnesses.
+func (r *rig) startLogServer(ctx context.Context) error {
+	schema := strings.Join(pgbranch.WitnessSchema("postgres"), ";")
+	for _, b := range r.Servers {
+		if err := b.Exec(ctx, "postgres", schema); err != nil {
+			return err
+		}
+	}
+	srv, err := r.Postgres.Start(ctx, pghost.Config{Name: "log"})
+	if err != nil {
+		return err
+	}
+	r.logServer = srv
+	r.Defer(srv.Stop)
+	fmt.Fprint(r.Report, pglogHeading)
+	return nil
+}
+
+// apps are the processes of one log.
+type apps struct {
+	config appConfig
+	all    []*apphost.Process
+}
+
+func (a *apps) kill() {
+	for _, p := range a.all {
+		p.Kill()
+	}
+}
+
+// startApps creates a log, in a directory or in PostgreSQL, and starts n applications on it.
+// Several are replicas. They end with the rig at the latest.
+func (r *rig) startApps(ctx context.Context, name string, isInDir bool, n int) (*apps, error) {
+	a := &apps{config: appConfig{LogURL: r.logServer.DSN("postgres"), LogName: name,
+		Banks: r.Resources, IsReplica: n > 1}}
+	if isInDir {
+		a.config.Dir = filepath.Join(r.Dir, name)
+	}
+	if err := createAppLog(ctx, a.config); err != nil {
+		return nil, err
+	}
+	r.Defer(func(context.Context) error { a.kill(); return nil })
+	for i := range n {
+		p, err := apphost.Start(ctx, a.config, filepath.Join(r.Dir, fmt.Sprint(name, i, ".log")))
+		if err != nil {
+			return nil, err
+		}
+		a.all = append(a.all, p)
+	}
+	return a, nil
+}
+
+func createAppLog(ctx context.Context, cfg appConfig) error {
+	if cfg.Dir != "" {
+		_, err := coordinator.Init(vfs.OS(), cfg.Dir)
+		return err
+	}
+	log, err := pglog.Dial(pglog.Config{DSN: cfg.LogURL, Name: cfg.LogName})
+	if err != nil {
+		return err
+	}
+	_, err = log.Init(ctx, false)
+	return errors.Join(err, log.Close())
+}
+
+// measureThroughput compares an embedded coordinator whose log is in PostgreSQL with one whose log
+// is in a directory, and with replicas.
+func (r *rig) measureThroughput(ctx context.Context) error {
+	if r.Rounds == 0 {
+		return nil
+	}
+	const inDir, alone, shared = 0, 1, 2
+	var loads []bench.Load
+	for i, n := range [...]int{inDir: 1, alone: 1, shared: members} {
+		a, err := r.startApps(ctx, fmt.Sprint("throughput-", i), i == inDir, n)
+		if err != nil {
+			return err
+		}
+		defer a.kill()
+		loads = append(loads, newAppLoad(a.all...))
+	}
+	all, err := r.Compare(ctx, busyClients, loads...)
+	if err != nil {
+		return err
+	}
+	addRow := func(title string, rates, base []float64) {
+		r.AddRow(title, section.FormatRatio(rates, base), fmt.Sprintf(
+			"%.0f against %.0f a second; %d rounds", median(rates), median(base), r.Rounds))
+	}
+	addRow(fmt.Sprintf("transfers a second, %d clients, against a log in a directory", busyClients),
+		all[alone].PerSecond, all[inDir].PerSecond)
+	addRow("three replicas that share these clients, against one embedded coordinator",
+		all[shared].PerSecond, all[alone].PerSecond)
+	return nil
+}
+
+func (r *rig) measureReplicaTakeovers(ctx context.Context) error {
+	a, err := r.startApps(ctx, "takeovers", false, members)
+	if err != nil {
+		return err
+	}
+	return r.measureKillsAndSilences(ctx, a)
+}
+
+func (a *apps) findOwner(ctx context.Context) (member, pid int, err error) {
+	if member, err = apphost.AwaitOwner(ctx, a.all); err != nil {
+		return 0, 0, err
+	}
+	return member, a.all[member].PID(), nil
+}
+
+func (a *apps) restartMember(ctx context.Context, member int) error {
+	a.all[member].Kill()
+	next, err := apphost.Start(ctx, a.config, a.all[member].LogFile)
+	if err == nil {
+		a.all[member] = next
+	}
+	return err
+}
+
+// listClients returns three clients for each replica.
+func (a *apps) listClients() (all []clusterClient) {
+	for i, p := range a.all {
+		all = append(all, clusterClient{member: i, load: newAppLoad(p), serverLog: p.Tail})
+	}
+	return slices.Repeat(all, 3)
+}
