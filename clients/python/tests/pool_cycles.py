@@ -103,6 +103,10 @@ class TestThreads(Cycles):
                 # A delay would outlast the outer transaction.
                 with block, client.transaction(*BOTH, separate=True, timeout=3 * TIMEOUT) as inner:
                     inner.join("bank_b")
+            with ThreadPoolExecutor() as threads:
+                threads.submit(
+                    client.run, lambda tx: tx.join("bank_b"), *BOTH, separate=True, timeout=3 * TIMEOUT
+                ).result()
 
     def test_unused_names_cause_no_timeout(self) -> None:
         def run_other(timeout: int) -> bool:

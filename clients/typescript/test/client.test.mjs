@@ -33,6 +33,24 @@ test("a lost answer is asked for with the same key", async (t) => {
   assert.equal(new Set(c.calls.map(([, request]) => request.idempotencyKey)).size, 1);
 });
 
+test("a closed client keeps no connection of KeepAlive", { timeout: 60_000 }, async (t) => {
+  const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
+    if (request.url?.endsWith("KeepAlive")) server.emit("keepalive", response);
+    else response.setHeader("Gavel-Call", "tracked").end(JSON.stringify(begun()[1]));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  const coordinators = new Coordinators([`http://127.0.0.1:${port}`], undefined, undefined);
+  const held = once(server, "keepalive");
+  await coordinators.call("BeginTransaction", {}, { attempt: 60_000, start: 0, total: 0 });
+  const [response] = await held;
+  const closed = once(response.socket, "close");
+  coordinators.close();
+  response.end("{}");
+  await closed;
+});
+
 test("a repetition in a group has no id", async (t) => {
   const c = await coordinator(t, lost, [200, { transaction: { outcome: "OUTCOME_COMMITTED" } }]);
   assert.equal((await client(c).execute([debit], { group: true })).id, "");

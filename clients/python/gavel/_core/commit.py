@@ -93,7 +93,8 @@ class Committer:
             await self._begin_at_coordinator(request)
         self.active = True
         scope.enter()
-        self.pool_user.enter(request.resources)
+        # The outer transaction of a separate one may be in another thread.
+        self.pool_user.enter(() if self.options.separate else request.resources)
 
     async def _begin_at_coordinator(self, request: BeginRequest) -> None:
         scope, cache = self.scope, self._service.prefetched

@@ -52,6 +52,7 @@ export class Coordinators {
   readonly #secure: SecurePool;
   readonly #keepAlive = new KeepAlive((route, request, timeout) => this.#sendKeepAlive(route, request, timeout));
   #current = 0;
+  #isClosed = false;
 
   constructor(urls: string[], tls: TLS | undefined, token: Token | undefined) {
     const protocols = tls === undefined ? ["http:", "https:"] : ["https:"];
@@ -79,6 +80,7 @@ export class Coordinators {
   async call(method: Method, request: object | (() => object), limits: Limits, hints: Hints = {}): Promise<Answer> {
     const begun = performance.now();
     let canAbandon = true;
+    this.#isClosed = false;
     for (let pause = firstPause, mayHaveEffect = false, lateCalls = 0; ; pause = Math.min(pause * 1.6, maxPause)) {
       const index = this.#current;
       const address = this.#addresses[index] ?? this.#addresses[0];
@@ -135,8 +137,13 @@ export class Coordinators {
     }
   }
 
-  /** Closes the connections that no call uses. */
+  /** Closes the connections that no call uses. The connections of KeepAlive close when their calls end. */
   close(): void {
+    this.#isClosed = true;
+    this.#closeIdle();
+  }
+
+  #closeIdle(): void {
     closeIdle(this.#plain);
     this.#secure.close();
   }
@@ -147,9 +154,10 @@ export class Coordinators {
     if (this.#token) headers.Authorization = route.authorization ??= await buildAuthorization(this.#token, timeout);
     const response = await this.#postRequest(address, "KeepAlive", headers, JSON.stringify(request), { attempt: timeout, isBackground: true })
       .catch((error: unknown) => {
-        this.close(); // The next call must not take another dead connection.
+        this.#closeIdle(); // The next call must not take another dead connection.
         throw error;
       });
+    if (this.#isClosed) this.#closeIdle();
     return parseResponse("KeepAlive", request, response.status, response.text, address.origin);
   }
 
@@ -191,7 +199,7 @@ export class Coordinators {
       if (tracked) {
         tracked.abandon = () => {
           isTimeout = true;
-          this.close(); // The idle connections are probably dead too.
+          this.#closeIdle(); // The idle connections are probably dead too.
           call.destroy(new Error("the call is not running at the active coordinator"));
         };
       }
