@@ -71,7 +71,7 @@ func javaOutcomeMutants() []mutant {
 		javaClient("isolation-by-sql", "Opening", "lead.setsMode || ", "", "25001"),
 		javaClient("lock-table", "Opening", "strict.locks && !canRestart", "false",
 			"read rows from before its lock"),
-		javaClient("lock-after-notify", "Opening", "strict.locksLate", "lead.locksLate",
+		javaClient("lock-after-notify", "Opening", "strict.locks &&", "lead.locks &&",
 			"must come before the snapshot"),
 		javaClient("opening-in-text", "Opening", "strict.locksLate || ", "",
 			"read rows from before its lock"),

@@ -238,7 +238,7 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "STATEMENT_NAME_UNRESOLVED",
 	fault: "treats the name of a prepared LOCK TABLE as a query",
-	edits: []edit{{"client/internal/postgres/opening.go", `; d.IsValid() {`,
+	edits: []edit{{"client/internal/postgres/pgx_private.go", `; d.IsValid() {`,
 		`; d.IsValid() && !mutant.On() {`}},
 	tests: []test{{"S23", "client/pgxtx", "TestSnapshotFollowsLeadingLock",
 		"the snapshot is older than the lock"}},
