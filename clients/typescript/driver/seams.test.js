@@ -246,6 +246,15 @@ test("two copies of the client share the context and the error classes", async (
   assert.equal(await readBalance(), 1);
 });
 
+test("a transaction of another copy of the client commits on its own", async (t) => {
+  const [first, second, { increment, readBalance }] = [await openLibrary(t, "pg"), await openLibrary(t, "pg"), await createAccount()];
+  const copy = loadCopy("@gavel-tx/client");
+  const [outer, inner] = [new Gavel().register({ bank_a: first.db }), new copy.Gavel().register({ bank_a: second.db })];
+  const work = () => inner.transaction(["bank_a"], () => second.db.query(increment));
+  await assert.rejects(outer.transaction(["bank_a"], () => work().then(fail)), RangeError);
+  assert.equal(await readBalance(), 1);
+});
+
 test("a tracer finds its query in pg's queue", async (t) => {
   const [{ db }, { increment, readBalance }] = [await openLibrary(t, "pg"), await createAccount()];
   const seen = [];

@@ -1,4 +1,4 @@
-import { InDoubtError, retryable } from "./base/errors.js";
+import { emitWarning, InDoubtError, retryable } from "./base/errors.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { Attempt } from "./core/attempt.js";
@@ -109,6 +109,7 @@ export class Gavel {
   readonly #service: Service;
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
+  #hasWarnedOfCopy = false;
   readonly #poolGate = new PoolGate();
   readonly #registry = new Registry(findRouting);
   #policy = createLegacyPolicy();
@@ -312,6 +313,14 @@ export class Gavel {
       throw new TypeError(
         "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
       );
+    }
+    if (outer.constructor !== Ambient) {
+      // A dependency may bring its own copy of this package, and cannot be given the outer client.
+      if (!this.#hasWarnedOfCopy) {
+        emitWarning("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
+      }
+      this.#hasWarnedOfCopy = true;
+      return undefined;
     }
     if (outer.policy !== this.#policy) {
       throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
