@@ -46,7 +46,7 @@ func TestClients(t *testing.T) {
 		python := languages.Python(t)
 		env := []string{"PYTHONDONTWRITEBYTECODE=1",
 			"PYTHONPATH=" + languages.PythonClient(t, root, python)}
-		for _, file := range []string{"test_gavel.py", "test_leads.py"} {
+		for _, file := range []string{"test_gavel.py", "test_keepalive.py", "test_leads.py"} {
 			must(t, env, python, filepath.Join(clients, "python", "tests", file))
 		}
 	})

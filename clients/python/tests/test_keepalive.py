@@ -72,3 +72,7 @@ class TestKeepAlive(unittest.TestCase):
                 _, child = self.begin(server)
                 self.assertNotEqual(child, parent)
                 self.assertEqual(held.recv(1), b"")
+
+
+if __name__ == "__main__":
+    unittest.main()
