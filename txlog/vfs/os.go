@@ -95,7 +95,15 @@ func (osFS) Lock(name, owner string) (io.Closer, error) {
 		return nil, errors.Join(fmt.Errorf("vfs: lock %s: %w", name, err), f.Close())
 	}
 	writeOwner(f, owner)
-	return f, nil
+	return lockedFile{f}, nil
+}
+
+type lockedFile struct{ *os.File }
+
+// Close unlocks explicitly. A child process has a copy of the descriptor between fork and exec, and
+// would keep the lock for that time.
+func (f lockedFile) Close() error {
+	return errors.Join(os.NewSyscallError("unlock", unlock(f.File)), f.File.Close())
 }
 
 // writeOwner records the lock's holder for operators. It ignores errors, because a full disk must

@@ -25,6 +25,8 @@ func tryLock(f *os.File) error {
 	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 }
 
+func unlock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
+
 func statName(name string) (Info, error) {
 	fi, err := os.Stat(name)
 	if err != nil {
