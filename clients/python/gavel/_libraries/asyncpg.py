@@ -204,7 +204,9 @@ class _GuardedProtocol:
     def send_directly(self, name: str, *args: Any) -> Any:
         """Runs an operation of gavel below the guard, and below tracers that patch the library's classes."""
         self._operations += 1
-        return inspect.unwrap(getattr(type(self._protocol), name))(self._protocol, *args)
+        if method := getattr(type(self._protocol), name, None):
+            return inspect.unwrap(method)(self._protocol, *args)
+        return getattr(self._protocol, name)(*args)  # A proxy forwards the method.
 
     async def _send_unnamed(self, send: Send[Any], statement: Any, operations: int) -> Any:
         """Parses the statement again if the guard has replaced it. Newer versions of the library can do that."""

@@ -8,6 +8,7 @@ first statement. A request that uses one of several databases can therefore end 
 from __future__ import annotations
 
 import contextlib
+import re
 import sys
 import threading
 import weakref
@@ -35,6 +36,7 @@ from .._tasks import run_blocking
 from .compatibility import PrivateNames, require_version
 from .find_driver import MYSQL, find_driver, unwrap
 
+_READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
 _DATABASE = PrivateNames(
     "Django", *_SAVEPOINT_METHODS, "create_cursor", "execute_wrappers", "needs_rollback", "run_on_commit",
@@ -200,6 +202,8 @@ def watch_statements(connection: Any) -> None:
 
 def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     _admit_statement(context["connection"])  # The cursor may be older than the transaction.
+    if adapter := get_adapter(context["connection"]):
+        adapter.record_statement(sql)
     return execute(sql, params, many, context)
 
 
@@ -281,6 +285,11 @@ class DatabaseAdapter(Adapter):
         if (blocks := self._list_watched_blocks()) and self.poll_writes():
             self.writers.update(dict.fromkeys(blocks))
 
+    def record_statement(self, sql: object) -> None:
+        """Counts a statement as a write unless it looks like a read. A poll misses catalog changes and NOTIFY."""
+        if (blocks := self._list_watched_blocks()) and not _READ_OR_SAVEPOINT.match(str(sql)):
+            self.writers.update(dict.fromkeys(blocks))
+
     def _skip_earlier_writes(self) -> None:
         if self._list_watched_blocks():
             self.poll_writes()
@@ -305,6 +314,9 @@ class DatabaseAdapter(Adapter):
         for send in self._deferred_savepoints.values():
             send()
         self._skip_earlier_writes()
+
+    async def before_submit(self, branch: Branch) -> None:
+        self.writers.update(dict.fromkeys(self._list_watched_blocks()))
 
     async def before_prepare(self) -> None:
         if self.database.needs_rollback:

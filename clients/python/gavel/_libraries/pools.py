@@ -57,14 +57,20 @@ class _Pool(Source):
     def __init__(self, pool: Any) -> None:
         self._pool = pool
         # A test suite may register the pool with many clients. The last one watches it.
-        current = type(pool), getattr(pool, self.get_method), getattr(pool, self.put_method)
-        base, self._get, self._put = originals = getattr(pool, "_gavel_originals", current)
+        attributes = getattr(pool, "__dict__", {})
+        for name, wrapper in getattr(pool, "_gavel_wrappers", {}).items():
+            if attributes.get(name) is getattr(type(pool), name):
+                attributes[name] = wrapper
+        base = pool.__class__ = getattr(pool, "_gavel_base", type(pool))
+        self._get, self._put = getattr(pool, self.get_method), getattr(pool, self.put_method)
         get = self._get_watched_async if self.asynchronous else self._get_watched
         # asyncpg's pool has slots, so only a subclass can replace its methods.
         methods = {self.get_method: staticmethod(get), self.put_method: staticmethod(self._put_watched)}
-        pool.__class__ = type(base.__name__, (base,), {"__slots__": (), "_gavel_originals": originals, **methods})
         # A wrapper that the program has set on the pool would hide the method of the subclass.
-        for name in methods.keys() & getattr(pool, "__dict__", {}).keys():
+        wrappers = {name: attributes[name] for name in methods.keys() & attributes.keys()}
+        members = {"__slots__": (), "_gavel_base": base, "_gavel_wrappers": wrappers, **methods}
+        pool.__class__ = type(base.__name__, (base,), members)
+        for name in wrappers:
             setattr(pool, name, getattr(type(pool), name))
 
     def get_limit(self) -> PoolLimit | None:

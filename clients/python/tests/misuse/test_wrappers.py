@@ -59,6 +59,8 @@ class TestWrappers(Banks):
                     client.register("bank_a", pool)
                 with self.assertRaises(gavel.Refused), client.transaction("bank_a"), pool.connection(60) as connection:
                     connection.execute(self.debit)
+            gavel.Client().register("bank_a", pool)
+            pool.putconn(pool.getconn())  # The mock has ended.
         getconn.assert_called_once_with(timeout=60)
 
     def test_branch_has_the_modes_of_its_connection(self) -> None:

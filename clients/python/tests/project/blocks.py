@@ -91,6 +91,7 @@ class Blocks(SimpleTestCase):
             "CREATE OR REPLACE FUNCTION f() RETURNS void LANGUAGE sql AS 'INSERT INTO project_invoice DEFAULT VALUES'"
         )
         writes = {"select": methodcaller("execute", "SELECT f()"), "callproc": methodcaller("callproc", "f")}
+        writes["catalog"] = methodcaller("execute", "CREATE OR REPLACE FUNCTION g() RETURNS int RETURN 1")
         for name, undone, has_written in itertools.product([*writes, "copy"], ["default", "billing"], [False, True]):
             with self.subTest(name, undone=undone, has_written=has_written):
                 with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic():

@@ -14,9 +14,10 @@ export function patchMethod<K extends string, O extends Record<K, Method>>(
   wrapper: (proceed: (...first: unknown[]) => ReturnType<O[K]>, args: Parameters<O[K]>, self: O) => unknown,
 ): boolean {
   const names = patchedNames.get(owner) ?? new Set();
-  if (names.has(name)) return false;
   const parent = Object.getPrototypeOf(owner) as O | null;
   const isInherited = parent?.[name] === owner[name];
+  // The end of a test's mock can remove the patch.
+  if (names.has(name) && !isInherited) return false;
   owner[name] = new Proxy(owner[name], {
     apply(original, self: O | undefined, args: Parameters<O[K]>) {
       // A tracer may have patched the class since.

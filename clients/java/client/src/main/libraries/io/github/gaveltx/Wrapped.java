@@ -71,7 +71,13 @@ record Wrapped(Connection outer, Class<? extends Connection> driverType, Connect
   /** Ends the session. Some pools reject or ignore abort. */
   void abortSession() throws SQLException {
     if (!outer.isClosed()) {
-      driver.abort(Runnable::run);
+      Connection current = driver;
+      try {
+        current = findDriver();
+      } catch (SQLException e) {
+        Background.LOG.log(System.Logger.Level.DEBUG, "a wrapper cannot unwrap", e);
+      }
+      current.abort(Runnable::run);
     }
   }
 
