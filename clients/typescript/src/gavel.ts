@@ -314,7 +314,7 @@ export class Gavel {
         "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
       );
     }
-    if (outer.constructor !== Ambient) {
+    if (!(outer instanceof Ambient)) {
       // A dependency may bring its own copy of this package, and cannot be given the outer client.
       if (!this.#hasWarnedOfCopy) {
         emitWarning("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
