@@ -8,11 +8,13 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import test from "node:test";
 import { inspect, promisify } from "node:util";
+import { runInNewContext } from "node:vm";
 
 import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
+import { emitWarning } from "../dist/base/errors.js";
 import { Coordinators } from "../dist/transport/coordinators.js";
 import { SecurePool } from "../dist/transport/credentials.js";
 import { FailureReporter } from "../dist/transport/failures.js";
@@ -49,6 +51,17 @@ test("a closed client keeps no connection of KeepAlive", { timeout: 60_000 }, as
   coordinators.close();
   response.end("{}");
   await closed;
+});
+
+test("a warning works with the Error class of a sandbox", async () => {
+  const [warned, original] = [once(process, "warning"), Error];
+  globalThis.Error = runInNewContext("Error");
+  try {
+    emitWarning("what", "why");
+  } finally {
+    globalThis.Error = original;
+  }
+  assert.equal(String((await warned)[0]), "GavelWarning: what: why");
 });
 
 test("a repetition in a group has no id", async (t) => {

@@ -177,7 +177,13 @@ export function describeError(error: unknown): string {
 
 /** Reports an error that no call can throw, as a warning of the process. */
 export function emitWarning(what: string, cause: unknown): void {
-  process.emitWarning(Object.assign(new Error(`${what}: ${describeError(cause)}`, { cause }), { name: "GavelWarning" }));
+  const message = `${what}: ${describeError(cause)}`;
+  try {
+    process.emitWarning(Object.assign(new Error(message, { cause }), { name: "GavelWarning" }));
+  } catch {
+    // Node rejects an Error of another realm, such as Jest's sandbox.
+    process.emitWarning(message, "GavelWarning");
+  }
 }
 
 // Why a coordinator rolls back although the work may succeed a moment later.
