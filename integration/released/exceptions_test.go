@@ -27,6 +27,8 @@ func exceptions() []exception {
 			"generated clients of gRPC grow with their service, and only generated code has them"},
 		{"d496415c", "api.txt", "./proto/gavel/v1.*ServiceClient.*: added", "as for 1bcc9ae"},
 		{"bc893add", "api.txt", "./proto/gavel/v1.*ServiceClient.*: added", "as for 1bcc9ae"},
+		{"164c6105", "api.txt", "./proto/gavel/v1.TransactionServiceClient.KeepAlive: added",
+			"as for 1bcc9ae"},
 		{"d496415c", "api.txt", "./participant/postgres/pgbranch.SightSQL: value changed",
 			"the query has the same columns, and also works at a server without WAL positions"},
 		{"1bcc9ae", "api.txt", "./txn/mutant.*: value changed",
