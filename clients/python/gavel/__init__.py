@@ -22,7 +22,18 @@ from typing import TYPE_CHECKING, TypeVar
 from ._client import Client, default_client
 from ._core.lock import Lock
 from ._core.transaction import AsyncTransaction, Transaction
-from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, LockHeld, LockLost, Refused, retryable
+from ._errors import (
+    Aborted,
+    AlreadyCommitted,
+    Committed,
+    Error,
+    Heuristic,
+    InDoubt,
+    LockHeld,
+    LockLost,
+    Refused,
+    retryable,
+)
 from ._execute import Executed, Result, Statement, Value
 from ._postgres.barrier import GlobalIsolation
 from ._postgres.statements import Isolation
@@ -30,9 +41,10 @@ from ._scope import detached
 from ._transport.credentials import TLS
 
 __all__ = [
-    "TLS", "Aborted", "AsyncTransaction", "Client", "Committed", "Error", "Executed", "GlobalIsolation", "Heuristic",
-    "InDoubt", "Isolation", "Lock", "LockHeld", "LockLost", "Refused", "Result", "Statement", "Transaction", "Value",
-    "detached", "execute", "lock", "retryable", "run", "run_async", "transaction", "wait",
+    "TLS", "Aborted", "AlreadyCommitted", "AsyncTransaction", "Client", "Committed", "Error", "Executed",
+    "GlobalIsolation", "Heuristic", "InDoubt", "Isolation", "Lock", "LockHeld", "LockLost", "Refused", "Result",
+    "Statement", "Transaction", "Value", "detached", "execute", "lock", "retryable", "run", "run_async", "transaction",
+    "wait",
 ]  # fmt: skip
 
 T = TypeVar("T")
@@ -53,11 +65,14 @@ def transaction(
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
     separate: bool = False,
+    idempotency_key: str | None = None,
+    idempotency_body: bytes | str = b"",
 ) -> Transaction:
     """Is `Client.transaction` of a client with the settings of the environment: GAVEL_URL, GAVEL_TLS, GAVEL_TOKEN."""
     return default_client().transaction(
         *resources, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, separate=separate,
+        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 
 
@@ -70,11 +85,14 @@ def run(
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
     separate: bool = False,
+    idempotency_key: str | None = None,
+    idempotency_body: bytes | str = b"",
 ) -> T:
     """Is `Client.run` of that client."""
     return default_client().run(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, separate=separate,
+        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 
 
@@ -87,11 +105,14 @@ async def run_async(
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
     separate: bool = False,
+    idempotency_key: str | None = None,
+    idempotency_body: bytes | str = b"",
 ) -> T:
     """Is `Client.run_async` of that client."""
     return await default_client().run_async(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, separate=separate,
+        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 
 

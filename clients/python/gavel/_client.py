@@ -26,6 +26,7 @@ from ._scope import current_scope
 from ._tasks import run_blocking
 from ._transport.coordinators import Coordinators
 from ._transport.credentials import TLS
+from ._transport.idempotency import create_key
 from ._transport.prefetch import BeginRequest
 from ._transport.service import TransactionService
 
@@ -117,6 +118,8 @@ class Client:
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
         separate: bool = False,
+        idempotency_key: str | None = None,
+        idempotency_body: bytes | str = b"",
     ) -> Transaction:
         """Returns a transaction over the databases that the coordinator knows by these names, for a `with` or
         `async with` block.
@@ -130,13 +133,19 @@ class Client:
 
         After `register`, a block within another one joins that transaction, unless it is `separate`. The outermost
         block's timeout, label and retries apply. An error that leaves the inner block makes the transaction fail.
+
+        With an `idempotency_key` of at most 255 bytes, the transaction commits at most once while the coordinator
+        retains outcomes, 24 hours by default. If the key has committed, the block does not run, and entering it raises
+        AlreadyCommitted. `idempotency_body` identifies the request: the same key with another body is Refused. The
+        coordinator always decides such a transaction. An inner block can only repeat the outermost block's key.
         """
         if global_isolation is None and self._joins_outer(separate):
             global_isolation = "none"  # The outermost block may have turned the client's default off.
         options = Options(
             isolation, self._needs_barriers(global_isolation), self._plain_commit, self._registry, separate
         )
-        return Transaction(self._service, BeginRequest(resources, timeout, label), options)
+        request = BeginRequest(resources, timeout, label, create_key(idempotency_key, idempotency_body))
+        return Transaction(self._service, request, options)
 
     def run(
         self,
@@ -148,12 +157,15 @@ class Client:
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
         separate: bool = False,
+        idempotency_key: str | None = None,
+        idempotency_body: bytes | str = b"",
     ) -> T:
         """Calls `work` within a transaction, and returns its result when that is committed.
 
         After an error for which `gavel.retryable` is true it pauses, and calls `work` again in a new transaction, up to
         `retries` times. The timeout is that of each attempt. The other options are those of `transaction`. With
-        retries, `join` refuses a connection or session that has uncommitted changes.
+        retries, `join` refuses a connection or session that has uncommitted changes. Results are not stored, so a
+        committed idempotency key raises AlreadyCommitted here too.
         """
         self._registry.policy.check_work(work)
         retries = 0 if self._joins_outer(separate) else retries
@@ -161,7 +173,7 @@ class Client:
         def attempt() -> T:
             with self.transaction(
                 *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
-                separate=separate,
+                separate=separate, idempotency_key=idempotency_key, idempotency_body=idempotency_body,
             ) as tx:  # fmt: skip
                 with tx._require_blocking().attempt(has_retries=retries > 0):
                     result = work(tx)
@@ -182,6 +194,8 @@ class Client:
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
         separate: bool = False,
+        idempotency_key: str | None = None,
+        idempotency_body: bytes | str = b"",
     ) -> T:
         """Is `run` for a coroutine function."""
         retries = 0 if self._joins_outer(separate) else retries
@@ -189,7 +203,7 @@ class Client:
         async def attempt() -> T:
             async with self.transaction(
                 *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
-                separate=separate,
+                separate=separate, idempotency_key=idempotency_key, idempotency_body=idempotency_body,
             ) as tx:  # fmt: skip
                 with tx._committer.attempt(has_retries=retries > 0):
                     return await work(tx)

@@ -52,6 +52,7 @@ class InDoubt(Error):
     """The outcome is not known yet: the transaction may have committed, or may still commit.
 
     Do not repeat the work. Call `Client.wait` with the id or, if `key` is set, repeat `Client.execute` with that key.
+    A block with an idempotency key can be repeated with that key.
     After a plain commit there is neither an id nor a key: run `wait_sql`, and then check the data.
     """
 
@@ -84,6 +85,16 @@ class Committed(Error):
     With the reason HOOK_FAILED, `__cause__` is the error of a hook. OUTER_BLOCK_ROLLED_BACK means that a library's
     block around the transaction has tried to undo it.
     """
+
+
+class AlreadyCommitted(Committed):
+    """An earlier transaction with this idempotency key is committed, so the work has not run again.
+
+    `id` names the earlier transaction.
+    """
+
+    def __init__(self, message: str, *, id: str | None = None) -> None:
+        super().__init__(message, id=id, reason="ALREADY_COMMITTED")
 
 
 class LockHeld(Refused):

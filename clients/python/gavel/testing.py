@@ -72,15 +72,17 @@ def local_commits(client: Client) -> Iterator[None]:
 
     A transaction checks the deferred constraints of all its databases, and then commits them one by one, which is not
     atomic. Within a transaction of the test, it is a savepoint. Named locks only exclude users of the same client.
+    Committed idempotency keys are kept until the block ends.
     """
     if "pytest" not in sys.modules and "unittest" not in sys.modules:
         raise RuntimeError("the test mode does not commit atomically, so it only runs under pytest or unittest")
     registry = client._registry
-    before, registry.is_test_mode = registry.is_test_mode, True
+    before = registry.is_test_mode, registry.local_keys
+    registry.is_test_mode, registry.local_keys = True, dict(registry.local_keys)
     try:
         yield
     finally:
-        registry.is_test_mode = before
+        registry.is_test_mode, registry.local_keys = before
 
 
 @contextlib.contextmanager

@@ -63,7 +63,7 @@ class Committer:
         self.is_released = False
         self.pending: tuple[str, ...] = ()
         self._service = service
-        self._request = request
+        self.request = request
         self.options = options
         self.pool_user = PoolUser(options.registry.get_pool_gate())
         self._begun_at = time.monotonic()
@@ -83,11 +83,14 @@ class Committer:
         self._next_request: BeginRequest | None = None
 
     async def begin(self) -> None:
-        scope, request = self.scope, self._request
+        scope, request = self.scope, self.request
         # The coordinator interprets a timeout that is not positive.
+        needs_coordinator = len(request.resources) > 1 or scope.locks or request.key or not request.timeout > 0
         if scope.is_test_mode:
+            if request.key:
+                request.key.check_unused(self.options.registry.local_keys)
             scope.deadline = self._begun_at + (request.timeout if request.timeout > 0 else MAX_TIMEOUT)
-        elif self.options.plain_commit and len(request.resources) <= 1 and not scope.locks and request.timeout > 0:
+        elif self.options.plain_commit and not needs_coordinator:
             scope.deadline = self._begun_at + min(request.timeout, MAX_TIMEOUT)
         else:
             await self._begin_at_coordinator(request)
@@ -105,7 +108,7 @@ class Committer:
             response, start = prefetched.response, prefetched.sent_at
             scope.deadline = min(scope.deadline, time.monotonic() + request.timeout)
         else:
-            response = await scope.call(self._service.begin, request, bool(self._statements))
+            response = await scope.call(self._service.begin, request, bool(self._statements), list(self._joined))
             start = time.monotonic()
         timeout = parse_seconds(response["timeout"]) if "timeout" in response else request.timeout
         scope.deadline = min(scope.deadline, start + timeout)
@@ -114,7 +117,7 @@ class Committer:
 
     async def _promote_transaction(self, *more: str) -> None:
         """Begins a running transaction at the coordinator."""
-        request, elapsed = self._request, time.monotonic() - self._begun_at
+        request, elapsed = self.request, time.monotonic() - self._begun_at
         resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
@@ -364,6 +367,8 @@ class Committer:
                     f"the test mode has committed {branches[0].resource}, but {branch.resource} has rolled back",
                     reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_MIXED",
                 ) from error  # fmt: skip
+        if key := self.request.key:
+            self.options.registry.local_keys[key.name] = key
 
     async def _commit_branch(self, branch: Branch) -> None:
         try:
@@ -564,7 +569,8 @@ class Committer:
             await self._call_enlist({"resources": writing, "preparing": True})
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:
-        has_work = bool(self._statements) or self.has_calls
+        others = {*self._joined, *self._manual}.difference(request["resources"])
+        has_work = bool(others) or self.has_calls or "preparing" in request
         self._record_branches(await self.scope.call(self._service.enlist, self.scope.id, request, has_work))
 
     def _record_branches(self, response: dict[str, Any]) -> None:

@@ -15,6 +15,7 @@ from typing import Any
 from .._errors import Refused
 from .._policy import Policy
 from .._scope import Scope, current_scope
+from .._transport.idempotency import IdempotencyKey
 from .adapter import Adapter
 from .pool_gate import PoolGate, PoolLimit
 
@@ -99,6 +100,8 @@ class Registry:
     pool_gates: dict[int, PoolGate] = field(default_factory=dict)
     #: The named locks of the test mode.
     local_locks: dict[str, threading.Lock] = field(default_factory=dict)
+    #: The committed idempotency keys of the test mode.
+    local_keys: dict[str, IdempotencyKey] = field(default_factory=dict)
 
     def get_pool_gate(self) -> PoolGate:
         return self.pool_gates.get(os.getpid()) or self.pool_gates.setdefault(os.getpid(), PoolGate())

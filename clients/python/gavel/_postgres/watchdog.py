@@ -54,7 +54,7 @@ class _Wait:
             )
         except CallError as failure:
             log.debug("no answer about a deadlock of %s: %s", scope.id, failure)
-            if failure.metadata.get("outage") == "true" and guard.running_statement() == self.statement:
+            if failure.is_outage and guard.running_statement() == self.statement:
                 self._is_database_silent = scope.has_outage = True
                 why = failure.metadata.get("message", str(failure))
                 scope.fail(why, resource=guard.resource, reason=failure.reason, retryable=True)

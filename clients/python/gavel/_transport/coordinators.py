@@ -6,7 +6,7 @@ import json
 import random
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .credentials import TLS, TokenSource
@@ -59,11 +59,13 @@ class Coordinators:
         cancellation: Cancellation | None = None,
         headers: str = "",
         first_headers: str = "",
+        unused: Collection[str] = (),
     ) -> dict[str, Any]:
         """Calls a method until it has a definite response or the time is over. Raises the last attempt's CallError.
 
         The error's `is_uncertain` covers all attempts. With `once`, a refusal does not settle what an earlier attempt
-        has done. Headers are whole lines, and only the first attempt sends `first_headers`.
+        has done. Headers are whole lines, and only the first attempt sends `first_headers`. The call does not wait
+        for the end of an outage at an `unused` resource.
         """
         path, body = _get_path(method), json.dumps(request)
         begun, pause, is_uncertain, late_attempts = time.monotonic(), _PAUSE, False, 0
@@ -79,19 +81,19 @@ class Coordinators:
                 timeout = min(timeouts.attempt, max(timeouts.deadline - time.monotonic(), _PAUSE))
                 status, content = endpoint.post(path, lines, body, timeout, cancellation, attempt=attempt)
                 response = decode_response(method, status, content, endpoint.url, id)
-                new = response if method == "BeginTransaction" else response.get("next")
+                new = response if method == "BeginTransaction" and "existing" not in response else response.get("next")
                 self._keep_alive.record_success(endpoint if attempt.is_tracked else None, authorization, ended_id, new)
                 return response
             except CallError as failure:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
                 is_refused = failure.is_final and not (once and is_uncertain)
                 is_refused |= method == "AwaitCommits" and failure.reason in LAG_REASONS
-                is_outage = failure.metadata.get("outage") == "true"
-                is_refused |= is_outage and HAS_WORK in headers  # A retry would keep the rows locked.
+                is_refused |= failure.is_outage_of(unused)
+                is_refused |= failure.is_outage and HAS_WORK in headers  # A retry would keep the rows locked.
                 if failure.is_outcome or is_refused or (cancellation and cancellation.is_cancelled()):
                     raise
                 # Even if this call has no time left, the next call must not wait for the same silent coordinator.
-                if not is_outage:
+                if not failure.is_outage:
                     self._fail_over(failovers)
                 if time.monotonic() + pause > begun + (timeouts.total if is_uncertain else timeouts.start):
                     late_attempts += 1

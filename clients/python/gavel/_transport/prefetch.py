@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
 from .coordinators import Coordinators, Timeouts
+from .idempotency import IdempotencyKey
 from .responses import CallError, seconds
 
 #: How long a prefetched transaction can be used, in seconds.
@@ -27,9 +28,11 @@ class BeginRequest(NamedTuple):
     resources: tuple[str, ...]
     timeout: float
     label: str
+    key: IdempotencyKey | None = None
 
     def encode(self) -> dict[str, Any]:
-        return {"resources": self.resources, "timeout": seconds(self.timeout), "label": self.label}
+        key = {"idempotencyKey": self.key.name, "body": self.key.body_hash} if self.key else {}
+        return {"resources": self.resources, "timeout": seconds(self.timeout), "label": self.label, **key}
 
 
 class Prefetched(NamedTuple):
@@ -68,6 +71,8 @@ class PrefetchCache:
 
     def record_begin(self, request: BeginRequest) -> bool:
         """Reports whether an equal request came within the TTL. A script with one transaction prefetches nothing."""
+        if request.key:
+            return False
         now, last = time.monotonic(), self._last_begun.get(request)
         if last is None and len(self._last_begun) >= _MAX_RECENT_REQUESTS:
             self._last_begun.clear()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 # Codes of refusals that a retry does not change. The call has had no effect.
@@ -36,6 +36,11 @@ class CallError(Exception):
         self.is_final = code in _FINAL_CODES and self.reason != "FENCED"
         #: The call may have had an effect.
         self.is_uncertain = not unsent and (self.reason in _UNCERTAIN_REASONS if self.reason else not self.is_final)
+        #: The coordinator has lost a database.
+        self.is_outage = self.metadata.get("outage") == "true"
+
+    def is_outage_of(self, resources: Collection[str]) -> bool:
+        return self.is_outage and self.metadata.get("resource") in resources
 
 
 def seconds(duration: float) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextvars import copy_context
 from typing import Any, NoReturn
 
@@ -28,6 +28,8 @@ _ROLLBACK_TIMEOUTS = Timeouts(2, 2, 2)
 # The same for a rollback with evidence, whose response may report a heuristic outcome.
 _EVIDENCE_TIMEOUTS = Timeouts(10, 2, 10)
 
+_EARLIER_CALL = "; an earlier call with this key may have committed"
+
 
 class TransactionService:
     """All methods block. Threads may share the object."""
@@ -40,12 +42,36 @@ class TransactionService:
         self._patience = patience
         self._last_commit_duration = 0.0
 
-    def begin(self, request: BeginRequest, has_work: bool) -> dict[str, Any]:
-        """A stopping coordinator still admits a transaction with work, because others may wait for its rows."""
+    def begin(self, request: BeginRequest, has_work: bool, used: Collection[str]) -> dict[str, Any]:
+        """A stopping coordinator still admits a transaction with work, because others may wait for its rows.
+
+        A resource with an outage is left out unless it is `used`, so only a later join of that resource is refused.
+        """
         # A silent coordinator must leave time for the others.
         count = len(self.coordinators.endpoints)
         attempt = max(self.connect_timeout / count, _MIN_BEGIN_TIMEOUT) if count > 1 else self.connect_timeout + _MARGIN
-        return self._call_with_retries("BeginTransaction", request.encode(), attempt, HAS_WORK if has_work else "")
+        timeouts, headers = Timeouts(attempt, self.connect_timeout, self.connect_timeout), HAS_WORK if has_work else ""
+        unused = set(request.resources).difference(used)
+        try:
+            begun = self.coordinators.call(
+                "BeginTransaction", request.encode(), timeouts, headers=headers, unused=unused
+            )
+        except CallError as failure:
+            if failure.is_outage_of(unused):
+                resources = tuple(name for name in request.resources if not failure.is_outage_of([name]))
+                return self.begin(request._replace(resources=resources), has_work, used)
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            raise _create_refused(failure, _EARLIER_CALL if request.key else "") from failure.__cause__
+        if request.key and "existing" in begun:
+            self._await_existing(begun["transactionId"], begun["existing"])
+            raise request.key.describe_repeat(begun["transactionId"])
+        return begun
+
+    def _await_existing(self, id: str, existing: Mapping[str, Any]) -> None:
+        """Raises unless the earlier transaction of a key is committed. The program may read its changes next."""
+        if existing.get("outcome") != "OUTCOME_COMMITTED" or existing.get("state") == "TRANSACTION_STATE_COMMITTING":
+            self.wait(id, _APPLY_WAIT, until_applied=True)
 
     def enlist(self, id: str, request: Mapping[str, Any], has_work: bool) -> dict[str, Any]:
         headers = HAS_WORK if has_work else ""
@@ -131,8 +157,7 @@ class TransactionService:
                     f"key={key!r}",
                     key=key, reason=failure.reason,
                 ) from failure.__cause__  # fmt: skip
-            earlier = "; an earlier call with this key may have committed" if given else ""
-            raise _create_refused(failure, earlier) from failure.__cause__
+            raise _create_refused(failure, _EARLIER_CALL if given else "") from failure.__cause__
 
     def wait(self, id: str, patience: float | None, *, until_applied: bool = False) -> None:
         """`until_applied` also waits, while the patience lasts, until all databases have applied a commit."""
