@@ -17,8 +17,8 @@ type FailingBranch interface {
 	Branch
 	// Failure reviews a branch that is about to be rolled back, without sending anything. The
 	// finding is FoundFailed if the branch could not have committed. Err wraps the errors of the
-	// last failed statement, even if the branch could have continued. Review or Finish is called
-	// next.
+	// last failed statement, even if the branch could have continued. SQLState has that statement's
+	// code, unless the application has continued. Review or Finish is called next.
 	Failure() Review
 }
 
@@ -60,9 +60,9 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 		e.Resource, review = findFailedBranch(entries, e.Err, callErr != nil)
 	}
 	e.SQLState = cmp.Or(e.SQLState, review.SQLState)
-	if _, ok := errors.AsType[isolationError](failure); ok && e.SQLState == "" {
-		// A barrier failed, but the function returned a different error.
-		e.SQLState, e.Resource = txn.SerializationFailure, resourceOfError(failure)
+	if code := sqlState(failure); e.SQLState == "" && isConflictState(code) {
+		// A barrier or the wait for a pool failed, but the function returned a different error.
+		e.SQLState, e.Resource = code, cmp.Or(resourceOfError(failure), e.Resource)
 	}
 	if callErr != nil {
 		// The function may have returned the RPC error, which lacks the SQLSTATE.
@@ -94,10 +94,12 @@ func (e *AbortedError) mergeRemoteReason(c *CallError) {
 }
 
 // findFailedBranch finds the branch whose statement failed with err. It falls back to any failed
-// branch. If callFailed is true, a branch that blocked the called process also counts.
+// branch. If callFailed is true, a branch that blocked the called process also counts. The last
+// choice is a conflict after which the function has only rolled back to a savepoint, as ORMs do.
 func findFailedBranch(
 	entries []*branchEntry, err error, callFailed bool,
 ) (resource string, review Review) {
+	hasFailed := false
 	for _, e := range entries {
 		b, ok := e.branch.(FailingBranch)
 		if !ok {
@@ -107,7 +109,11 @@ func findFailedBranch(
 		if hasCommonCause(err, r.Err) {
 			return e.resource, r
 		}
-		if resource == "" && (r.Finding == FoundFailed || callFailed && r.Entangled) {
+		if hasFailed {
+			continue
+		}
+		hasFailed = r.Finding == FoundFailed || callFailed && r.Entangled
+		if hasFailed || !callFailed && isConflictState(r.SQLState) {
 			resource, review = e.resource, r
 		}
 	}

@@ -172,11 +172,11 @@ func IDOf(err error) txn.ID {
 	return txn.ID{}
 }
 
-// isRetryableState reports whether a SQLSTATE is transient: a serialization failure, a deadlock or
-// a lock timeout.
-func isRetryableState(code string) bool {
-	return code == "40001" || code == "40P01" || code == "55P03"
-}
+// isConflictState reports whether a SQLSTATE is a serialization failure or a deadlock.
+func isConflictState(code string) bool { return code == "40001" || code == "40P01" }
+
+// isRetryableState reports whether a SQLSTATE is transient: a conflict or a lock timeout.
+func isRetryableState(code string) bool { return isConflictState(code) || code == "55P03" }
 
 // isRetryable reports whether work that failed with this SQLSTATE and error may succeed later.
 func isRetryable(code string, err error) bool {

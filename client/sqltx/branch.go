@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
@@ -23,6 +24,12 @@ type branch struct {
 	db      *DB
 	conn    *sql.Conn
 	session session
+	// turn holds a value while a statement runs. It also guards savepoints.
+	turn chan struct{}
+	// isShared is true once calls or Txs have overlapped. A Tx may then contain unrelated work.
+	isShared atomic.Bool
+	// lastRows belong to the latest query through [Open].
+	lastRows atomic.Pointer[rows]
 	// queryCancels cancel the query contexts, which closes their rows. queryContexts caches those
 	// contexts by parent.
 	queryCancels  []context.CancelFunc
@@ -56,7 +63,7 @@ func (db *DB) openBranch(
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)
 	}
-	b := &branch{db: db, beginOpts: opts}
+	b := &branch{db: db, beginOpts: opts, turn: make(chan struct{}, 1)}
 	b.conn, err = branches.Take(ctx, branches.Pool[*sql.Conn]{Key: db.pool, Resource: db.resource,
 		Get: db.pool.Conn, Load: db.poolUsage, Setting: "SetMaxOpenConns"})
 	if err != nil {
@@ -100,6 +107,12 @@ const rowsReadTimeout = time.Second
 // runStatement calls send while it holds the connection. send may run application code, such as a
 // driver.Valuer.
 func (b *branch) runStatement(
+	ctx context.Context, text string, rows bool, send func() error,
+) error {
+	return b.runInTurn(ctx, func() error { return b.sendStatement(ctx, text, rows, send) })
+}
+
+func (b *branch) sendStatement(
 	ctx context.Context, text string, rows bool, send func() error,
 ) (err error) {
 	if err := b.Barrier.Await(ctx); err != nil {
@@ -236,6 +249,34 @@ var (
 	_ client.OwnedBranch    = (*branch)(nil)
 	_ client.IsolatedBranch = (*branch)(nil)
 )
+
+// Review implements client.Branch.
+func (b *branch) Review(ctx context.Context) client.Review {
+	b.drainRows(ctx)
+	return b.Branch.Review(ctx)
+}
+
+// Finish implements client.Branch.
+func (b *branch) Finish(ctx context.Context, commit bool) client.Ending {
+	if commit {
+		b.drainRows(ctx)
+	}
+	return b.Branch.Finish(ctx, commit)
+}
+
+// drainRows completes the statement of rows that were left open, as the Commit of a sql.Tx does.
+// The rows of a [DB] are not drained, because a later reader would miss rows without an error.
+func (b *branch) drainRows(ctx context.Context) {
+	r := b.lastRows.Swap(nil)
+	if r == nil {
+		return
+	}
+	defer context.AfterFunc(ctx, b.session.Cut)()
+	r.isDrained.Store(true)
+	if err := r.Rows.Close(); err != nil {
+		b.Fail(err)
+	}
+}
 
 // Prepare implements client.Branch.
 func (b *branch) Prepare(ctx context.Context, name txn.Name) client.Ending {

@@ -28,7 +28,7 @@ const (
 )
 
 // DB is one database that takes part in transactions, with the application's *sql.DB. It is safe
-// for concurrent use, except that a transaction can run only one statement at a time per database.
+// for concurrent use. The statements of one transaction run one at a time per database.
 type DB struct {
 	resource     string
 	pool         *sql.DB
@@ -93,9 +93,9 @@ func (db *DB) Resource() string { return db.resource }
 
 // Errors of statements within a transaction.
 var (
-	// ErrBusy is returned when a transaction is asked to do two things at once at one database:
-	// while rows are open, or from two goroutines. The second statement was not sent, and the
-	// transaction rolls back.
+	// ErrBusy is returned for a statement while the transaction has open rows at the database, or
+	// if its context ends while another goroutine's statement runs. The statement was not sent, and
+	// the transaction rolls back.
 	ErrBusy = branches.ErrBusy
 	// ErrControl is returned for SQL that would begin, end or prepare a transaction. It was not
 	// sent.

@@ -27,8 +27,12 @@ import (
 //	                           transaction rolls back. An isolation level and ReadOnly are
 //	                           refused, unless InTx has the same options
 //	PrepareContext             sends nothing. The statement can be used in all transactions
-//	errors, open rows          have the same effect as with a [DB], unless they happen
+//	errors                     have the same effect as with a [DB], unless they happen
 //	                           within a Tx that is rolled back
+//	open rows                  block other statements, as with a DB. If the function returns nil,
+//	                           their statement runs to its end before the commit
+//	goroutines                 share all savepoints. Once their calls have overlapped, the
+//	                           Rollback of a Tx makes the whole transaction roll back
 //
 // If the context has no transaction, a call returns client.ErrNoTransaction, or autocommits if db
 // has the option [AllowAutocommit]. This includes methods that take no context, such as Exec. Their
@@ -148,7 +152,7 @@ func (c *conn) QueryContext(
 	if err != nil {
 		return nil, translateError(target, err)
 	}
-	return newRows(r, func(err error) error { return translateError(target, err) })
+	return newRows(r, target)
 }
 
 // toQueryArgs converts driver arguments back to the form that the application passed.

@@ -222,11 +222,9 @@ func txCases() []txCase {
 		{"the outer one committed first", func(ctx context.Context, o *opened) {
 			outer, inner := o.begin(ctx), o.begin(ctx)
 			o.plus(ctx, inner, 1)
-			if err := outer.Commit(); err == nil {
-				o.t.Error("the outer Tx was committed before the inner one")
-			}
+			o.ok(outer.Commit())
 			_ = inner.Rollback()
-		}, -1, "neither committed nor rolled back"},
+		}, -1, "one Tx at a time"},
 		{"the outer one rolled back first", func(ctx context.Context, o *opened) {
 			outer, inner := o.begin(ctx), o.begin(ctx)
 			o.plus(ctx, inner, 10)

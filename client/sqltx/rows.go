@@ -6,12 +6,18 @@ import (
 	"database/sql/driver"
 	"io"
 	"reflect"
+	"sync/atomic"
+
+	"github.com/gavel-tx/gavel/client"
 )
 
 // rows adapts the underlying pool's *sql.Rows to driver.Rows for [Open].
 type rows struct {
 	*sql.Rows
-	translate func(error) error
+	// target has run the query.
+	target runner
+	// isDrained is true if the commit has discarded the remaining rows.
+	isDrained atomic.Bool
 	// columns and types describe the current result set, and values holds its current row.
 	columns  []string
 	types    []*sql.ColumnType
@@ -32,13 +38,26 @@ var (
 	_ driver.RowsColumnTypeScanType         = (*rows)(nil)
 )
 
-func newRows(inner *sql.Rows, translate func(error) error) (driver.Rows, error) {
-	r := &rows{Rows: inner, translate: translate}
+func newRows(inner *sql.Rows, target runner) (driver.Rows, error) {
+	r := &rows{Rows: inner, target: target}
 	if err := r.loadColumns(); err != nil {
 		_ = inner.Close()
-		return nil, translate(err)
+		return nil, r.translate(err)
+	}
+	if b, ok := target.(*branch); ok {
+		b.lastRows.Store(r)
 	}
 	return r, nil
+}
+
+func (r *rows) translate(err error) error { return translateError(r.target, err) }
+
+// Err returns the error that has ended the rows early.
+func (r *rows) Err() error {
+	if r.isDrained.Load() {
+		return client.ErrFinished
+	}
+	return r.Rows.Err()
 }
 
 // loadColumns reads the column metadata of the current result set.
@@ -58,7 +77,12 @@ func (r *rows) loadColumns() (err error) {
 func (r *rows) Columns() []string { return r.columns }
 
 // Close implements driver.Rows.
-func (r *rows) Close() error { return r.translate(cmp.Or(r.peekErr, r.Rows.Close())) }
+func (r *rows) Close() error {
+	if b, ok := r.target.(*branch); ok {
+		defer b.lastRows.CompareAndSwap(r, nil)
+	}
+	return r.translate(cmp.Or(r.peekErr, r.Rows.Close()))
+}
 
 // Next implements driver.Rows. The values are copies: a cancelled context may close the underlying
 // rows while the application reads them.
@@ -67,7 +91,7 @@ func (r *rows) Next(dest []driver.Value) error {
 		return io.EOF
 	}
 	if !r.Rows.Next() {
-		if err := r.Rows.Err(); err != nil {
+		if err := r.Err(); err != nil {
 			return r.translate(err)
 		}
 		return io.EOF
@@ -86,7 +110,7 @@ func (r *rows) Next(dest []driver.Value) error {
 func (r *rows) HasNextResultSet() bool {
 	if !r.peeked {
 		hasNext := r.Rows.NextResultSet()
-		r.peekErr = r.Rows.Err()
+		r.peekErr = r.Err()
 		r.peeked = hasNext || r.peekErr != nil
 	}
 	return r.peeked

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -58,6 +59,9 @@ type Branch struct {
 		failure *failure
 		// lastErr is the last statement error. SQLSTATE 25P02 does not replace an earlier error.
 		lastErr error
+		// hasContinued: the application has sent a statement after lastErr, other than the end of a
+		// savepoint.
+		hasContinued bool
 	}
 }
 
@@ -99,9 +103,17 @@ func (b *Branch) Enter(controls func(sql string) string, texts ...string) error 
 			b.failLocked(err)
 			return err
 		}
+		if b.mu.lastErr != nil && !endsSavepoint(sql) {
+			b.mu.hasContinued = true
+		}
 	}
 	b.mu.inUse = true
 	return nil
+}
+
+func endsSavepoint(sql string) bool {
+	first, _ := pgbranch.FirstWord(sql)
+	return first == "ROLLBACK" || first == "RELEASE"
 }
 
 // Resume takes the connection for a call on open rows or batch results.
@@ -179,6 +191,7 @@ func (b *Branch) RecordStatement(err error, wrote bool) {
 	if err != nil && (b.mu.lastErr == nil || sqlState(err) != sqlStateInFailedTx) {
 		b.mu.lastErr = err
 	}
+	b.mu.hasContinued = b.mu.hasContinued && err == nil
 	switch s := b.Session.State(); {
 	case s.Closed, b.mu.failure != nil && b.mu.failure.outsideTx:
 	case s.Transaction == Ended && !s.Busy:
@@ -339,6 +352,9 @@ func (b *Branch) Failure() client.Review {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	r.Err = errors.Join(b.mu.lastErr, r.Err)
+	if !b.mu.hasContinued {
+		r.SQLState = cmp.Or(r.SQLState, sqlState(b.mu.lastErr))
+	}
 	return b.Session.Advise(r)
 }
 
