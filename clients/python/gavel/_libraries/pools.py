@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 from collections.abc import AsyncIterator
+from contextvars import ContextVar
 from typing import Any
 
 from .._core.pool_gate import PoolLimit
@@ -14,6 +16,9 @@ from .find_driver import find_driver, is_instance, unwrap
 
 # How long a fixture waits for a connection, and how long asyncpg may take to reset one, in seconds.
 _POOL_TIMEOUT = 30.0
+
+# A transaction or fixture is taking its connection.
+_is_own_call = ContextVar("gavel_own_pool_call", default=False)
 
 
 def find_source(target: Any, bind: object) -> Source:
@@ -62,22 +67,43 @@ class _Pool(Source):
             if attributes.get(name) is getattr(type(pool), name):
                 attributes[name] = wrapper
         base = pool.__class__ = getattr(pool, "_gavel_base", type(pool))
-        self._get, self._put = getattr(pool, self.get_method), getattr(pool, self.put_method)
         get = self._get_watched_async if self.asynchronous else self._get_watched
         # asyncpg's pool has slots, so only a subclass can replace its methods.
         methods = {self.get_method: staticmethod(get), self.put_method: staticmethod(self._put_watched)}
         # A wrapper that the program has set on the pool would hide the method of the subclass.
         wrappers = {name: attributes[name] for name in methods.keys() & attributes.keys()}
+        self._base, self._wrappers = base, wrappers
         members = {"__slots__": (), "_gavel_base": base, "_gavel_wrappers": wrappers, **methods}
         pool.__class__ = type(base.__name__, (base,), members)
         for name in wrappers:
             setattr(pool, name, getattr(type(pool), name))
 
+    def _find_original(self, name: str) -> Any:
+        """Looks a method up at each call, because a mock or tracer may replace it on the library's class."""
+        if name in self._wrappers:
+            return self._wrappers[name]
+        method = inspect.getattr_static(self._base, name)
+        return method.__get__(self._pool, self._base) if hasattr(method, "__get__") else method
+
+    def _get(self, *args: Any) -> Any:
+        """Calls the pool as the program would, so a mock on the pool sees the call."""
+        return getattr(self._pool, self.get_method)(*args)
+
+    def _put(self, connection: Any, **options: Any) -> Any:
+        return getattr(self._pool, self.put_method)(connection, **options)
+
     def get_limit(self) -> PoolLimit | None:
         return PoolLimit(self._pool, self._pool.max_size)
 
     async def acquire(self, timeout: float) -> Any:
-        return self.pinned or await self._take_connection(timeout)
+        return self.pinned or await self._take_unwatched(timeout)
+
+    async def _take_unwatched(self, timeout: float) -> Any:
+        token = _is_own_call.set(True)
+        try:
+            return await self._take_connection(timeout)
+        finally:
+            _is_own_call.reset(token)
 
     async def release(self, handle: Any) -> None:
         if handle is not self.pinned:
@@ -86,7 +112,7 @@ class _Pool(Source):
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[Any]:
         async with contextlib.AsyncExitStack() as stack:
-            connection = await self._take_connection(_POOL_TIMEOUT)
+            connection = await self._take_unwatched(_POOL_TIMEOUT)
             stack.push_async_callback(self._return_connection, connection)
             await self._begin_fixture(connection, stack)
             yield connection
@@ -101,13 +127,13 @@ class _Pool(Source):
         stack.enter_context(connection.transaction(force_rollback=True))
 
     def _get_watched(self, *args: Any, **kwargs: Any) -> Any:
-        return self._watch_connection(self._get(*args, **kwargs))
+        return self._watch_connection(self._find_original(self.get_method)(*args, **kwargs))
 
     async def _get_watched_async(self, *args: Any, **kwargs: Any) -> Any:
-        return self._watch_connection(await self._get(*args, **kwargs))
+        return self._watch_connection(await self._find_original(self.get_method)(*args, **kwargs))
 
     def _watch_connection(self, connection: Any) -> Any:
-        if not getattr(connection, "closed", False):  # psycopg2 lends closed connections too.
+        if not (_is_own_call.get() or getattr(connection, "closed", False)):  # psycopg2 lends closed connections too.
             unjoined_checks[find_driver(connection).key] = self.check_unjoined
         return connection
 
@@ -116,7 +142,7 @@ class _Pool(Source):
         connection = asyncpg.resolve_proxy(connection)
         if connection in unjoined_checks:
             del unjoined_checks[connection]
-        return self._put(*args, **kwargs)
+        return self._find_original(self.put_method)(*args, **kwargs)
 
 
 class _AsyncPsycopgPool(_Pool):

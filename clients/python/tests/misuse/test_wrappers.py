@@ -63,6 +63,17 @@ class TestWrappers(Banks):
             pool.putconn(pool.getconn())  # The mock has ended.
         getconn.assert_called_once_with(timeout=60)
 
+    def test_mock_after_the_registration_is_called(self) -> None:
+        with psycopg_pool.ConnectionPool(A, min_size=1) as pool, gavel.Client(plain_commit=True) as client:
+            client.register("bank_a", pool)
+            for target in pool, type(pool), psycopg_pool.ConnectionPool:
+                with self.subTest(target), mock.patch.object(target, "getconn", side_effect=psycopg_pool.PoolTimeout):
+                    self.assertRaises(psycopg_pool.PoolTimeout, pool.getconn)
+                    self.assertRaises(psycopg_pool.PoolTimeout, client.run, lambda tx: tx.join("bank_a"))
+            with mock.patch.object(pool, "putconn", wraps=pool.putconn) as putconn:
+                client.run(lambda tx: tx.join("bank_a").execute(self.debit))
+        self.assertEqual((putconn.call_count, self.changes()), (1, (-30, 0)))
+
     def test_branch_has_the_modes_of_its_connection(self) -> None:
         with psycopg.connect(A) as connection:
             connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
