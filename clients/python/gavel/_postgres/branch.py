@@ -15,7 +15,7 @@ from . import branch_sql as sql
 from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
 from .driver import Driver, PrepareResult, Row, Status
 from .guard import Guard
-from .opening import TOO_LATE, UNGUARDED, Lead, Opening
+from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
 from .quoting import fill
 from .statements import History, Statements, encode_evidence
 from .watchdog import watchdog
@@ -125,6 +125,7 @@ class Branch(Guard):
         if strict is not lead and lead.assigns_number and (lead.sets_serializable or await self._is_serializable()):
             # Before the snapshot, this lock would be refused.
             lead.statements, lead.has_query = strict.statements, True
+            log.warning(LATE_LOCK, self.resource, "at SERIALIZABLE, add IN EXCLUSIVE MODE")
         is_early = self.has_cursor and self._is_snapshot_early(opening, lead)
         first = lead.before_cursor(is_nested=self.is_nested)
         if self.driver.allows_hidden_calls and not (lead.locks or lead.sets_mode):
@@ -134,8 +135,8 @@ class Branch(Guard):
                 await self._restart(opening)
                 if first != []:
                     await self._postpone_cursor()
-        if self.opening and self.has_cursor and self.keeps_snapshot and strict.locks:
-            raise self._fail_as_too_late()
+        if self.opening and self.has_cursor and self.keeps_snapshot and lead.locks:
+            self._report_late_lock(follows_passive=not strict.locks)
         if not self.has_cursor and first is not None:
             async with self._interposing():
                 await self._set_guard(first)
@@ -261,14 +262,20 @@ class Branch(Guard):
     async def _check_hidden_calls(self, opening: Opening) -> None:
         """Keeps the effects of calls that the guard did not see. Raises if one may have been a late LOCK TABLE."""
         opening.can_restart = False
-        if opening.has_passive or not self.keeps_snapshot or self.driver.status() is not Status.OPEN:
+        if not self.keeps_snapshot or self.driver.status() is not Status.OPEN:
             return
         locks = await self.driver.fetch([sql.COUNT_LOCKS])
         if int(locks[1]) > int(self._known_locks[1]):
-            raise self._fail_as_too_late()
+            self._report_late_lock(follows_passive=opening.has_passive)
         if locks != self._known_locks:
             self.opening = None  # They have had a query.
         _warn_of_early_snapshot()
+
+    def _report_late_lock(self, *, follows_passive: bool) -> None:
+        """Earlier versions have accepted each lock after a passive statement, so that lock only gets a warning."""
+        if not follows_passive:
+            raise self._fail_as_too_late()
+        log.warning(LATE_LOCK, self.resource, UNGUARDED if self.driver.allows_hidden_calls else TOO_LATE)
 
     def _fail_as_too_late(self, cause: Exception | None = None) -> Exception:
         return self.scope.fail(

@@ -30,6 +30,7 @@ _SAVEPOINT = re.compile(r"SAVEPOINT\b", re.I)
 _SHOW = re.compile(r"SHOW\b", re.I)
 _ROLLBACK = re.compile(r"\bROLLBACK\b", re.I)
 
+LATE_LOCK = "LOCK TABLE at %s follows the snapshot, so the transaction may read stale rows of the locked table; %s"
 TOO_LATE = (
     "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that `join` takes: send them "
     "first, or before `join`"
