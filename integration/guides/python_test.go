@@ -36,7 +36,14 @@ func TestPython(t *testing.T) {
 	r.expect(offline+"python steps.py use_tls", transferred)
 	r.expectAtomic("python steps.py nest_blocks", transferred)
 	r.expectAtomic("python steps.py use_asyncio", transferred)
-	r.expectAtomic("python orm.py", "order book; order invoice")
+	for _, step := range []string{"commit", "join_plain_session"} {
+		r.expectAtomic("python orm.py "+step, "order book; order invoice")
+	}
+	for _, step := range []string{"use_block", "use_asyncio", "use_sqlmodel", "use_flask"} {
+		r.expect("python orm.py "+step, "order book; order invoice")
+	}
+	r.expect("python steps.py commit_once; python steps.py commit_once", transferred,
+		"already committed")
 	r.expectAtomic("python steps.py use_other_driver", transferred)
 	r.expect("python steps.py publish", `alice -30, message transfers alice {"amount": 30}`)
 	r.expectRowLock("python steps.py isolate")

@@ -53,7 +53,7 @@ if not TYPE_CHECKING:  # With it, a type checker would accept any name.
 
     def __getattr__(name: str) -> object:
         """Imports the integrations at their first use, because they import their libraries."""
-        if name in ("asgi", "django", "httpx", "psycopg2", "requests", "wsgi"):
+        if name in ("asgi", "django", "httpx", "psycopg2", "requests", "sqlalchemy", "wsgi"):
             return importlib.import_module(f"{__name__}.{name}")
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 

@@ -98,7 +98,7 @@ class Client:
         if resource in self._registry.sources:
             raise ValueError(f"{resource} is already registered")
         source = find_source(pool, bind)
-        source.resource = resource
+        source.resource, source.client = resource, self
         self._registry.sources[resource] = source
         self._registry.policy = Policy()
 

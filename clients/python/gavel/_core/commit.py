@@ -153,9 +153,9 @@ class Committer:
         finally:
             self._enlist_mutex.release()
 
-    async def join_registered(self, resource: str) -> Any:
+    async def join_registered(self, resource: str, source: Source | None = None) -> Any:
         """Returns the object that has joined for a resource. The first call takes it from the registered pool."""
-        scope, source = self.scope, self.options.registry.sources.get(resource)
+        scope, source = self.scope, source or self.options.registry.sources.get(resource)
         scope.check()
         if source is None:
             if resource not in self.handles:

@@ -47,7 +47,7 @@ def refuse_discarded_context(options: Options) -> None:
         if frame.f_code.co_name == "__enter__" and frame.f_back.f_globals.get("__name__") == worker.__module__:
             raise RuntimeError(
                 "the handler could not join a block that a blocking dependency opens: open the block in the handler, "
-                "or pass separate=True if it ends before the yield"
+                "yield a gavel.sqlalchemy.Session without a block, or pass separate=True if it ends before the yield"
             )
         frame = frame.f_back
 

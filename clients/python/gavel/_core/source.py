@@ -24,8 +24,9 @@ class Source(abc.ABC):
     """Lends a connection or session to each transaction that joins a resource."""
 
     asynchronous = False
-    #: `Client.register` sets it.
+    #: `Client.register` sets these two.
     resource = ""
+    client: Any = None
     #: The `bind` argument for the join.
     bind: Any = None
     #: Resources with the same session factory share one session.

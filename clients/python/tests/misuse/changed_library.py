@@ -66,6 +66,9 @@ async def use_sqlalchemy() -> None:
     async with AsyncSession(engine) as session, session.begin(), client.transaction() as tx:
         await tx.join("bank_a", session)
     await engine.dispose()
+    from gavel.sqlalchemy import Session
+
+    Session()
 
 
 def use_django() -> None:

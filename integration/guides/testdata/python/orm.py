@@ -1,6 +1,8 @@
-"""Runs the Python guide's code for SQLAlchemy."""
+"""Runs the code of the SQLAlchemy guide. The argument names the function."""
 
-import gavel
+import asyncio
+import sys
+
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Mapped, mapped_column, registry, sessionmaker
 from steps import BANK_A, BANK_B
@@ -20,6 +22,61 @@ class Invoice:
     item: Mapped[str] = mapped_column(default="invoice")
 
 
-client = gavel.Client(plain_commit=True)
-shop, billing = (create_engine(url.replace("postgres:", "postgresql+psycopg:")) for url in (BANK_A, BANK_B))
-# {{python.md: sessionmaker}}
+URLS = [url.replace("postgres:", "postgresql+psycopg:") for url in (BANK_A, BANK_B)]
+shop, billing = map(create_engine, URLS)
+# {{sqlalchemy.md: import gavel.sqlalchemy}}
+
+
+def commit() -> None:
+    # {{sqlalchemy.md: or neither}}
+    assert not session.in_transaction()
+
+
+def use_block() -> None:
+    # {{sqlalchemy.md: only flushes}}
+    assert not session.in_transaction()
+
+
+def use_asyncio() -> None:
+    from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+    client, (shop, billing) = gavel.Client(), map(create_async_engine, URLS)
+    client.register("bank_a", shop)
+    client.register("bank_b", billing)
+    # {{sqlalchemy.md: async_sessionmaker}}
+
+    async def main() -> None:
+        async with Session.begin() as session:
+            session.add_all([Order(), Invoice()])
+
+    asyncio.run(main())
+
+
+def use_sqlmodel() -> None:
+    import sqlmodel
+
+    # {{sqlalchemy.md: def get_session}}
+    for session in get_session():
+        session.add_all([Order(), Invoice()])
+        session.commit()
+
+
+def use_flask() -> None:
+    import flask
+    import flask_sqlalchemy
+
+    client, app = gavel.Client(), flask.Flask(__name__)
+    app.config.update(SQLALCHEMY_DATABASE_URI=URLS[0], SQLALCHEMY_BINDS={"billing": URLS[1]})
+    Invoice.__table__.metadata.info["bind_key"] = "billing"
+    # {{sqlalchemy.md: session_options}}
+    with app.app_context():
+        db.session.add_all([Order(), Invoice()])
+        db.session.commit()
+
+
+def join_plain_session() -> None:
+    client, (shop, billing) = gavel.Client(), map(create_engine, URLS)
+    # {{sqlalchemy.md: the same session}}
+
+
+globals()[sys.argv[1]]()

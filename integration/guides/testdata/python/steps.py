@@ -82,6 +82,16 @@ def publish() -> None:
     assert lock.token > 0
 
 
+def commit_once() -> None:
+    client, body = create_client(), b"30"
+
+    def move(tx: gavel.Transaction) -> None:
+        tx.join("bank_a").execute(DEBIT)
+        tx.join("bank_b").execute(CREDIT)
+
+    # {{python.md: idempotency_key}}
+
+
 def isolate() -> None:
     client = create_client()
     # {{python.md: global_isolation}}

@@ -8,7 +8,7 @@ from __future__ import annotations
 import abc
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -25,13 +25,12 @@ from ..._postgres.branch import Branch
 from ..._postgres.driver import Driver, Status
 from ..._postgres.guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
-from ..._tasks import run_blocking
 from ..asyncpg import AsyncpgDriver
 from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, unwrap
 from . import private_names
 from .patches import replace_method, screen_methods
-from .pools import admit_session
+from .pools import admit_session, run_from_library
 from .takeover import BlockTakeover, find_outermost_block, own_rollback
 
 T = TypeVar("T")
@@ -245,6 +244,8 @@ class ConnectionAdapter(_Adapter):
 class _SessionAdapter(_Adapter):
     def __init__(self, session: Any, asynchronous: bool, scope: Scope) -> None:
         super().__init__(session, asynchronous, scope)
+        if joins_itself(session):
+            raise TypeError("gavel.sqlalchemy.Session joins automatically: register its engines, and remove this join")
         if session.twophase:
             raise ValueError("a session with twophase=True cannot join: leave that option out, gavel prepares")
         if scope.has_retries and has_changes(session):
@@ -394,6 +395,11 @@ def has_changes(session: Session) -> bool:
     return bool(session.identity_map.check_modified() or session.new or session.deleted)
 
 
+def joins_itself(session: object) -> bool:
+    """Reports whether a session or class is gavel.sqlalchemy.Session."""
+    return hasattr(session, "_gavel_joins_itself")
+
+
 def list_binds(session: Any) -> list[Any]:
     if not hasattr(session, "binds"):
         private_names.SESSION_BEFORE_2_1.require(session)
@@ -482,11 +488,7 @@ class _Link:
         """Ends the branch at once, because the library may now return the connection to its pool."""
         scope = self.branch.scope
         scope.fail(why, resource=self.branch.resource)
-        ending: Coroutine[Any, Any, None] = self.branch.end()
-        if scope.asynchronous:
-            util.await_only(ending)
-        else:
-            run_blocking(ending)
+        run_from_library(self.branch.end(), scope.asynchronous)
 
 
 class _PooledBranch(Branch):

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Coroutine, Iterator
+from typing import Any, TypeVar
 
 from sqlalchemy import util
 from sqlalchemy.engine import Engine
@@ -14,6 +14,13 @@ from ..._core.pool_gate import PoolLimit
 from ..._scope import Scope
 from ..._tasks import run_blocking
 from . import private_names
+
+T = TypeVar("T")
+
+
+def run_from_library(coroutine: Coroutine[Any, Any, T], asynchronous: bool) -> T:
+    """With asyncio, the caller must be in SQLAlchemy's greenlet."""
+    return util.await_only(coroutine) if asynchronous else run_blocking(coroutine)
 
 
 def get_pool_limit(engine: Any) -> PoolLimit:
@@ -31,9 +38,6 @@ def admit_session(scope: Scope, resource: str, session: Any, bind: Any) -> Itera
     """Returns the block in which a session connects. With asyncio, it must run in SQLAlchemy's greenlet."""
     user, limit = scope.owner.pool_user, get_pool_limit(bind.engine)
     if isinstance(bind, Engine) and bind not in getattr(session.get_transaction(), "_connections", {}):
-        if scope.asynchronous:
-            util.await_only(user.request(scope, resource, limit))
-        else:
-            run_blocking(user.request(scope, resource, limit))
+        run_from_library(user.request(scope, resource, limit), scope.asynchronous)
     yield
     user.connect(resource, limit)

@@ -18,7 +18,10 @@ _OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event")
 _BLOCK = PrivateNames("SQLAlchemy", "_transaction_is_closed", "__exit__(value)")
 
 # These are checked on the objects that gavel meets.
-SESSION_TRANSACTION = PrivateNames("SQLAlchemy", "_connections", "_state", "_connection_for_bind")
+SESSION_TRANSACTION = PrivateNames(
+    "SQLAlchemy", "_connections", "_state", "_connection_for_bind", "_new", "_prepare_impl", "_remove_snapshot"
+)
+SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")

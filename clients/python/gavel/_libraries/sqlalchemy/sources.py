@@ -18,8 +18,13 @@ from ..._postgres.guard import unjoined_checks
 from ..._scope import Scope, current_scope, is_claimed
 from ..compatibility import require_version
 from ..find_driver import find_driver, unwrap
-from .adapters import check_bind_type, defer_begin_listeners, has_changes, list_binds
+from .adapters import check_bind_type, defer_begin_listeners, has_changes, joins_itself, list_binds
 from .pools import get_pool_limit
+
+BEGUN_OUTSIDE = (
+    "the session's transaction began outside the block: call the session's commit() before the block, or use the "
+    "session within gavel.detached()"
+)
 
 
 class EngineSource(Source):
@@ -41,8 +46,11 @@ class EngineSource(Source):
 
     def is_used_by(self, session: Session) -> bool:
         """Reports whether a session uses the engine, other than through a connection that has joined."""
-        pool = self._engine.pool  # execution_options() returns another engine with the same pool.
-        return any(bind.engine.pool is pool and not is_claimed(bind) for bind in list_binds(session))
+        return any(self.has_pool_of(bind) and not is_claimed(bind) for bind in list_binds(session))
+
+    def has_pool_of(self, bind: Any) -> bool:
+        """execution_options() returns another engine with the same pool."""
+        return bind.engine.pool is self._engine.pool
 
     def get_limit(self) -> PoolLimit | None:
         return None if self.factory else get_pool_limit(self._engine)  # A session connects during its join.
@@ -87,7 +95,10 @@ class SessionSource(EngineSource):
     def __init__(self, factory: Any, engine: Any) -> None:
         self.factory = factory
         self._is_scoped = hasattr(factory, "session_factory")
-        self._options: dict[str, Any] = getattr(factory.session_factory if self._is_scoped else factory, "kw", {})
+        maker = factory.session_factory if self._is_scoped else factory
+        self._options: dict[str, Any] = getattr(maker, "kw", {})
+        if joins_itself(self._options.get("sync_session_class") or getattr(maker, "class_", None)):
+            raise TypeError("gavel.sqlalchemy.Session needs no registered factory: write register(name, engine)")
         self.bind = engine
         engine = engine or self._options.get("bind")
         if not hasattr(engine, "pool"):
@@ -159,6 +170,12 @@ def _has_unjoined_changes(session: Session) -> bool:
     return not is_claimed(session) and has_changes(session)
 
 
+def _record_edit(scope: Scope, session: Session) -> None:
+    if joins_itself(session) and session.in_transaction() and not is_claimed(session):
+        raise scope.refuse(BEGUN_OUTSIDE)
+    scope.edited_sessions.add(session)
+
+
 @functools.cache
 def _track_edits() -> None:
     """Records the sessions whose objects a transaction changes or deletes. No session event reports that."""
@@ -169,7 +186,7 @@ def _track_edits() -> None:
         @functools.wraps(original)
         def tracked(self: Any, *args: Any, **kwargs: Any) -> Any:
             if (scope := current_scope()) and scope.open and (session := get_session(self)) is not None:
-                scope.edited_sessions.add(session)
+                _record_edit(scope, session)
             return original(self, *args, **kwargs)
 
         setattr(owner, name, tracked)
@@ -185,7 +202,7 @@ def _refuse_unjoined_object(session: Session, _: object) -> None:
     if scope is None or is_claimed(session):
         return
     if scope.open:
-        scope.edited_sessions.add(session)
+        _record_edit(scope, session)
     for resource, source in scope.owner.options.registry.sources.items():
         if isinstance(source, EngineSource) and source.is_used_by(session):
             scope.check()

@@ -1,0 +1,264 @@
+"""A session whose commit() is atomic across its binds.
+
+SQLAlchemy keeps a connection and its transaction for each bind, and commits those transactions one by one. Here each
+connection has joined a transaction of gavel, and one `_SharedTransaction` stands for all of them. Flushes, savepoints
+and events stay the library's. No public event can supply the connection, so SessionTransaction gets a subclass.
+"""
+
+from __future__ import annotations
+
+import sys
+import weakref
+from typing import Any
+
+import sqlalchemy
+from sqlalchemy import event, orm
+from sqlalchemy.engine import Connection
+
+from ..._core.commit import Committer
+from ..._core.implicit import ImplicitCommitter
+from ..._errors import Refused
+from ..._scope import current_scope
+from ..compatibility import require_version
+from . import private_names
+from .pools import run_from_library
+from .session_binds import begin_implicit, find_engine_source, join_bind
+from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession, is_read
+from .sources import BEGUN_OUTSIDE, EngineSource
+
+
+class Session(orm.Session):
+    """A session whose commit() commits all its databases or none. Pass its engines to `Client.register`.
+
+    For asyncio, pass this class as `sync_session_class`. To combine it with another session class, inherit from both,
+    with this class first. It needs SQLAlchemy 2.0.
+
+    When commit() returns, the changes are durable. Aborted, which also has the library's error class, means that no
+    change remains. commit() can also raise InDoubt or Heuristic. The error of a listener is raised unchanged.
+
+    A transaction that the session begins within a block of gavel belongs to that block. commit() then only flushes,
+    rollback() makes the block fail, and after_commit listeners wait for the block's commit.
+
+    Args:
+        timeout: How long a transaction may take once it needs the coordinator, in seconds. The other arguments are
+            SQLAlchemy's.
+    """
+
+    _gavel_joins_itself = True
+
+    def __init__(self, *args: Any, timeout: float = 30.0, **kwargs: Any) -> None:
+        require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
+        private_names.SESSION_SINCE_2_0.require(orm.Session)
+        if not timeout > 0:
+            raise ValueError(f"timeout must be above 0 (got {timeout})")
+        if kwargs.get("twophase"):
+            raise ValueError("gavel prepares the databases itself: leave twophase=True out")
+        self._gavel_timeout = timeout
+        super().__init__(*args, **kwargs)
+
+    def rollback(self) -> None:
+        """Rolls back all databases. Within a block of gavel, the whole block fails."""
+        if (scope := current_scope()) and scope.open and not self.in_transaction():
+            scope.fail(ROLLED_BACK, reason="ROLLED_BACK_BY_CLIENT")
+        super().rollback()
+
+    def connection(self, *args: Any, **kwargs: Any) -> Connection:
+        """Returns the connection of a bind. Its own commit() and rollback() make the transaction fail."""
+        connection = super().connection(*args, **kwargs)
+        if block := _get_block(self):
+            block.record_write()
+        return connection
+
+    def _execute_internal(self, statement: Any, *args: Any, **kwargs: Any) -> Any:
+        """In version 2.0, any listener for do_orm_execute would break yield_per with selectinload."""
+        try:
+            return super()._execute_internal(statement, *args, **kwargs)
+        finally:
+            if (block := _get_block(self)) and not is_read(statement):
+                block.record_write()
+
+
+class _SharedTransaction:
+    """Takes the place of the library's transaction at each connection that has joined."""
+
+    #: The library calls close() of an active transaction. `_Transaction.close` does that work.
+    is_active = False
+
+    def __init__(self, block: BlockSession | None) -> None:
+        self.block = block
+        self.own: ImplicitCommitter | None = None
+        #: The connections that the library would commit separately.
+        self.unjoined: set[Connection] = set()
+
+    @property
+    def committer(self) -> Committer | None:
+        return self.block.scope.owner if self.block else self.own
+
+    def check(self) -> None:
+        """Raises if the caller's work would not be atomic."""
+        scope = current_scope()
+        if scope and not (self.block and self.block.scope is scope):
+            scope.check()
+            raise scope.refuse(BEGUN_OUTSIDE)
+        if self.block:
+            self.block.scope.check()
+        if self.own and self.own.lacks_held_lock():
+            raise self.own.scope.refuse("the session's transaction began before the named lock: call commit() first")
+        if len(self.unjoined) + bool(self.committer) > 1:
+            urls = ", ".join(sorted(repr(connection.engine.url.set(query={})) for connection in self.unjoined))
+            why = (
+                f"the session cannot commit {urls} atomically with its other work: pass each engine to register of "
+                'one client, or give an engine that only reads isolation_level="AUTOCOMMIT"'
+            )
+            raise self.committer.scope.refuse(why) if self.committer else Refused(why, reason="NOT_JOINED")
+
+    def join(self, session: Any, source: EngineSource, bind: Any, options: dict[str, Any]) -> Connection:
+        if committer := self.committer:
+            return join_bind(committer, source, bind, options)
+        self.own = begin_implicit(source, session, session._gavel_timeout)
+        # The pool takes back the connections of a dropped session, but a branch keeps its connection alive.
+        weakref.finalize(self, self.own.abandon).atexit = False
+        try:
+            return join_bind(self.own, source, bind, options)
+        except BaseException:  # No work is lost, so the session may try to connect again.
+            self.end(commits=False)
+            self.own = None
+            raise
+
+    def commit(self) -> None:
+        if self.own and not (self.own.active or self.own.committed):  # The program repeats a failed commit().
+            raise sqlalchemy.exc.PendingRollbackError("the commit has failed: call rollback() before further work")
+        self.end(commits=True)
+
+    def rollback(self) -> None:
+        self.end(commits=False)
+
+    def end(self, *, commits: bool) -> None:
+        if self.own and self.own.active:
+            run_from_library(self.own.end(commits=commits, error=sys.exc_info()[1]), self.own.scope.asynchronous)
+
+
+class _Transaction(orm.SessionTransaction):
+    """The session's outermost transaction, a savepoint or a flush."""
+
+    shared: _SharedTransaction
+    #: Within a block: the state of `BlockSession` at the begin of a savepoint.
+    had_written, other_writes = False, 0
+
+    def _connection_for_bind(self, bind: Any, execution_options: Any) -> Connection:
+        if not self.is_active:  # The library raises its own error.
+            return super()._connection_for_bind(bind, execution_options)
+        self.shared.check()
+        if self.parent or bind in self._connections:
+            return super()._connection_for_bind(bind, execution_options)
+        connection = self._connect(bind, execution_options)
+        self.shared.check()
+        return connection
+
+    def _connect(self, bind: Any, given: Any) -> Connection:
+        session, shared, key = self.session, self.shared, bind
+        source = find_engine_source(bind, shared.committer)
+        options = {**bind.get_execution_options(), **getattr(session, "execution_options", {}), **(given or {})}
+        if source and source.pinned and not isinstance(bind, Connection):  # A rollback fixture has one connection.
+            bind = getattr(source.pinned, "sync_connection", source.pinned)
+            options.pop("isolation_level", None)
+            session.join_transaction_mode, given = "create_savepoint", None
+            bind.execution_options(**options)
+        is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not shared.block
+        if not source or is_borrowed or options.get("isolation_level") == "AUTOCOMMIT":
+            connection = super()._connection_for_bind(bind, given)
+            is_autocommit = getattr(connection.connection.dbapi_connection, "autocommit", False) is True
+            if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
+                shared.unjoined.add(connection)
+            return connection
+        connection = shared.join(session, source, bind, options)
+        is_new = connection not in self._connections
+        entry: Any = (connection, shared, True, False)  # The library commits `shared`, and closes no connection.
+        self._connections.update(dict.fromkeys((key, connection, connection.engine), entry))
+        if is_new:
+            session.dispatch.after_begin(session, self, connection)
+        return connection
+
+    def commit(self, *args: Any, **kwargs: Any) -> None:
+        shared = self.shared
+        if self.is_active and not self.parent:
+            shared.check()
+            if shared.block:
+                self._prepare_impl()
+                shared.block.record_commit(list(self._new))
+                self._remove_snapshot()
+                self.close()
+                return
+        try:
+            super().commit(*args, **kwargs)
+        except BaseException:
+            # A later rollback() must not tell listeners that the changes are gone.
+            if shared.own and shared.own.scope.may_have_committed and self.session.get_transaction() is self:
+                self.close()
+                self.session.expire_all()
+            raise
+
+    def rollback(self, *args: Any, **kwargs: Any) -> None:
+        block = self.shared.block
+        savepoint = self if self.nested else self.parent and self.session.get_nested_transaction()
+        if block and self.is_active and isinstance(savepoint, _Transaction):
+            savepoint._record_undo()
+        elif block and self.is_active:
+            block.scope.fail(ROLLED_BACK, cause=sys.exc_info()[1], reason="ROLLED_BACK_BY_CLIENT")
+            block.awaits_outcome = False
+        self._forget_savepoints_if_failed()
+        super().rollback(*args, **kwargs)
+
+    def close(self, invalidate: bool = False) -> None:
+        if self.nested and self.is_active:
+            self._record_undo()
+        self._forget_savepoints_if_failed()
+        try:
+            if self.session.get_transaction() is self:
+                self._end_shared(invalidate)
+        finally:
+            super().close(invalidate)
+
+    def _record_undo(self) -> None:
+        """Must come before the rollback to this savepoint."""
+        if block := self.shared.block:
+            block.has_written = self.had_written
+            if self._connections and block.count_other_writes() != self.other_writes:
+                block.scope.fail(SHARED_SAVEPOINT, reason="ROLLED_BACK_BY_CLIENT")
+
+    def _end_shared(self, invalidate: bool) -> None:
+        shared: Any = self.shared
+        for key, (connection, transaction, *_) in list(self._connections.items()):
+            if transaction is shared:
+                del self._connections[key]
+                if invalidate and not connection.closed:
+                    connection.invalidate()
+        if shared.block:
+            shared.block.record_end()
+        shared.end(commits=False)
+
+    def _forget_savepoints_if_failed(self) -> None:
+        """A failed transaction refuses ROLLBACK TO, and that error would keep the session from its full rollback."""
+        savepoint, committer = self.session.get_nested_transaction(), self.shared.committer
+        if savepoint and committer and committer.scope.has_failed():
+            savepoint._connections.clear()
+
+
+def _get_block(session: orm.Session) -> BlockSession | None:
+    transaction = session.get_transaction()
+    return transaction.shared.block if isinstance(transaction, _Transaction) else None
+
+
+@event.listens_for(Session, "after_transaction_create", insert=True)
+def _adopt_transaction(session: Session, transaction: Any) -> None:
+    private_names.SESSION_TRANSACTION.require(transaction)
+    transaction.__class__ = _Transaction
+    if transaction.parent is None:
+        scope = current_scope()
+        transaction.shared = _SharedTransaction(BlockSession.begin(session, scope) if scope else None)
+        return
+    transaction.shared = transaction.parent.shared
+    if block := transaction.shared.block:
+        transaction.had_written, transaction.other_writes = block.has_written, block.count_other_writes()
+        if not transaction.nested:  # It is a flush or a bulk operation.
+            block.record_write()

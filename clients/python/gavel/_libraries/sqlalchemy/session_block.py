@@ -1,0 +1,125 @@
+"""Gavel's session class within a block. The session's commits are provisional until the block has its outcome."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from sqlalchemy import util
+from sqlalchemy.orm import Session, make_transient
+from sqlalchemy.sql import visitors
+
+from ..._core.adapter import Adapter
+from ..._errors import Aborted
+from ..._postgres.branch import Branch
+from ..._scope import Claim, Scope
+from .adapters import ConnectionAdapter, has_changes
+
+ROLLED_BACK = "a session has rolled back within the block: use begin_nested() to undo only a part of the work"
+SHARED_SAVEPOINT = "a rollback to a savepoint would undo the work of another session: use one session in a savepoint"
+_CLOSED = "a session was closed within the block after it had sent changes: call its commit() first"
+
+_READ = re.compile(r"\s*(?:SELECT|SHOW|SET)\b[^;]*;?\s*", re.I)
+
+
+def is_read(statement: Any) -> bool:
+    """Reports whether a statement has the form of a query. The functions that it calls are unknown."""
+    while getattr(statement, "element", None) is not None:  # from_statement() and columns() wrap a statement.
+        statement = statement.element
+    if getattr(statement, "is_text", False):
+        return _READ.fullmatch(statement.text) is not None
+    is_select = getattr(statement, "is_select", False)
+    return is_select and not any(getattr(e, "is_dml", False) for e in visitors.iterate(statement))
+
+
+class BlockSession(Adapter):
+    """One session in one block. It has no branch, because all sessions share the block's connections."""
+
+    def __init__(self, session: Session, scope: Scope) -> None:
+        self.session = session
+        self.scope = scope
+        #: The session may have sent changes since its last commit().
+        self.has_written = False
+        #: The session's listeners have yet to learn the outcome of a commit().
+        self.awaits_outcome = False
+        self._writes = 0
+        self._claim: Claim | None = None
+        # The objects that earlier commits have inserted, with the attributes that those commits have expired.
+        self._inserted: list[tuple[object, dict[str, Any]]] = []
+
+    @classmethod
+    def begin(cls, session: Session, scope: Scope) -> BlockSession:
+        """Records that the session begins a transaction. After the block's end, its statements are refused."""
+        known = (a for a in scope.owner.adapters if isinstance(a, cls) and a.session is session)
+        adapter = next(known, None) or cls(session, scope)
+        if scope.open:
+            adapter._claim = Claim(scope, session)
+            scope.owner.add_adapter(adapter)
+        return adapter
+
+    def record_write(self) -> None:
+        self.has_written = True
+        self._writes += 1
+
+    def count_other_writes(self) -> int:
+        return sum(a._writes for a in self.scope.owner.adapters if isinstance(a, BlockSession) and a is not self)
+
+    def record_commit(self, inserted: Iterable[Any]) -> None:
+        self.has_written, self.awaits_outcome = False, True
+        self._inserted += [(state.object, dict(state.dict)) for state in inserted if state.object is not None]
+
+    def record_end(self) -> None:
+        if self.has_written:
+            self.scope.fail(_CLOSED, reason="ROLLED_BACK_BY_CLIENT")
+        if self._claim:
+            self._claim.release()
+        self._claim = None
+
+    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
+        raise AssertionError("only the connections of the session join")
+
+    async def flush(self) -> bool:
+        if self._claim is None:
+            return False
+        await self._call_library(self.session.commit)
+        return True
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        connections = (a for a in self.scope.owner.adapters if isinstance(a, ConnectionAdapter))
+        return next((connection.native_error(aborted) for connection in connections), None)
+
+    def has_late_changes(self) -> bool:
+        return self._claim is not None and (self.has_written or has_changes(self.session))
+
+    async def release(self, committed: bool) -> None:
+        if not self.scope.may_have_committed:
+            await self._call_library(self._roll_back)
+        elif not (committed or self.scope.is_part):
+            self.session.expire_all()
+
+    def _roll_back(self) -> None:
+        """A retry must insert the same objects again, and must not see the values of the failed attempt."""
+        for instance, attributes in self._inserted:
+            make_transient(instance)
+            vars(instance).update(attributes)
+        if self._claim:
+            Session.rollback(self.session)
+        if not self.session.in_transaction():  # Otherwise the session has gone on outside the block.
+            self.session.expire_all()
+        if self.awaits_outcome:
+            self.session.dispatch.after_rollback(self.session)
+
+    async def after_commit(self) -> None:
+        if self.awaits_outcome:
+            await self.after_remote_outcome(True)
+
+    def has_outcome_hooks(self) -> bool:
+        return self.awaits_outcome and bool(self.session.dispatch.after_commit or self.session.dispatch.after_rollback)
+
+    async def after_remote_outcome(self, committed: bool) -> None:
+        events = self.session.dispatch
+        await self._call_library(events.after_commit if committed else events.after_rollback, self.session)
+
+    async def _call_library(self, function: Callable[..., None], *args: Any) -> None:
+        await util.greenlet_spawn(function, *args) if self.scope.asynchronous else function(*args)

@@ -1,0 +1,32 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+func TestSQLAlchemySessions(t *testing.T) { runSessionTests(t, "4") }
+
+// runSessionTests runs the tests of gavel.sqlalchemy, with a number of seeds for each driver.
+func runSessionTests(t *testing.T, seeds string) {
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
+	c := w.newTrial(pythonClient.libraries[0], nil, &party{size: 1}, hang)
+	for _, bank := range banks {
+		c.exec(bank, `CREATE TABLE IF NOT EXISTS session_order
+				(id int PRIMARY KEY, code int CHECK (code >= 0) UNIQUE INITIALLY DEFERRED);
+			CREATE TABLE IF NOT EXISTS session_invoice (LIKE session_order INCLUDING ALL);
+			GRANT ALL ON session_order, session_invoice TO app`)
+	}
+	if err := c.failure(); err != nil {
+		t.Fatal(err)
+	}
+	languages.Output(t, "env", pythonPath(dir)+":"+filepath.Join(dir, "tests", "misuse"),
+		"SEEDS="+seeds, "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
+		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+		languages.PythonEnvironment(t, root), "-m", "unittest", "discover", "--verbose",
+		"--start-directory", filepath.Join(dir, "tests", "sessions"))
+}
