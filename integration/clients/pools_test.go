@@ -116,14 +116,14 @@ func (w *world) checkGoPools(t *testing.T, open func(*testing.T, string) ledgerW
 		all.Wait()
 		return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	}
-	if errs := burst(12, 3, client.Uses(bankA, bankB)); len(errs) > 0 {
-		t.Errorf("with names: %v", errs)
-	}
 	errs := burst(4, 4)
 	victim, _ := errors.AsType[*client.AbortedError](errors.Join(errs...))
 	if len(errs) != 1 || victim == nil || !victim.Retryable || victim.SQLState != "40P01" ||
 		!strings.Contains(victim.Error(), "pools of bank_a, bank_b") {
 		t.Fatalf("without names: %v, want one retryable victim", errs)
+	}
+	if errs := burst(12, 2, client.Uses(bankA, bankB)); len(errs) > 0 {
+		t.Errorf("with names: %v", errs)
 	}
 	if errs := burst(12, 4, client.Retry(client.MaxRetries)); len(errs) > 0 {
 		t.Errorf("with retries: %v", errs)

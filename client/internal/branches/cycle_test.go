@@ -113,9 +113,9 @@ func TestDelayOfUnusedNames(t *testing.T) {
 		isDetached bool
 		want       time.Duration
 	}{
-		"spare connection": {sizeOfB: 2},
+		"spare connection": {sizeOfB: 2, want: time.Second},
 		"detached":         {sizeOfB: 1, isDetached: true},
-		"last connection":  {sizeOfB: 1, want: 15 * time.Second},
+		"last connection":  {sizeOfB: 1, want: time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, start := newSmall("a", 1), newSmall("b", tc.sizeOfB), time.Now()

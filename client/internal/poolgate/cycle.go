@@ -37,9 +37,15 @@ func (g *Gate) mustDelayLocked(r *request, firsts []*request) bool {
 	if len(r.user.names) < 2 && len(r.user.requests) < 2 {
 		return false
 	}
+	if hasRequestFor(firsts, r.pool) || g.lacksReservationLocked(r) {
+		return true
+	}
+	if !r.pool.isFull() {
+		return false
+	}
 	// Older requests count as admitted, so a busy pool cannot starve them.
-	return hasRequestFor(firsts, r.pool) || g.lacksReservationLocked(r) || r.pool.isFull() &&
-		slices.Contains(g.findPossibleCycleLocked(append(slices.Clip(firsts), r)...), r.pool)
+	cycle := g.findPossibleCycleLocked(append(slices.Clip(firsts), r)...)
+	return slices.Contains(cycle, r.pool) && (!r.isOverdue || isKnownCycle(cycle...))
 }
 
 // failVictimLocked reports whether it has ended a proven cycle. It prefers a request for a resource

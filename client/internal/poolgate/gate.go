@@ -25,6 +25,8 @@ type Gate struct {
 	pools map[any]*pool
 	// delayed is in the order of arrival.
 	delayed []*request
+	// histories has an entry for each resource that was ever requested.
+	histories map[string]*history
 }
 
 // Pool describes a connection pool.
@@ -38,13 +40,12 @@ type Pool struct {
 
 type pool struct {
 	Pool
+	*history
 
 	// requests has each *request for the pool, in the order of arrival.
 	requests list.List
-	// queuedFrom has the resources that users have held while they queued for this pool.
-	queuedFrom map[string]bool
-	// unused counts the recent users with an unused name, minus those that used several pools.
-	unused int
+	// wasSecond is true if a user of another pool has requested this pool since it was last idle.
+	wasSecond bool
 }
 
 type state uint8
@@ -62,6 +63,8 @@ type request struct {
 	pool     *pool
 	element  *list.Element
 	state    state
+	// isOverdue is true after a delay of overdueAfter.
+	isOverdue bool
 	// decided is closed when the request is no longer delayed.
 	decided chan struct{}
 }
@@ -139,10 +142,13 @@ func (u *User) addRequest(p Pool) (r *request, isDelayed bool, err error) {
 		}
 	}
 	if g.pools == nil {
-		g.pools = map[any]*pool{}
+		g.pools, g.histories = map[any]*pool{}, map[string]*history{}
+	}
+	if g.histories[p.Resource] == nil {
+		g.histories[p.Resource] = &history{next: map[string]bool{}}
 	}
 	if g.pools[p.Key] == nil {
-		g.pools[p.Key] = &pool{}
+		g.pools[p.Key] = &pool{history: g.histories[p.Resource]}
 	}
 	r = &request{user: u, resource: p.Resource, pool: g.pools[p.Key], decided: make(chan struct{})}
 	r.pool.Pool, r.element = p, r.pool.requests.PushBack(r)
@@ -153,6 +159,9 @@ func (u *User) addRequest(p Pool) (r *request, isDelayed bool, err error) {
 	return r, r.state == delayed, u.deadlock
 }
 
+// overdueAfter is how long names alone can keep a request from a free connection.
+const overdueAfter = time.Second
+
 // awaitAdmission waits for at most half of the remaining time, because the names that make a cycle
 // possible may never be used.
 func (u *User) awaitAdmission(ctx context.Context, r *request) (err error) {
@@ -160,6 +169,8 @@ func (u *User) awaitAdmission(ctx context.Context, r *request) (err error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(deadline))
 	}
+	overdue := time.AfterFunc(overdueAfter, func() { u.gate.update(func() { r.isOverdue = true }) })
+	defer overdue.Stop()
 	select {
 	case <-r.decided:
 	case <-ctx.Done():
@@ -177,11 +188,11 @@ func (u *User) awaitAdmission(ctx context.Context, r *request) (err error) {
 func (u *User) Leave() { u.gate.update(u.leaveLocked) }
 
 func (u *User) leaveLocked() {
+	if !u.hasLeft {
+		u.recordUse()
+	}
 	u.hasLeft = true
 	for _, r := range u.requests {
-		if r.state == connected {
-			r.pool.recordUse(u)
-		}
 		r.advanceLocked(removed)
 	}
 }

@@ -80,8 +80,8 @@ class TestThreads(Cycles):
 
             return run_threads(transfer, len(names), holders)
 
-        self.assertEqual(burst([BOTH] * 10, 3), [None] * 10)
         self.expect_victim(burst([()] * 4, 4))
+        self.assertEqual(burst([BOTH] * 10, 2), [None] * 10)
         unnamed, *named = burst([(), BOTH, BOTH, BOTH], 4)
         self.expect_victim([unnamed])
         self.assertEqual(named, [None] * 3)
@@ -109,17 +109,11 @@ class TestThreads(Cycles):
                 ).result()
 
     def test_unused_names_cause_no_timeout(self) -> None:
-        def run_other(timeout: int) -> bool:
-            with contextlib.suppress(gavel.Aborted), client.transaction(*BOTH, timeout=timeout) as other:
-                other.join("bank_b")
-                return True
-            return False
-
         client = self.open_pools(1)
-        with client.transaction(*BOTH, timeout=3 * TIMEOUT) as tx, ThreadPoolExecutor() as threads:
+        with client.transaction(*BOTH, timeout=TIMEOUT) as tx, ThreadPoolExecutor() as threads:
             tx.join("bank_a")
-            # A slow machine needs more time after the delay.
-            self.assertTrue(any(threads.submit(run_other, 2**n).result() for n in range(6)))
+            # Half of this timeout would outlast the outer transaction.
+            threads.submit(client.run, lambda other: other.join("bank_b"), *BOTH, timeout=3 * TIMEOUT).result()
 
     def test_django(self) -> None:
         aliases = list(ALIASES.values())
@@ -170,8 +164,8 @@ class TestTasks(Cycles, unittest.IsolatedAsyncioTestCase):
 
             return await asyncio.gather(*map(transfer, range(callers)), return_exceptions=True)
 
-        self.assertEqual(await burst(BOTH, 10, 3), [None] * 10)
         self.expect_victim(await burst((), 4, 4))
+        self.assertEqual(await burst(BOTH, 10, 2), [None] * 10)
 
     async def test_asyncpg(self) -> None:
         first, second = (asyncpg.create_pool(dsn, min_size=0, max_size=2) for dsn in DSNS)
@@ -193,15 +187,9 @@ class TestTasks(Cycles, unittest.IsolatedAsyncioTestCase):
 
 
 class TestGate(unittest.TestCase):
-    def test_queues_in_both_directions_start_reservations(self) -> None:
+    def test_starts_at_both_pools_need_reservations(self) -> None:
         gate, pools = PoolGate(), [(name, PoolLimit(object(), 2)) for name in BOTH]
-        holders, named = [PoolUser(gate) for _ in range(4)], [PoolUser(gate) for _ in range(3)]
-        for n, user in enumerate(holders):
-            user.connect(*pools[n % 2])
-        for n in 0, 1:
-            self.assertIsNone(gate.add(holders[n], *pools[1 - n]))
-        for n in 0, 1:
-            holders[n].leave()
+        named = [PoolUser(gate) for _ in range(3)]
         for user in named:
             user.names = BOTH
         first, second, third = (gate.add(user, *pools[n // 2]) for n, user in enumerate(named))

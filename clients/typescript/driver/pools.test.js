@@ -53,8 +53,8 @@ for (const name of Object.keys(closers)) {
   for (const isRegistered of [true, false]) {
     test(`${name}, registered ${isRegistered}: names prevent a cycle, and a cycle has one victim`, async (t) => {
       const { burst } = await open(t, name, 2, isRegistered);
-      assert.deepEqual((await burst(Array(10).fill(both), 3)).filter(Boolean), []);
       expectOneVictim(await burst(Array(4).fill([]), 4));
+      assert.deepEqual((await burst(Array(10).fill(both), 2)).filter(Boolean), []);
     });
   }
 }
@@ -88,23 +88,18 @@ test("an inner transaction does not wait for the outer one", async (t) => {
 test("unused names do not make a transaction time out", async (t) => {
   const { gavel, read } = await open(t, "pg", 1);
   const [held, hold] = newSignal();
-  // A slow machine needs more time after the delay.
-  const runOther = (limit) => gavel.transaction(both, (tx) => read(tx, 1), { timeout: limit })
-    .catch((error) => (limit < timeout / 2 ? runOther(2 * limit) : Promise.reject(error)));
-  const other = held.then(() => runOther(1000));
-  await gavel.transaction(both, (tx) => read(tx, 0).then(hold).then(() => other), { timeout: 3 * timeout });
+  // Half of this timeout would outlast the holder.
+  const other = held.then(() => gavel.transaction(both, (tx) => read(tx, 1), { timeout: 3 * timeout }));
+  await gavel.transaction(both, (tx) => read(tx, 0).then(hold).then(() => other), { timeout });
 });
 
-test("queues in both directions make transactions reserve both connections", async () => {
+test("starts at both pools make transactions reserve both connections", async () => {
   const [gate, pools] = [new PoolGate(), [{}, {}]];
   const request = (user, i) => gate.request(user, both[i], pools[i], 2, timeout);
-  const users = [[], [], [], [], both, both, both].map((names) => ({ names, requests: [], onDeadlock: () => assert.fail() }));
-  for (const n of [0, 1, 2, 3]) await request(users[n], n % 2).then(() => gate.connect(users[n], both[n % 2]));
-  for (const n of [0, 1]) await request(users[n], 1 - n);
-  for (const n of [0, 1]) gate.leave(users[n]);
-  for (const n of [4, 5]) await request(users[n], 0);
-  const third = request(users[6], 1).then(() => "admitted");
+  const users = [both, both, both].map((names) => ({ names, requests: [], onDeadlock: () => assert.fail() }));
+  for (const n of [0, 1]) await request(users[n], 0);
+  const third = request(users[2], 1).then(() => "admitted");
   assert.equal(await Promise.race([third, setImmediate("delayed")]), "delayed");
-  gate.leave(users[4]);
+  gate.leave(users[0]);
   assert.equal(await Promise.race([third, setImmediate("delayed")]), "admitted");
 });

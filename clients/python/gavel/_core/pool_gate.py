@@ -12,7 +12,7 @@ import enum
 import itertools
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -21,6 +21,11 @@ from .._scope import Scope
 
 # The outermost transaction around the code. Unlike the current scope, it stays set within detached().
 _outermost: ContextVar[PoolUser | None] = ContextVar("gavel_pool_user", default=None)
+
+# For this many seconds, names alone can keep a request from a free connection.
+_OVERDUE_AFTER = 1.0
+# Limits _History.unused. Above half of it, names count as mostly unused.
+_MAX_UNUSED = 16
 
 
 class PoolLimit(NamedTuple):
@@ -35,25 +40,25 @@ class _State(enum.Enum):
     CONNECTED = enum.auto()
 
 
+@dataclass
+class _History:
+    """The gate's record of one resource. It outlasts the requests."""
+
+    #: The resources that a transaction has requested while it could hold this resource.
+    next: set[str] = field(default_factory=set)
+    #: Counts the recent users that started here and left a name unused, minus the others.
+    unused: int = 0
+
+
 @dataclass(eq=False)
 class _Pool:
     resource: str
     limit: PoolLimit
+    history: _History
     #: In the order of arrival.
     requests: dict[_Request, None] = field(default_factory=dict)
-    #: The resources that users have held while they queued for this pool.
-    queued_from: set[str] = field(default_factory=set)
-    #: Counts the recent users with an unused name, minus those that used several pools.
-    unused: int = 0
-
-    def record_use(self, user: PoolUser) -> None:
-        """Ends the pool's reservations if most of its recent users have left a name unused."""
-        if len(user.requests) < len(user.names):
-            self.unused += 1
-        elif len(user.requests) > 1:
-            self.unused = max(self.unused - 1, 0)
-        if self.unused > self.limit.size:
-            self.unused, self.queued_from = 0, set()
+    #: A user of another pool has requested this pool since it was last idle.
+    was_second: bool = False
 
     def find_users_naming(self, resource: str) -> set[PoolUser]:
         return {r.user for r in self.requests if r.state is not _State.DELAYED and resource in r.user.names}
@@ -72,6 +77,36 @@ class _Request:
     state: _State = _State.DELAYED
     #: It is set only if the request has to wait.
     admission: concurrent.futures.Future[None] | None = None
+    is_overdue: bool = False
+
+    def record_order(self) -> None:
+        """Notes the pools that the user may hold while it waits for this new request."""
+        for earlier in self.user.requests.values():
+            if earlier.pool is not self.pool:
+                earlier.pool.history.next.add(self.pool.resource)
+                self.pool.was_second = True
+                if earlier.state is not _State.CONNECTED:  # Parallel requests connect in any order.
+                    self.pool.history.next.add(earlier.pool.resource)
+
+    def seems_harmless_to(self, other: _Pool) -> bool:
+        """Reports whether transfers in both directions between the two pools are unlikely."""
+        pool = self.pool
+        unused = max(pool.history.unused, other.history.unused)
+        has_transfers = (pool.was_second or other.was_second) and (unused == 0 or _is_known_cycle((pool, other)))
+        return unused > _MAX_UNUSED / 2 or (self.is_overdue and not has_transfers)
+
+
+def _is_known_cycle(pools: Collection[_Pool]) -> bool:
+    """Reports whether transactions have gone from each of the pools to another of them."""
+    return all(any(other.resource in pool.history.next for other in pools) for pool in pools)
+
+
+async def _await_admission(scope: Scope, admission: concurrent.futures.Future[None], timeout: float) -> bool:
+    if scope.asynchronous:
+        await asyncio.wait([asyncio.wrap_future(admission)], timeout=timeout)
+    else:
+        concurrent.futures.wait([admission], timeout)
+    return admission.done()
 
 
 class PoolUser:
@@ -98,12 +133,10 @@ class PoolUser:
         if admission := self._gate.add(self, resource, limit):
             # The names that make a cycle possible may never be used, so the delay has a limit.
             timeout = max(scope.deadline - time.monotonic(), 0) / 2
-            if scope.asynchronous:
-                await asyncio.wait([asyncio.wrap_future(admission)], timeout=timeout)
-            else:
-                concurrent.futures.wait([admission], timeout)
-            if not admission.done():
-                self._gate.end_delay(self, resource)
+            if not await _await_admission(scope, admission, min(timeout, _OVERDUE_AFTER)):
+                self._gate.mark_overdue(self, resource)
+                if not await _await_admission(scope, admission, max(timeout - _OVERDUE_AFTER, 0)):
+                    self._gate.end_delay(self, resource)
         if self.cycle:
             raise scope.fail(
                 f"deadlock between the connection pools of {', '.join(self.cycle)}: each connection belongs to a "
@@ -122,6 +155,9 @@ class PoolUser:
         """Must come before the connections are released. It may be repeated."""
         self._gate.leave(self)
 
+    def find_first_pool(self) -> _Pool | None:
+        return next((request.pool for request in self.requests.values()), None)
+
     def waits_for(self, pool: _Pool) -> bool:
         return any(r.pool is pool and r.state is not _State.CONNECTED for r in self.requests.values())
 
@@ -138,6 +174,7 @@ class PoolGate:
         # Only the pools with requests, by the id of the library's pool.
         self._pools: dict[int, _Pool] = {}
         self._delayed: dict[_Request, None] = {}
+        self._histories: dict[str, _History] = {}
 
     def add(self, user: PoolUser, resource: str, limit: PoolLimit) -> concurrent.futures.Future[None] | None:
         """Returns the future of the admission if the new request is delayed."""
@@ -145,13 +182,17 @@ class PoolGate:
             if user.has_left or resource in user.requests:
                 return None
             request = self._create_request(user, resource, limit)
-            if 0 < limit.size < len(request.pool.requests):
-                request.pool.queued_from.update(held.resource for held in user.held - {request.pool})
             self._delayed[request] = None
             self._admit_all()
             if request.state is _State.DELAYED:
                 request.admission = concurrent.futures.Future()
             return request.admission
+
+    def mark_overdue(self, user: PoolUser, resource: str) -> None:
+        with self._mutex:
+            if request := user.requests.get(resource):
+                request.is_overdue = True
+                self._admit_all()
 
     def end_delay(self, user: PoolUser, resource: str) -> None:
         with self._mutex:
@@ -170,8 +211,9 @@ class PoolGate:
     def leave(self, user: PoolUser) -> None:
         with self._mutex:
             user.has_left = True
-            for pool in user.held:
-                pool.record_use(user)
+            if len(user.names) > 1 and (first := user.find_first_pool()):
+                change = 1 if len(user.requests) < len(user.names) else -1
+                first.history.unused = min(max(first.history.unused + change, 0), _MAX_UNUSED)
             for request in user.requests.values():
                 self._admit_request(request)
                 request.pool.requests.pop(request, None)
@@ -180,9 +222,11 @@ class PoolGate:
             self._admit_all()
 
     def _create_request(self, user: PoolUser, resource: str, limit: PoolLimit) -> _Request:
-        pool = self._pools.setdefault(id(limit.pool), _Pool(resource, limit))
+        history = self._histories.setdefault(resource, _History())
+        pool = self._pools.setdefault(id(limit.pool), _Pool(resource, limit, history))
         request = user.requests[resource] = _Request(user, pool)
         pool.limit, pool.requests[request] = limit, None
+        request.record_order()
         return request
 
     def _admit_request(self, request: _Request) -> None:
@@ -217,25 +261,30 @@ class PoolGate:
             return pool in (cycle or self._find_possible_cycle(request))
         if len(user.names) < 2 and len(user.requests) < 2:
             return False
-        if pool in firsts or self._lacks_reservation(user, pool):
+        if pool in firsts or any(self._lacks_reservation(request, other) for other in self._pools.values()):
             return True
         # Older requests count as admitted, so a busy pool cannot starve them.
-        return pool.is_full() and pool in self._find_possible_cycle(*firsts.values(), request)
+        cycle = self._find_possible_cycle(*firsts.values(), request) if pool.is_full() else set()
+        return pool in cycle and (not request.is_overdue or _is_known_cycle(cycle))
 
-    def _lacks_reservation(self, user: PoolUser, pool: _Pool) -> bool:
-        """Reports whether the user needs two pools that have had queues in both directions, and other such users can
-        fill one of them.
+    def _lacks_reservation(self, request: _Request, other: _Pool) -> bool:
+        """Reports whether users that name two pools start at both, and can fill one of them.
 
         One spare connection is not enough there: its transaction may wait for a row of a transaction that waits for a
         pool.
         """
-        for other in self._pools.values():
-            is_crossed = other.resource in pool.queued_from and pool.resource in other.queued_from
-            if is_crossed and other.resource in user.names:
-                rivals = pool.find_users_naming(other.resource) | other.find_users_naming(pool.resource)
-                if len(rivals - {user}) >= min(pool.limit.size, other.limit.size):
-                    return True
-        return False
+        user, pool = request.user, request.pool
+        limit = min(pool.limit.size, other.limit.size)
+        if other.resource == pool.resource or limit == 0 or other.resource not in user.names:
+            return False
+        if not any(r.user.find_first_pool() is other and pool.resource in r.user.names for r in other.requests):
+            return False
+        rivals = pool.find_users_naming(other.resource)
+        if request.seems_harmless_to(other):
+            limit = pool.limit.size
+        else:
+            rivals |= other.find_users_naming(pool.resource)
+        return len(rivals - {user}) >= limit
 
     def _fail_victim(self, candidates: list[_Request]) -> None:
         """Ends a proven cycle, if there is one. It prefers a request for a resource that was not named."""

@@ -1,16 +1,28 @@
 // Keeps the transactions of one client from deadlocking on connection pools. Each request for a connection passes the gate
 // before it goes to its pool. docs/internals/pools.md has the rules, which all four clients share.
 
+// For this many milliseconds, names alone can keep a request from a free connection.
+const overdueAfter = 1000;
+// Limits History.unused. Above half of it, names count as mostly unused.
+const maxUnused = 16;
+
+/** The gate's record of one resource. It outlasts the requests. */
+interface History {
+  /** The resources that a transaction has requested while it could hold this resource. */
+  readonly next: Set<string>;
+  /** Counts the recent users that started here and left a name unused, minus the others. */
+  unused: number;
+}
+
 interface Pool {
   readonly key: object;
   readonly resource: string;
   size: number;
   /** In the order of arrival. */
   readonly requests: Set<Request>;
-  /** The resources that users have held while they queued for this pool. */
-  readonly queuedFrom: Set<string>;
-  /** Counts the recent users with an unused name, minus those that used several pools. */
-  unused: number;
+  readonly history: History;
+  /** A user of another pool has requested this pool since it was last idle. */
+  wasSecond: boolean;
 }
 
 interface Request {
@@ -18,6 +30,7 @@ interface Request {
   readonly resource: string;
   readonly pool: Pool;
   state: "delayed" | "admitted" | "connected";
+  isOverdue?: boolean;
   wake?: () => void;
 }
 
@@ -36,29 +49,35 @@ export class PoolGate {
   // Only the pools with requests.
   readonly #pools = new Map<object, Pool>();
   readonly #delayed = new Set<Request>();
+  readonly #histories = new Map<string, History>();
 
   /**
    * Returns when the user may wait for a pool, or has left. That takes at most half of the milliseconds in `left`, because
    * the names that make a cycle possible may never be used.
    */
   async request(user: PoolUser, resource: string, key: object, size: number, left: number): Promise<void> {
-    const pool = this.#pools.get(key) ?? { key, resource, size, requests: new Set(), queuedFrom: new Set(), unused: 0 };
+    const history = this.#histories.get(resource) ?? { next: new Set(), unused: 0 };
+    this.#histories.set(resource, history);
+    const pool = this.#pools.get(key) ?? { key, resource, size, requests: new Set(), history, wasSecond: false };
     const request: Request = { user, resource, pool, state: "delayed" };
     pool.size = size;
     this.#pools.set(key, pool);
     pool.requests.add(request);
-    if (size > 0 && pool.requests.size > size) {
-      for (const held of user.requests) if (isConnected(held) && held.pool !== pool) pool.queuedFrom.add(held.resource);
-    }
+    recordOrder(request);
     user.requests.push(request);
     this.#delayed.add(request);
     this.#admitAll();
     if (!this.#delayed.has(request)) return;
+    const overdue = setTimeout(() => {
+      request.isOverdue = true;
+      this.#admitAll();
+    }, overdueAfter);
     const timer = setTimeout(() => {
       this.#admitRequest(request);
       this.#admitAll();
     }, left / 2);
     await new Promise<void>((resolve) => (request.wake = resolve));
+    clearTimeout(overdue);
     clearTimeout(timer);
   }
 
@@ -71,7 +90,7 @@ export class PoolGate {
   /** Removes the user's request at a resource, or all its requests. Call it before their connections are released. */
   leave(user: PoolUser, resource?: string): void {
     const removed = user.requests.filter((request) => resource === undefined || request.resource === resource);
-    for (const { pool } of removed.filter(isConnected)) recordUse(pool, user);
+    if (resource === undefined) recordUse(user);
     user.requests = user.requests.filter((request) => !removed.includes(request));
     for (const request of removed) {
       this.#admitRequest(request);
@@ -109,23 +128,11 @@ export class PoolGate {
       return (cycle.length > 0 && !isQueued ? cycle : this.#findPossibleCycle([request])).includes(pool);
     }
     if (user.names.length < 2 && user.requests.length < 2) return false;
+    if (firsts.some((first) => first.pool === pool)) return true;
+    if ([...this.#pools.values()].some((other) => lacksReservation(request, other))) return true;
     // Older requests count as admitted, so a busy pool cannot starve them.
-    return firsts.some((first) => first.pool === pool) || this.#lacksReservation(request) ||
-      (isFull(pool) && this.#findPossibleCycle([...firsts, request]).includes(pool));
-  }
-
-  /**
-   * Reports whether the user needs two pools that have had queues in both directions, and other such users can fill one of
-   * them. One spare connection is not enough there: its transaction may wait for a row of a transaction that waits for a pool.
-   */
-  #lacksReservation({ user, pool }: Request): boolean {
-    return [...this.#pools.values()].some((other) => {
-      const isCrossed = pool.queuedFrom.has(other.resource) && other.queuedFrom.has(pool.resource);
-      if (!isCrossed || !user.names.includes(other.resource)) return false;
-      const rivals = new Set([...listUsersNaming(pool, other.resource), ...listUsersNaming(other, pool.resource)]);
-      rivals.delete(user);
-      return rivals.size >= Math.min(pool.size, other.size);
-    });
+    const cycle = isFull(pool) ? this.#findPossibleCycle([...firsts, request]) : [];
+    return cycle.includes(pool) && (!request.isOverdue || isKnownCycle(cycle));
   }
 
   /** Ends a proven cycle, if there is one. It prefers a request for a resource that was not named. */
@@ -163,13 +170,46 @@ export class PoolGate {
   }
 }
 
-/** Ends the pool's reservations if most of its recent users have left a name unused. */
-function recordUse(pool: Pool, { requests, names }: PoolUser): void {
-  if (requests.length < names.length) pool.unused++;
-  else if (requests.length > 1) pool.unused = Math.max(pool.unused - 1, 0);
-  if (pool.unused <= pool.size) return;
-  pool.unused = 0;
-  pool.queuedFrom.clear();
+/** Notes the pools that the user may hold while it waits for its new request. */
+function recordOrder({ user, pool }: Request): void {
+  for (const earlier of user.requests.filter((request) => request.pool !== pool)) {
+    earlier.pool.history.next.add(pool.resource);
+    pool.wasSecond = true;
+    if (!isConnected(earlier)) pool.history.next.add(earlier.resource); // Parallel requests connect in any order.
+  }
+}
+
+function recordUse({ requests, names }: PoolUser): void {
+  const history = requests.at(0)?.pool.history;
+  if (!history || names.length < 2) return;
+  history.unused = requests.length < names.length ? Math.min(history.unused + 1, maxUnused) : Math.max(history.unused - 1, 0);
+}
+
+/** Reports whether transactions have gone from each of the pools to another of them. */
+function isKnownCycle(pools: Pool[]): boolean {
+  return pools.every(({ history }) => pools.some(({ resource }) => history.next.has(resource)));
+}
+
+/**
+ * Reports whether users that name two pools start at both, and can fill one of them. One spare connection is not enough
+ * there: its transaction may wait for a row of a transaction that waits for a pool.
+ */
+function lacksReservation(request: Request, other: Pool): boolean {
+  const { user, pool } = request;
+  const limit = Math.min(pool.size, other.size);
+  if (other.resource === pool.resource || limit <= 0 || !user.names.includes(other.resource)) return false;
+  if (!hasAtLeast(other, 1, (rival) => rival === rival.user.requests[0] && rival.user.names.includes(pool.resource))) return false;
+  const isHarmless = seemsHarmless(request, other);
+  const rivals = new Set([...listUsersNaming(pool, other.resource), ...(isHarmless ? [] : listUsersNaming(other, pool.resource))]);
+  rivals.delete(user);
+  return rivals.size >= (isHarmless ? pool.size : limit);
+}
+
+/** Reports whether transfers in both directions between the two pools are unlikely. */
+function seemsHarmless({ pool, isOverdue = false }: Request, other: Pool): boolean {
+  const unused = Math.max(pool.history.unused, other.history.unused);
+  const hasTransfers = (pool.wasSecond || other.wasSecond) && (unused === 0 || isKnownCycle([pool, other]));
+  return unused > maxUnused / 2 || (isOverdue && !hasTransfers);
 }
 
 function listUsersNaming({ requests }: Pool, resource: string): PoolUser[] {

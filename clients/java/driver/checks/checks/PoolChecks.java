@@ -97,9 +97,17 @@ final class PoolChecks extends Checks {
     });
   }
 
+  /** A new client would end its delays if a slow machine needs a second to start the pools. */
+  private void useBothOrders() throws Exception {
+    for (int n = 100; n < 102; n++) {
+      transferWith(any -> NAMED).run(n, () -> {});
+    }
+  }
+
   @Test
   void namesPreventACycle() throws Exception {
-    assertEquals(Map.of(), burst(12, 3, transferWith(n -> NAMED)));
+    useBothOrders();
+    assertEquals(Map.of(), burst(12, 2, transferWith(n -> NAMED)));
   }
 
   @Test
@@ -118,8 +126,9 @@ final class PoolChecks extends Checks {
 
   @Test
   void namesOfJtaPreventACycle() throws Exception {
+    useBothOrders();
     GavelJta jta = new GavelJta(gavel, NAMED);
-    assertEquals(Map.of(), burst(12, 3, (n, meet) -> {
+    assertEquals(Map.of(), burst(12, 2, (n, meet) -> {
       jta.begin();
       write(jta.dataSource(BANKS[n % 2], pools[n % 2]).getConnection(), entry + n);
       meet.run();
@@ -158,16 +167,12 @@ final class PoolChecks extends Checks {
 
   @Test
   void unusedNamesCauseNoTimeout() throws Exception {
-    try (Transaction holder = gavel.begin(PATIENT)) {
+    try (Transaction holder = gavel.begin(NAMED)) {
       holder.join("bank_a", singles[0]);
-      boolean hasCommitted = false;
-      // A slow machine needs more time after the delay.
-      for (int seconds = 1; seconds <= 32 && !hasCommitted; seconds *= 2) {
-        Options options = NAMED.withTimeout(Duration.ofSeconds(seconds));
-        hasCommitted = burst(1, 0,
-            (n, meet) -> gavel.transaction(options, tx -> tx.join("bank_b", singles[1]))).isEmpty();
-      }
-      assertTrue(hasCommitted);
+      // Half of this timeout would outlast the holder.
+      assertEquals(Map.of(), burst(1, 0,
+          (n, meet) -> gavel.transaction(PATIENT, tx -> tx.join("bank_b", singles[1]))));
+      holder.commit();
     }
   }
 }

@@ -21,27 +21,30 @@ import java.util.stream.Stream;
  * which all four clients share. The gate's monitor also guards its users and pools.
  */
 final class PoolGate {
+  /** For this long, names alone can keep a request from a free connection. */
+  private static final long OVERDUE_NANOS = TimeUnit.SECONDS.toNanos(1);
+  /** Limits {@link History#unused}. Above half of it, names count as mostly unused. */
+  private static final int MAX_UNUSED = 16;
+
+  /** The gate's record of one resource. It outlasts the requests. */
+  private static final class History {
+    /** The resources that a transaction has requested while it held this resource. */
+    final Set<String> next = new HashSet<>();
+    /** Counts the recent users that started here and left a name unused, minus the others. */
+    int unused;
+
+    void recordUse(User user) {
+      unused = user.names.isEmpty() ? Math.max(unused - 1, 0) : Math.min(unused + 1, MAX_UNUSED);
+    }
+  }
+
   private static final class Pool {
     final Set<User> users = new LinkedHashSet<>();
     String resource;
     PoolLimit limit;
-    /** The resources that users have held while they queued for this pool. */
-    final Set<String> queuedFrom = new HashSet<>();
-    /** Counts the recent users with an unused name, minus those that used several pools. */
-    int unused;
-
-    /** Ends the pool's reservations if most of its recent users have left a name unused. */
-    void recordUse(User user) {
-      if (!user.names.isEmpty()) {
-        unused++;
-      } else if (user.held.size() > 1) {
-        unused = Math.max(unused - 1, 0);
-      }
-      if (unused > limit.size()) {
-        unused = 0;
-        queuedFrom.clear();
-      }
-    }
+    History history;
+    /** A user of another pool has requested this pool since it was last idle. */
+    boolean wasSecond;
 
     boolean isFull() {
       return limit.size() > 0 && users.size() >= limit.size();
@@ -58,7 +61,10 @@ final class PoolGate {
     private final List<String> names;
     private final List<Pool> held = new ArrayList<>();
     private Pool awaited;
+    /** The pool of the first request, if the user has several names. */
+    private Pool first;
     private Thread thread;
+    private boolean isOverdue;
     private boolean hasLeft;
     /** For a victim, the resources of the cycle. */
     private volatile List<String> cycle = List.of();
@@ -77,6 +83,7 @@ final class PoolGate {
   /** In the order of arrival. Each latch opens at the admission. */
   private final Map<User, CountDownLatch> delayed = new LinkedHashMap<>();
   private final Map<Thread, User> outermost = new HashMap<>();
+  private final Map<String, History> histories = new HashMap<>();
 
   /**
    * Returns when the user may wait for a pool, or has left. An interrupt ends the delay, and stays
@@ -88,9 +95,13 @@ final class PoolGate {
     CountDownLatch admission = add(user, resource, limit);
     try {
       // The names that make a cycle possible may never be used, so the delay has a limit.
+      long nanos = deadline.left().toNanos() / 2;
       if (admission != null
-          && !admission.await(deadline.left().toNanos() / 2, TimeUnit.NANOSECONDS)) {
-        endDelay(user);
+          && !admission.await(Math.min(nanos, OVERDUE_NANOS), TimeUnit.NANOSECONDS)) {
+        markOverdue(user);
+        if (!admission.await(nanos - OVERDUE_NANOS, TimeUnit.NANOSECONDS)) {
+          endDelay(user);
+        }
       }
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
@@ -111,9 +122,11 @@ final class PoolGate {
 
   /** Must come before the user's connections are released. It may be repeated. */
   synchronized void leave(User user) {
+    if (!user.hasLeft && user.first != null) {
+      user.first.history.recordUse(user);
+    }
     user.hasLeft = true;
     user.awaited = null;
-    user.held.forEach(pool -> pool.recordUse(user));
     user.held.clear();
     outermost.remove(user.thread, user);
     pools.values().removeIf(pool -> pool.users.remove(user) && pool.users.isEmpty());
@@ -134,16 +147,26 @@ final class PoolGate {
     Pool pool = pools.computeIfAbsent(limit.pool(), key -> new Pool());
     pool.resource = resource;
     pool.limit = limit;
+    pool.history = histories.computeIfAbsent(resource, key -> new History());
     pool.users.add(user);
     user.awaited = pool;
+    if (user.first == null && user.names.size() > 1) {
+      user.first = pool;
+    }
     for (Pool held : user.held) {
-      if (held != pool && limit.size() > 0 && pool.users.size() > limit.size()) {
-        pool.queuedFrom.add(held.resource);
+      if (held != pool) {
+        held.history.next.add(resource);
+        pool.wasSecond = true;
       }
     }
     delayed.put(user, new CountDownLatch(1));
     admitAll();
     return delayed.get(user);
+  }
+
+  private synchronized void markOverdue(User user) {
+    user.isOverdue = true;
+    admitAll();
   }
 
   private synchronized void endDelay(User user) {
@@ -181,31 +204,51 @@ final class PoolGate {
       List<Pool> cycle = findPossibleCycle(other -> false);
       return (cycle.isEmpty() ? findPossibleCycle(user::equals) : cycle).contains(pool);
     }
+    if (user.names.size() < 2) {
+      return false;
+    }
+    if (firsts.containsKey(pool)
+        || pools.values().stream().anyMatch(other -> lacksReservation(user, pool, other))) {
+      return true;
+    }
     // Older requests count as admitted, so a busy pool cannot starve them.
     Predicate<User> isAssumed = other -> other == user || firsts.containsValue(other);
-    return user.names.size() > 1 && (firsts.containsKey(pool) || lacksReservation(user, pool)
-        || pool.isFull() && findPossibleCycle(isAssumed).contains(pool));
+    List<Pool> cycle = pool.isFull() ? findPossibleCycle(isAssumed) : List.of();
+    return cycle.contains(pool) && (!user.isOverdue || isKnownCycle(cycle));
+  }
+
+  /** Reports whether transactions have gone from each of the pools to another of them. */
+  private static boolean isKnownCycle(List<Pool> cycle) {
+    return cycle.stream().allMatch(
+        pool -> cycle.stream().anyMatch(other -> pool.history.next.contains(other.resource)));
   }
 
   /**
-   * Reports whether the user needs two pools that have had queues in both directions, and other
-   * such users can fill one of them. One spare connection is not enough there: its transaction may
-   * wait for a row of a transaction that waits for a pool.
+   * Reports whether users that name two pools start at both, and can fill one of them. One spare
+   * connection is not enough there: its transaction may wait for a row of a transaction that waits
+   * for a pool.
    */
-  private boolean lacksReservation(User user, Pool pool) {
-    for (Pool other : pools.values()) {
-      if (pool.queuedFrom.contains(other.resource) && other.queuedFrom.contains(pool.resource)
-          && user.names.contains(other.resource)) {
-        long rivals = Stream.concat(pool.users.stream(), other.users.stream())
-            .filter(rival -> !rival.held.isEmpty() || !delayed.containsKey(rival))
-            .filter(rival -> rival.holdsOrNames(pool) && rival.holdsOrNames(other))
-            .distinct().count();
-        if (rivals >= Math.min(pool.limit.size(), other.limit.size())) {
-          return true;
-        }
-      }
+  private boolean lacksReservation(User user, Pool pool, Pool other) {
+    int limit = Math.min(pool.limit.size(), other.limit.size());
+    if (other.resource.equals(pool.resource) || limit <= 0 || !user.names.contains(other.resource)
+        || !other.hasAtLeast(1, rival -> rival.first == other && rival.holdsOrNames(pool))) {
+      return false;
     }
-    return false;
+    boolean isHarmless = seemsHarmless(user, pool, other);
+    long rivals = (isHarmless ? Stream.of(pool) : Stream.of(pool, other))
+        .flatMap(counted -> counted.users.stream())
+        .filter(rival -> !rival.held.isEmpty() || !delayed.containsKey(rival))
+        .filter(rival -> rival.holdsOrNames(pool) && rival.holdsOrNames(other))
+        .distinct().count();
+    return rivals >= (isHarmless ? pool.limit.size() : limit);
+  }
+
+  /** Reports whether transfers in both directions between the two pools are unlikely. */
+  private static boolean seemsHarmless(User user, Pool pool, Pool other) {
+    int unused = Math.max(pool.history.unused, other.history.unused);
+    boolean hasTransfers =
+        (pool.wasSecond || other.wasSecond) && (unused == 0 || isKnownCycle(List.of(pool, other)));
+    return unused > MAX_UNUSED / 2 || user.isOverdue && !hasTransfers;
   }
 
   /** Ends a proven cycle, if there is one. It prefers a request for an unnamed resource. */

@@ -14,7 +14,7 @@ class PoolGateTest {
 
   private final PoolGate gate = new PoolGate();
   private final List<PoolGate.User> users =
-      IntStream.range(0, 7).mapToObj(n -> new PoolGate.User(n < 4 ? List.of() : BOTH)).toList();
+      IntStream.range(0, 3).mapToObj(n -> new PoolGate.User(BOTH)).toList();
 
   /** Uses a new thread, because the transactions of one thread count as nested. */
   private CountDownLatch add(int user, int pool) throws Exception {
@@ -25,19 +25,12 @@ class PoolGateTest {
   }
 
   @Test
-  void queuesInBothDirectionsStartReservations() throws Exception {
-    for (int n = 0; n < 4; n++) {
-      assertNull(add(n, n % 2));
-      gate.connect(users.get(n), BOTH.get(n % 2));
-    }
-    assertNull(add(0, 1));
+  void startsAtBothPoolsNeedReservations() throws Exception {
+    assertNull(add(0, 0));
     assertNull(add(1, 0));
-    users.subList(0, 2).forEach(gate::leave);
-    assertNull(add(4, 0));
-    assertNull(add(5, 0));
-    CountDownLatch third = add(6, 1);
+    CountDownLatch third = add(2, 1);
     assertEquals(1, third.getCount());
-    gate.leave(users.get(4));
+    gate.leave(users.get(0));
     assertEquals(0, third.getCount());
   }
 }
