@@ -78,7 +78,10 @@ func queryOutcomeOnce(
 ) (a pgbranch.Answer, err error) {
 	err = lend(ctx, func(conn *pgconn.PgConn) (err error) {
 		a, err = pgbranch.OneFinished(ctx, conn, mark)
-		return err
+		if err != nil || a.Standing != txn.StandingCommitted {
+			return err
+		}
+		return pgbranch.AwaitStandby(ctx, conn)
 	})
 	return a, err
 }

@@ -96,8 +96,8 @@ func AwaitWritersSQL() string { return branchsql.AwaitWriters }
 // "still running". Any other Unknown is final, for example after a restart or failover.
 //
 // A commit is visible without its synchronous standby if its session was cancelled or terminated.
-// pgx sends such a cancel request when a connection breaks. So OneFinished waits for the standby
-// before it reports Committed, which requires that conn is outside a transaction.
+// pgx sends such a cancel request when a connection breaks. So call [AwaitStandby] after
+// Committed if the commit must survive a failover.
 func OneFinished(ctx context.Context, conn *pgconn.PgConn, m Mark) (Answer, error) {
 	// Read the XID status before the incarnation. A restart between the queries would break the
 	// connection, so both results come from the same incarnation.
@@ -117,14 +117,16 @@ func OneFinished(ctx context.Context, conn *pgconn.PgConn, m Mark) (Answer, erro
 	if identity != m.Identity || now[2] != m.Life {
 		return Answer{Reason: "the server has restarted since, or is another one"}, nil
 	}
-	a, err := parseXactStatus(replies[0])
-	if err != nil || a.Standing != txn.StandingCommitted {
-		return a, err
-	}
+	return parseXactStatus(replies[0])
+}
+
+// AwaitStandby returns nil once the synchronous standbys have all commits that are visible now.
+// conn must be outside a transaction. A cancelled wait returns [ErrNotReplicated].
+func AwaitStandby(ctx context.Context, conn *pgconn.PgConn) error {
 	if _, err := sendReplicated(ctx, conn, branchsql.AwaitStandby); err != nil {
-		return Answer{}, fmt.Errorf("pgbranch: wait for the synchronous standby: %w", err)
+		return fmt.Errorf("pgbranch: wait for the synchronous standby: %w", err)
 	}
-	return a, nil
+	return nil
 }
 
 func parseXactStatus(r reply) (Answer, error) {

@@ -248,7 +248,9 @@ func TestOnePhaseOutcomeIsAskedFor(t *testing.T) {
 			t.Errorf("before %s: %v, %q, %v", end, a.Standing, a.Reason, err)
 		}
 		s.run(end)
+		asker.run("BEGIN READ ONLY")
 		a, err = pgbranch.OneFinished(t.Context(), asker.PgConn, m)
+		asker.run("ROLLBACK")
 		if err != nil || a.Standing != want {
 			t.Errorf("after %s: %v, %q, %v", end, a.Standing, a.Reason, err)
 		}
