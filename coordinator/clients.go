@@ -11,7 +11,6 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/internal/presence"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -105,7 +104,6 @@ func (c *Coordinator) abandonIfBlocking(ctx context.Context, waits []protocol.Cl
 				all.Branches = append(all.Branches, r.Branches...)
 			}
 		}
-		all.Branches = all.Branches[:min(len(all.Branches), participant.MaxBatch)]
 		return preparedByResource(k, all)
 	})
 	if err != nil {
