@@ -150,7 +150,8 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 		"roll back a client that is silent this long while its prepared branches block other "+
 			"sessions; 0s waits for the timeout")
 	input.DurationVar(fs, &c.Grace, "grace", c.Grace,
-		"how long an orphaned branch must be observed before it is finished")
+		"how long an orphaned branch must be observed before it is finished; a former owner's "+
+			"undecided branches wait a quarter of it")
 	input.DurationVar(fs, &c.Sweep, "sweep", c.Sweep, "interval between listings of a resource's "+
 		"prepared branches")
 	input.DurationVar(fs, &c.Retention, "retention", c.Retention,
