@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/participant"
 )
@@ -46,6 +47,8 @@ type SpareDialect[S Session] struct {
 type Spares[S Session] struct {
 	dialect SpareDialect[S]
 	discard func(S)
+	// mustClose asks the holder of sem to close the sessions.
+	mustClose atomic.Bool
 	// sem is a one-slot semaphore that guards the fields below, and the use of the sessions.
 	sem      chan struct{}
 	sessions map[Purpose]S
@@ -69,6 +72,11 @@ func (p *Spares[S]) lock(ctx context.Context) error {
 }
 
 func (p *Spares[S]) unlock() {
+	if p.mustClose.Swap(false) {
+		for purpose := range p.sessions {
+			p.discardLocked(purpose)
+		}
+	}
 	if len(p.sessions) == 0 && p.server != "" {
 		budgets.Lock()
 		if budgets.spares[p.server] -= spareCount; budgets.spares[p.server] == 0 {
@@ -78,6 +86,18 @@ func (p *Spares[S]) unlock() {
 		p.server = ""
 	}
 	<-p.sem
+	p.closeIfRequested() // Close may have found sem taken after the check above.
+}
+
+func (p *Spares[S]) closeIfRequested() {
+	if !p.mustClose.Load() {
+		return
+	}
+	select {
+	case p.sem <- struct{}{}:
+		p.unlock()
+	default:
+	}
 }
 
 // Open replaces the connections that are missing or broken. It returns an error if the server has
@@ -184,11 +204,9 @@ func (p *Spares[S]) discardLocked(purpose Purpose) {
 	delete(p.sessions, purpose)
 }
 
-// Close closes the connections that were not taken. Open may be called again.
+// Close closes the connections that were not taken. It does not wait for a running call, whose
+// database may be silent; that call closes the connections when it ends. Open may be called again.
 func (p *Spares[S]) Close() {
-	p.sem <- struct{}{}
-	defer p.unlock()
-	for purpose := range p.sessions {
-		p.discardLocked(purpose)
-	}
+	p.mustClose.Store(true)
+	p.closeIfRequested()
 }
