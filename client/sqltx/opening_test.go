@@ -75,6 +75,18 @@ func TestSerializableLockIsRefusedOnlyAtPrepare(t *testing.T) {
 	b.want(100, 100)
 }
 
+func TestSerializableLockAfterBeginIsPrepared(t *testing.T) {
+	b := newBank(t)
+	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := b.a.ExecContext(ctx, `SET LOCAL a.b = 1; BEGIN; LOCK once`)
+		return errors.Join(err, b.pay(ctx))
+	}, client.Isolation(client.Serializable))
+	if err != nil {
+		t.Error(err)
+	}
+	b.want(70, 130)
+}
+
 // The query of a sql.Stmt is either SQL or the name of a statement that pgx has prepared.
 func TestPreparedLockTakesNoSnapshot(t *testing.T) {
 	for _, query := range []string{`LOCK acct`, "guard"} {

@@ -15,6 +15,8 @@ type lead struct {
 	// setsMode: one is a SET TRANSACTION. setsUser: one is a SET SESSION AUTHORIZATION.
 	setsMode, setsUser  bool
 	shows, hasSavepoint bool
+	// begins: one is a redundant BEGIN.
+	begins bool
 	// hasQuery: a statement that takes the snapshot follows. commits: it may be a COMMIT.
 	hasQuery, commits bool
 }
@@ -78,6 +80,7 @@ func (l *lead) add(tokens []string) {
 		l.assignsNumber = l.assignsNumber || !slices.Contains(tokens, "IN") ||
 			strings.Contains(text, " IN ACCESS EXCLUSIVE ")
 	case slices.Contains(modeWords, first):
+		l.begins = l.begins || first == "BEGIN" || first == "START"
 		l.setsMode = l.setsMode || slices.ContainsFunc(tokens, isModeName)
 		l.hasQuery = strings.Contains(text, " TRANSACTION SNAPSHOT ")
 		l.setsUser = l.setsUser || strings.Contains(text, "AUTHORIZATION")

@@ -134,6 +134,8 @@ func (o *Opening) planLead(
 	if !l.precedesSnapshot() || l.setsUser && o.guard.Fence != nil {
 		return o.takeGuard(conn), nil
 	}
+	// Programs rely on PREPARE accepting a lock after their own BEGIN.
+	o.avoidsEarlyNumber = o.avoidsEarlyNumber || l.begins
 	if l.assignsNumber && o.avoidsEarlyNumber {
 		level, err := show(ctx, conn, "transaction_isolation")
 		if err != nil {
