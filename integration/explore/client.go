@@ -250,6 +250,10 @@ func (w *world) announce(i int) {
 }
 
 func (w *world) rollback(i int) {
+	if w.sc.Stranded != "" {
+		w.step(protocol.Stranded{ID: w.entryOf(i).id, Resource: w.sc.Stranded})
+		return
+	}
 	if w.sc.Abandoned {
 		w.step(protocol.Abandon{ID: w.entryOf(i).id})
 		return

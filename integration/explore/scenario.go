@@ -41,6 +41,8 @@ type Scenario struct {
 	// Abandoned replaces the rollbacks: the coordinator takes the client for dead, while the client
 	// continues.
 	Abandoned bool
+	// Stranded replaces the rollbacks: the coordinator takes this resource for unavailable.
+	Stranded string
 	// Repeated says that each order of an operator arrives twice.
 	Repeated bool
 	// Flaw is a deliberate mistake around the machine. Defaults to none.

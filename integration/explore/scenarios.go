@@ -71,7 +71,8 @@ func quick() []Scenario {
 	}
 }
 
-// abandoned are worlds in which the coordinator stops waiting for a client, in each plan.
+// abandoned are worlds in which the coordinator stops waiting for a client or for a resource, in
+// each plan.
 func abandoned() []Scenario {
 	all := []Scenario{
 		{Name: "classic", Resources: resources("ab", proves), Transactions: ofClient("a", "b")},
@@ -83,7 +84,11 @@ func abandoned() []Scenario {
 		{Name: "parts", Resources: resources("ab", proves),
 			Transactions: calling(ofClient("a"), "b")},
 	}
-	for i := range all {
+	for i, stranded := range all {
+		stranded.Name += ", a resource seems unavailable"
+		stranded.Stranded, stranded.Bounds = "a", Bounds{Rollbacks: 1, Crashes: 1}
+		stranded.MustSee = []string{"stranded"}
+		all = append(all, stranded)
 		all[i].Name += ", the client seems dead"
 		all[i].Abandoned, all[i].Bounds = true, Bounds{Rollbacks: 1, Crashes: 1}
 		all[i].MustSee = []string{"client lost"}

@@ -34,6 +34,9 @@ func (s sights) note(n protocol.Note) {
 	if n.Result != nil && n.Result.Cause == txn.CauseClientLost {
 		s.add("client lost")
 	}
+	if r := n.Result; r != nil && r.Cause == txn.CausePrepareLimit && r.SQLState != "" {
+		s.add("stranded")
+	}
 	if n.Label != 0 {
 		s.add("label ", n.Label.String())
 	}

@@ -163,6 +163,8 @@ func describeEvent(w *world, e protocol.Event) string {
 		return fmt.Sprintf("rollback seq=%d", e.ID.Seq())
 	case protocol.Abandon:
 		return fmt.Sprintf("abandon seq=%d", e.ID.Seq())
+	case protocol.Stranded:
+		return fmt.Sprintf("stranded seq=%d resource=%s", e.ID.Seq(), e.Resource)
 	case protocol.Ask:
 		return fmt.Sprintf("ask seq=%d", e.ID.Seq())
 	case protocol.Forget:
