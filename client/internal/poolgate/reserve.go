@@ -5,11 +5,14 @@ import "slices"
 // maxUnused limits history.unused. Above half of it, names count as mostly unused.
 const maxUnused = 16
 
+// usedWeight is subtracted from history.unused for a user without an unused name.
+const usedWeight = 3
+
 // history is the gate's record of one resource. It outlasts the requests.
 type history struct {
 	// next has the resources that a transaction has requested while it could hold this resource.
 	next map[string]bool
-	// unused counts the recent users that started here and left a name unused, minus the others.
+	// unused counts the recent users that started here and left a name unused.
 	unused int
 }
 
@@ -33,7 +36,7 @@ func (u *User) recordUse() {
 	if h := u.requests[0].pool.history; len(u.requests) < len(u.names) {
 		h.unused = min(h.unused+1, maxUnused)
 	} else {
-		h.unused = max(h.unused-1, 0)
+		h.unused = max(h.unused-usedWeight, 0)
 	}
 }
 

@@ -26,6 +26,8 @@ _outermost: ContextVar[PoolUser | None] = ContextVar("gavel_pool_user", default=
 _OVERDUE_AFTER = 1.0
 # Limits _History.unused. Above half of it, names count as mostly unused.
 _MAX_UNUSED = 16
+# It is subtracted from _History.unused for a user without an unused name.
+_USED_WEIGHT = 3
 
 
 class PoolLimit(NamedTuple):
@@ -46,7 +48,7 @@ class _History:
 
     #: The resources that a transaction has requested while it could hold this resource.
     next: set[str] = field(default_factory=set)
-    #: Counts the recent users that started here and left a name unused, minus the others.
+    #: Counts the recent users that started here and left a name unused.
     unused: int = 0
 
 
@@ -212,7 +214,7 @@ class PoolGate:
         with self._mutex:
             user.has_left = True
             if len(user.names) > 1 and (first := user.find_first_pool()):
-                change = 1 if len(user.requests) < len(user.names) else -1
+                change = 1 if len(user.requests) < len(user.names) else -_USED_WEIGHT
                 first.history.unused = min(max(first.history.unused + change, 0), _MAX_UNUSED)
             for request in user.requests.values():
                 self._admit_request(request)

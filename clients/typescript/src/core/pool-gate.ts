@@ -5,12 +5,14 @@
 const overdueAfter = 1000;
 // Limits History.unused. Above half of it, names count as mostly unused.
 const maxUnused = 16;
+// It is subtracted from History.unused for a user without an unused name.
+const usedWeight = 3;
 
 /** The gate's record of one resource. It outlasts the requests. */
 interface History {
   /** The resources that a transaction has requested while it could hold this resource. */
   readonly next: Set<string>;
-  /** Counts the recent users that started here and left a name unused, minus the others. */
+  /** Counts the recent users that started here and left a name unused. */
   unused: number;
 }
 
@@ -182,7 +184,8 @@ function recordOrder({ user, pool }: Request): void {
 function recordUse({ requests, names }: PoolUser): void {
   const history = requests.at(0)?.pool.history;
   if (!history || names.length < 2) return;
-  history.unused = requests.length < names.length ? Math.min(history.unused + 1, maxUnused) : Math.max(history.unused - 1, 0);
+  const change = requests.length < names.length ? 1 : -usedWeight;
+  history.unused = Math.min(Math.max(history.unused + change, 0), maxUnused);
 }
 
 /** Reports whether transactions have gone from each of the pools to another of them. */

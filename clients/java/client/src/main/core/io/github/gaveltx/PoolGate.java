@@ -25,16 +25,19 @@ final class PoolGate {
   private static final long OVERDUE_NANOS = TimeUnit.SECONDS.toNanos(1);
   /** Limits {@link History#unused}. Above half of it, names count as mostly unused. */
   private static final int MAX_UNUSED = 16;
+  /** It is subtracted from {@link History#unused} for a user without an unused name. */
+  private static final int USED_WEIGHT = 3;
 
   /** The gate's record of one resource. It outlasts the requests. */
   private static final class History {
     /** The resources that a transaction has requested while it held this resource. */
     final Set<String> next = new HashSet<>();
-    /** Counts the recent users that started here and left a name unused, minus the others. */
+    /** Counts the recent users that started here and left a name unused. */
     int unused;
 
     void recordUse(User user) {
-      unused = user.names.isEmpty() ? Math.max(unused - 1, 0) : Math.min(unused + 1, MAX_UNUSED);
+      int change = user.names.isEmpty() ? -USED_WEIGHT : 1;
+      unused = Math.min(Math.max(unused + change, 0), MAX_UNUSED);
     }
   }
 
