@@ -184,6 +184,13 @@ func (t *transaction) rollBackAndVoteNo(
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
 	defer cancel()
 	begun, _ := t.registrar.wait(callCtx)
+	if a.Retryable && txn.ReasonOf(a.Err) == txn.ReasonNotReady {
+		// Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
+		a.SQLState = txn.SerializationFailure
+		if len(begun.Branches) == 0 {
+			begun.Branches = []txn.Enlisted{{Branch: txn.MaxBranches}}
+		}
+	}
 	votes := make([]txn.BranchVote, len(begun.Branches))
 	for i, b := range begun.Branches {
 		votes[i] = txn.BranchVote{

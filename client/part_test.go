@@ -165,6 +165,27 @@ func TestAPartThatComesTooLate(t *testing.T) {
 	wantHistory(t, b, "review", "rollback")
 }
 
+func TestOutageInAPartIsRetryableForTheCaller(t *testing.T) {
+	d := &decider{onBegin: func(context.Context, txn.BeginRequest) (txn.Begun, error) {
+		return txn.Begun{}, &txn.Refusal{Reason: txn.ReasonNotReady, IsOutage: true}
+	}}
+	votes, _ := takePart(t, d, all(writer("bank_a")))
+	votes, err := txn.ParseVotes(txn.AppendVotes(nil, firstID(), votes), firstID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = client.New(&decider{}).InTx(t.Context(), func(ctx context.Context) error {
+		call, err := client.Carry(ctx)
+		if err != nil {
+			return err
+		}
+		return call.Done(votes, errLine)
+	})
+	if a := wantAborted(t, err); !a.Retryable {
+		t.Errorf("not retryable: %v", a)
+	}
+}
+
 func TestAPartEndsWithItsTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, a := &decider{}, writer("bank_a")

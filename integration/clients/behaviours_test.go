@@ -148,7 +148,7 @@ func applicationBehaviours() []behaviour {
 		{name: "caller", check: asCaller(callsCommit, callsFail), needs: callsServices},
 		{name: "caller-faults", needs: callsServices,
 			check: asCaller(faultyRelay, invalidVotes, pendingCall, killedCallee)},
-		{name: "callee", check: asCallee(callsCommit, callsFail), needs: servesCalls},
+		{name: "callee", check: asCallee(callsCommit, callsFail, calleeOutage), needs: servesCalls},
 		{name: "callee-faults", check: asCallee(faultyRelay, invalidRequests), needs: servesCalls},
 		{name: "callee-killed", check: asCallee(killedCallee), needs: servesCalls},
 	}

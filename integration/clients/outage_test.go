@@ -42,6 +42,14 @@ func databaseOutage(c *trial) {
 	}
 }
 
+// calleeOutage: the caller can retry, although the callee's only branch was refused.
+func calleeOutage(p *pair) {
+	p.callee.interceptOnce("EnlistBranch", refuseForOutage)
+	o := p.debitAnd(ignore(request(p.url, p.credit)))
+	p.expectRollback(o)
+	p.expectState(o, txn.SerializationFailure, true)
+}
+
 // silentDatabase: the coordinator ends a statement's wait, and the other bank's row becomes free.
 func silentDatabase(c *trial) {
 	route, err := proxy.Listen(direct())

@@ -17,7 +17,7 @@ from .._tasks import bind_context, run_blocking, run_in_thread
 from .._transport.prefetch import BeginRequest
 from .._transport.responses import TRANSACTION_ID, parse_seconds
 from .._transport.service import TransactionService, Vote
-from .._transport.votes import DEADLINE_HEADER, ID_HEADER, encode_votes
+from .._transport.votes import DEADLINE_HEADER, ID_HEADER, MAX_BRANCHES, encode_votes
 from .adapter import Adapter
 from .commit import MAX_TIMEOUT, Committer
 from .options import Options
@@ -171,6 +171,9 @@ class Part(Committer):
         no = {"vote": "VOTE_NO", "reason": str(failure), "sqlstate": sqlstate(failure) or self.scope.last_sqlstate}
         voted = {vote["branch"] for vote in votes}
         refusals = [{"branch": known.number, **no} for known in self._statements.values() if known.number not in voted]
+        if failure.retryable and failure.reason == "RESOURCE_UNAVAILABLE":
+            # Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
+            refusals = [{**vote, "sqlstate": "40001"} for vote in refusals or [{"branch": MAX_BRANCHES, **no}]]
         # Votes without a No would allow the commit if another middleware changed the status.
         return encode_votes(self.scope.id, votes + refusals) if refusals else ""
 

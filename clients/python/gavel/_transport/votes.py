@@ -15,7 +15,7 @@ VOTES_IN_HEADER = "Gavel-Votes-In"
 
 _VERSION = b"\x01"
 _KINDS = ("VOTE_UNKNOWN", "VOTE_YES", "VOTE_NO", "VOTE_READ_ONLY")
-_MAX_BRANCHES = 64
+MAX_BRANCHES = 64
 # In bytes.
 _MAX_REASON, _MAX_REASONS, _MAX_SQLSTATE = 512, 2048, 5
 
@@ -42,14 +42,14 @@ def decode_votes(id: str, header: str) -> list[Vote]:
     stream = io.BytesIO(base64.b64decode(header, validate=True))
     if _read_bytes(stream, 17) != _VERSION + uuid.UUID(id).bytes:
         raise ValueError("the votes belong to another transaction or version")
-    votes = [_read_vote(stream) for _ in range(_read_number(stream, _MAX_BRANCHES))]
+    votes = [_read_vote(stream) for _ in range(_read_number(stream, MAX_BRANCHES))]
     if stream.read(1) or len({vote["branch"] for vote in votes} - {0}) != len(votes):
         raise ValueError("the votes are malformed")
     return votes
 
 
 def _read_vote(stream: io.BytesIO) -> Vote:
-    vote: Vote = {"branch": _read_number(stream, _MAX_BRANCHES), "vote": _KINDS[_read_number(stream, len(_KINDS) - 1)]}
+    vote: Vote = {"branch": _read_number(stream, MAX_BRANCHES), "vote": _KINDS[_read_number(stream, len(_KINDS) - 1)]}
     system, database, timeline, lsn, xid = numbers = [_read_number(stream, 2**n - 1) for n in (64, 32, 32, 64, 64)]
     if any(numbers):
         vote["evidence"] = {

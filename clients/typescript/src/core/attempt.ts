@@ -7,6 +7,7 @@ import { formatDuration } from "../base/time.js";
 import type { Answer, BranchAnswer } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
+import { maxBranches } from "../transport/service.js";
 import type { Service, Vote } from "../transport/service.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
@@ -112,11 +113,15 @@ export class Attempt {
       const failure = this.state.failAt("", error);
       await this.#abandonWork(failure);
       this.#reportFailure(failure);
-      const veto = { vote: "VOTE_NO", reason: describeError(failure.cause ?? failure), sqlstate: sqlstate(failure) } as const;
+      // Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
+      const isOutage = failure instanceof AbortedError && failure.retryable && failure.reason === "RESOURCE_UNAVAILABLE";
+      const code = isOutage ? "40001" : sqlstate(failure);
+      const veto = { vote: "VOTE_NO", reason: describeError(failure.cause ?? failure), sqlstate: code } as const;
       const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
         const evidence = this.#joined.get(resource)?.evidence;
         return { branch, ...veto, ...(evidence && { evidence }) };
       });
+      if (isOutage && votes.length === 0) votes.push({ branch: maxBranches, ...veto });
       return { votes, failure };
     }
     const branches = [...this.#joined.values()];

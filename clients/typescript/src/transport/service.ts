@@ -19,6 +19,8 @@ export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
 // The pause after a coordinator has refused to look for a deadlock.
 const refusalPause = 1000;
 
+export const maxBranches = 64;
+
 export interface Vote {
   branch: number;
   vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY" | "VOTE_UNKNOWN";

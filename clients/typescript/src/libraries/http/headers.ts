@@ -1,4 +1,5 @@
 // The headers of client/httptx. The votes have the binary format of txn.AppendVotes.
+import { maxBranches } from "../../transport/service.js";
 import type { Vote } from "../../transport/service.js";
 
 export const idHeader = "gavel-transaction-id";
@@ -7,7 +8,6 @@ export const votesHeader = "gavel-votes";
 
 const version = 1;
 const voteNames = ["VOTE_UNKNOWN", "VOTE_YES", "VOTE_NO", "VOTE_READ_ONLY"] as const;
-const maxBranches = 64;
 const maxReason = 512;
 const maxReasons = 4 * maxReason;
 const maxHeader = 8 << 10;

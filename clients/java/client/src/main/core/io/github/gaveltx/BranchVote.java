@@ -24,7 +24,7 @@ record BranchVote(int branch, Kind kind, Map<String, ?> evidence, String reason,
   enum Kind { UNKNOWN, YES, NO, READ_ONLY }
 
   private static final int VERSION = 1;
-  private static final int MAX_BRANCHES = 64;
+  static final int MAX_BRANCHES = 64;
   private static final int MAX_BYTES = 6 << 10;
   private static final int MAX_REASON_BYTES = 512;
   private static final int SQLSTATE_BYTES = 5;

@@ -117,7 +117,14 @@ final class Enlistment {
     if (part != null) {
       request.put("part", part.name);
     }
-    return sendRequest(Rpc.ENLIST, request);
+    try {
+      return sendRequest(Rpc.ENLIST, request);
+    } catch (GavelException e) {
+      if (part != null && e.isRetryable() && e.reason().equals("RESOURCE_UNAVAILABLE")) {
+        part.outage = e;
+      }
+      throw e;
+    }
   }
 
   /** Gets an id. With global isolation, the coordinator then rejects services without barriers. */
