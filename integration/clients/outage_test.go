@@ -44,6 +44,9 @@ func databaseOutage(c *trial) {
 
 // calleeOutage: the caller can retry, although the callee's only branch was refused.
 func calleeOutage(p *pair) {
+	if p.callee.library == goLibrary {
+		return // Its gRPC calls cannot be intercepted. Package client has the test.
+	}
 	p.callee.interceptOnce("EnlistBranch", refuseForOutage)
 	o := p.debitAnd(ignore(request(p.url, p.credit)))
 	p.expectRollback(o)

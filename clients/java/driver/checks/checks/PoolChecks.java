@@ -167,11 +167,13 @@ final class PoolChecks extends Checks {
 
   @Test
   void unusedNamesCauseNoTimeout() throws Exception {
-    try (Transaction holder = gavel.begin(NAMED)) {
+    // The shared client has used both orders, so it would keep the last connection back.
+    Gavel fresh = Gavel.builder().build();
+    try (Transaction holder = fresh.begin(NAMED)) {
       holder.join("bank_a", singles[0]);
       // Half of this timeout would outlast the holder.
       assertEquals(Map.of(), burst(1, 0,
-          (n, meet) -> gavel.transaction(PATIENT, tx -> tx.join("bank_b", singles[1]))));
+          (n, meet) -> fresh.transaction(PATIENT, tx -> tx.join("bank_b", singles[1]))));
       holder.commit();
     }
   }
