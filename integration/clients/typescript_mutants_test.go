@@ -269,7 +269,7 @@ func typeScriptMutants() []mutant {
 		{behaviour: "failure-reports", library: "pg", file: gavel,
 			old: "done < retries", new: "false", says: "the reports have"},
 		{behaviour: "callee", library: "pg", file: attempt,
-			old: "sqlstate: (0, errors_js_1.sqlstate)(failure)",
+			old: "sqlstate: code",
 			new: `sqlstate: ""`, says: "want SQLSTATE P0001"},
 		{behaviour: "callee-faults", library: "pg", file: "dist/libraries/http/headers.js",
 			old: "others.length > 0 || ",
