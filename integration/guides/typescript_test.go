@@ -19,7 +19,7 @@ func TestTypeScript(t *testing.T) {
 	r.replace("git clone https://github.com/gavel-tx/gavel", `ln -s "$CLONE" gavel`)
 	r.run(`echo {} >package.json; export npm_config_offline=true npm_config_cache=$PWD/cache
 		{{typescript.md: npm install}}
-		ln -s "$LIBRARIES"/* "$STOCK/express" node_modules
+		ln -s "$LIBRARIES"/* "$STOCK"/{express,@nestjs,rxjs} node_modules
 		cp "$CLONE/examples/node/transfer-pg.mjs" .`)
 	r.startTLSProxy()
 	r.reserveService("http://stock")
@@ -37,8 +37,10 @@ func TestTypeScript(t *testing.T) {
 	r.expectRowLock("node steps.mjs isolate")
 	r.expect("node steps.mjs useOtherDriver", "alice -30")
 	r.expect("node steps.mjs execute; node steps.mjs execute", transferred, "940")
+	r.expect("node steps.mjs commitOnce; node steps.mjs commitOnce", transferred)
 
 	r.expectAtomic("node orm.mjs", transferred)
+	r.expectAtomic("node nest.mjs", transferred)
 	r.expect("node steps.mjs leave", "order audit; order cache")
 	r.expect(offline+`"$STOCK/.bin/jest" --cacheDirectory cache --config `+
 		`'{"transform": {}, "testTimeout": 60000, "roots": ["tests"]}'`, "", "2 passed")

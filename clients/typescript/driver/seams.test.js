@@ -255,6 +255,16 @@ test("a transaction of another copy of the client commits on its own", async (t)
   assert.equal(await readBalance(), 1);
 });
 
+test("a library's transaction refuses only the copies that have registered the library", async (t) => {
+  const [{ library, db }, pool, { increment, readBalance }] = [await openLibrary(t, "knex"), await openLibrary(t, "pg"), await createAccount()];
+  const [owner, other] = [new Gavel().register({ bank_a: db }), new (loadCopy("@gavel-tx/client").Gavel)().register({ bank_a: pool.db })];
+  const run = (gavel) => library.local(db, () => gavel.transaction(["bank_a"], () => pool.db.query(increment)));
+  await run(other);
+  await assert.rejects(run(owner), /cannot join a library's transaction/);
+  await assert.rejects(run(other.register({ bank_a: db })), /cannot join a library's transaction/);
+  assert.equal(await readBalance(), 1);
+});
+
 test("a tracer finds its query in pg's queue", async (t) => {
   const [{ db }, { increment, readBalance }] = [await openLibrary(t, "pg"), await createAccount()];
   const seen = [];

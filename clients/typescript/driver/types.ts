@@ -1,5 +1,5 @@
 // tsc checks that join returns the transaction type of each library. Nothing here runs.
-import type { Transaction } from "@gavel-tx/client";
+import type { Gavel, Transaction, TransactionOptions } from "@gavel-tx/client";
 import type { Prisma, PrismaClient } from "@prisma/client";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { Knex } from "knex";
@@ -35,3 +35,13 @@ is<bigint>()((await (await tx.join("a", sources.prisma.$extends({}))).acct.findF
 
 // @ts-expect-error The address of a database cannot join.
 await tx.join("a", "postgres://bank");
+
+// A transaction with an idempotency key may not run its function.
+declare const gavel: Gavel;
+declare const options: TransactionOptions;
+const count = () => Promise.resolve(1);
+const keyed = { retries: 1, idempotencyKey: "k" };
+is<number>()(await gavel.transaction([], count, options));
+is<number | undefined>()(await gavel.transaction([], count, keyed));
+// @ts-expect-error The result may be undefined.
+is<number>()(await gavel.transaction([], count, keyed));

@@ -1,12 +1,13 @@
 import { emitWarning, InDoubtError, retryable } from "./base/errors.js";
+import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { Attempt } from "./core/attempt.js";
-import { currentContext, runWith } from "./core/context.js";
+import { currentContext, runDetached, runWith } from "./core/context.js";
 import type { Driver } from "./core/driver.js";
 import { LockLease } from "./core/lock.js";
 import type { Lock, LockOptions } from "./core/lock.js";
-import { Registry } from "./core/policy.js";
+import { registeredInCopy, Registry } from "./core/policy.js";
 import { PoolGate } from "./core/pool-gate.js";
 import type { Settings, State } from "./core/state.js";
 import { createLegacyPolicy } from "./legacy.js";
@@ -26,9 +27,12 @@ import { Coordinators } from "./transport/coordinators.js";
 import type { TLS } from "./transport/credentials.js";
 import { decodeResults, encodeStatement } from "./transport/execute.js";
 import type { Executed, Statement } from "./transport/execute.js";
+import { encodeClaim } from "./transport/idempotency.js";
+import type { IdempotencyOptions } from "./transport/idempotency.js";
+import type { Begun } from "./transport/prefetch.js";
 import { Service } from "./transport/service.js";
 
-const isolations = ["read committed", "repeatable read", "serializable"];
+const isolations: Isolation[] = ["read committed", "repeatable read", "serializable"];
 // The first and the longest pause before a retry, in milliseconds.
 const firstRetry = 20;
 const maxRetry = 1000;
@@ -149,6 +153,9 @@ export class Gavel {
    * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
    * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
    * If a library runs on a pool of pg that you create, prefer to register that pool.
+   *
+   * The call also applies to running transactions, and may replace the object of a resource. Work on the old object still
+   * joins. A transaction can use only one of the two objects, and otherwise rolls back.
    */
   register(sources: Record<string, object>): this {
     this.#policy = this.#registry;
@@ -159,7 +166,7 @@ export class Gavel {
   /** Runs a function outside the current transaction, together with all work that the function starts. */
   detached<T>(work: () => T | PromiseLike<T>): Promise<T> {
     // A query of Knex, Drizzle or Prisma starts in the context that awaits it.
-    return runWith({ scopes: [], ambient: undefined, local: undefined }, async () => await work());
+    return runDetached(async () => await work());
   }
 
   /**
@@ -199,8 +206,24 @@ export class Gavel {
    * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
    * deadlock over databases, the work is rolled back at once; the AbortedError follows when the function has ended.
    */
-  async transaction<T>(resources: string[], work: (tx: Transaction) => Promise<T>, options: TransactionOptions = {}): Promise<T> {
-    const { timeout = defaultTimeout, label = "", isolation } = options;
+  transaction<T>(
+    resources: string[], work: (tx: Transaction) => Promise<T>, options?: TransactionOptions & { idempotencyKey?: undefined },
+  ): Promise<T>;
+  /**
+   * Runs a transaction that commits at most once for its `idempotencyKey`. If the key has committed, the function does not
+   * run, and the result is undefined. A rollback frees the key. While another transaction has the key, the call waits for
+   * about its own timeout. The coordinator always decides, also with `plainCommit`. After an InDoubtError, repeat the call.
+   *
+   * Throws a RefusedError with IDEMPOTENCY_KEY_REUSED for another body, and a TypeError within a transaction that does not
+   * have the same key.
+   */
+  transaction<T>(
+    resources: string[], work: (tx: Transaction) => Promise<T>, options?: TransactionOptions & IdempotencyOptions,
+  ): Promise<T | undefined>;
+  async transaction<T>(
+    resources: string[], work: (tx: Transaction) => Promise<T>, options: TransactionOptions & IdempotencyOptions = {},
+  ): Promise<T | undefined> {
+    const { timeout = defaultTimeout, label = "", isolation, idempotencyKey } = options;
     const isIsolated = needsBarriers(options.globalIsolation ?? this.#globalIsolation);
     if (isIsolated && isolation !== undefined && isolation !== "read committed") {
       throw new TypeError(
@@ -209,31 +232,33 @@ export class Gavel {
       );
     }
     if (options.separate) {
-      // The scopes stay, so a client that has joined the outer transaction still recognizes late statements.
-      return await runWith({ ambient: undefined, local: undefined }, () => this.transaction(resources, work, { ...options, separate: false }));
+      return await runDetached(() => this.transaction(resources, work, { ...options, separate: false }), currentContext().scopes);
     }
     checkOptions(options);
+    const claim = encodeClaim(options);
     const outer = this.#findOuter(options);
     if (outer) return await outer.runInner(() => work(findHandle(outer)), isolation);
     // If each transaction schedules the next one, their contexts would keep all of them in memory.
     if (Ambient.current()) return await this.transaction(resources, work, { ...options, separate: true });
     const { fixture } = this.#test;
-    if (fixture) return await runWithRetries(options, () => fixture.runInner(() => work(findHandle(fixture)), isolation));
-    const { locks } = currentContext();
     const isTest = this.#test.isOn;
-    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated);
+    const runAttempts = (run: (canRetry: boolean) => Promise<T | undefined>) =>
+      isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
+    if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey));
+    const { locks } = currentContext();
+    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
-    return await runWithRetries(options, async (canRetry) => {
+    return await runAttempts(async (canRetry) => {
       for (const { lost } of locks) if (lost) throw lost;
-      const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
-      const attempt = new Attempt(this.#service, begun, {
+      const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout }, claim);
+      if (begun?.answer.existing) return undefined;
+      const attempt = this.#newAttempt({
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
-        hasRetries: Boolean(options.retries), canRetry, policy: this.#policy, driver, isTest,
-        poolGate: this.#poolGate, resources,
-      });
-      const ambient = new Ambient(attempt, isolation);
+        hasRetries: Boolean(options.retries), canRetry, isTest, resources,
+      }, begun);
+      const ambient = new Ambient(attempt, isolation, idempotencyKey);
       return await attempt.run(ambient, () => work(findHandle(ambient)));
     });
   }
@@ -305,15 +330,16 @@ export class Gavel {
   }
 
   /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
-  #findOuter({ globalIsolation = "none" }: TransactionOptions): Ambient | undefined {
+  #findOuter({ globalIsolation = "none", idempotencyKey }: TransactionOptions & IdempotencyOptions): Ambient | undefined {
     const outer = Ambient.current();
     if (this.#policy.ignoresOuter(outer)) return undefined;
-    if (!outer) {
-      if (!currentContext().local?.running) return undefined;
+    const { locals = [] } = currentContext();
+    if (!outer && locals.find(({ owners }) => owners.some((owner) => registeredInCopy.has(owner)))?.running) {
       throw new TypeError(
         "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
       );
     }
+    if (!outer && !locals[0]?.running) return undefined;
     if (!(outer instanceof Ambient)) {
       // A dependency may bring its own copy of this package, and cannot be given the outer client.
       if (!this.#hasWarnedOfCopy) {
@@ -328,14 +354,25 @@ export class Gavel {
     if (needsBarriers(globalIsolation) && !outer.attempt.state.isIsolated && !this.#test.isOn) {
       throw outer.fail(new TypeError("an inner transaction cannot turn on globalIsolation; pass it to the outer transaction"));
     }
+    if (idempotencyKey !== undefined && idempotencyKey !== outer.idempotencyKey) {
+      throw outer.fail(new TypeError("an inner transaction cannot have its own idempotencyKey; pass it to the outer transaction"));
+    }
     return outer;
   }
 
-  /** Returns an attempt for a part or a fixture, which this client does not begin at the coordinator. */
-  #newAttempt(settings: Partial<Settings>): Attempt {
-    return new Attempt(this.#service, undefined, {
-      timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
-      policy: this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
+  /** The defaults are for a part or a fixture, which this client does not begin at the coordinator. */
+  #newAttempt(settings: Partial<Settings>, begun?: Begun): Attempt {
+    const { timeout = maxTimeout, label = "", isIsolated = false } = settings;
+    repairPatches();
+    return new Attempt(this.#service, begun, {
+      timeout, label, isolation: undefined, isIsolated, locks: [], hasRetries: false,
+      findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
+      runSeparately: (resource, work, level) => {
+        const isolation = isolations.find((name) => name === level?.toLowerCase());
+        return this.transaction([resource], work, {
+          separate: true, timeout, label, globalIsolation: isIsolated ? "read committed" : "none", ...(isolation && { isolation }),
+        });
+      },
     });
   }
 }

@@ -6,13 +6,12 @@ export function createLegacyPolicy(): Policy {
   let hasWarnedOfNesting = false;
   return {
     sources: new Map(),
-    resources: new Map(),
+    registrations: new WeakMap(),
     joinsByContext: false,
     reusesJoins: false,
     usesLibraryErrors: false,
     adoptsOpenTransactions: true,
     checksSavepoints: false,
-    acquireConnection: (acquire) => acquire(),
     ignoresOuter(outer) {
       if (outer?.policy.joinsByContext) return false;
       if (outer?.isOpen && !hasWarnedOfNesting) {

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { abortedBy, LockHeldError, LockLostError } from "./base/errors.js";
+import { abortedBy, CommittedError, LockHeldError, LockLostError, RefusedError } from "./base/errors.js";
+import { repairPatches } from "./base/patch.js";
 import { endsWithin } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { runBlock, runWith } from "./core/context.js";
@@ -9,6 +10,7 @@ import type { Lock } from "./core/lock.js";
 import { fixtures } from "./libraries/route.js";
 import { RUN_TRIGGERS } from "./postgres/branch-sql.js";
 import { testSavepointPrefix } from "./postgres/savepoints.js";
+import type { Claim } from "./transport/idempotency.js";
 
 /** The test mode of a client. Turning it on throws a TypeError unless NODE_ENV is "test", as Jest and Vitest set it. */
 export interface Testing {
@@ -24,6 +26,9 @@ export class TestMode implements Testing {
   isOn = false;
   fixture: Fixture | undefined;
   readonly locks = new TestLocks();
+  readonly #keyLocks = new TestLocks();
+  // The body of each committed idempotency key.
+  readonly #bodies = new Map<string, string>();
 
   constructor(private readonly newFixture: () => Fixture) {}
 
@@ -42,8 +47,24 @@ export class TestMode implements Testing {
   readonly rollback = async (): Promise<void> => {
     const { fixture } = this;
     this.fixture = undefined;
+    this.#bodies.clear();
     await fixture?.close();
   };
+
+  /** Runs a transaction unless this client has committed its idempotency key. */
+  runOnce<T>({ idempotencyKey, body }: Claim, wait: number, run: () => Promise<T>): Promise<T | undefined> {
+    return this.#keyLocks.run(idempotencyKey, async () => {
+      if (this.#bodies.get(idempotencyKey) === body) return undefined;
+      if (this.#bodies.has(idempotencyKey)) {
+        throw new RefusedError("the idempotency key was used before with another body", { reason: "IDEMPOTENCY_KEY_REUSED" });
+      }
+      this.#bodies.set(idempotencyKey, body);
+      return await run().catch((error: unknown) => {
+        if (!(error instanceof CommittedError)) this.#bodies.delete(idempotencyKey);
+        throw error;
+      });
+    }, wait);
+  }
 }
 
 interface Queue {
@@ -55,6 +76,7 @@ const innerQueue = new AsyncLocalStorage<Queue>();
 
 /** The transaction around one test. The application's transactions are savepoints in it, and run one at a time. */
 export class Fixture extends Ambient {
+  protected override readonly hasOutcome = false;
   readonly #resources = [...this.policy.sources.keys()];
   readonly #queue: Queue = { tail: Promise.resolve() };
   #savepoints = 0;
@@ -71,9 +93,10 @@ export class Fixture extends Ambient {
     await this.attempt.discard();
   }
 
-  override runInner<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T> {
+  override runInner<T>(work: () => Promise<T>, isolation: string | undefined, idempotencyKey?: string): Promise<T> {
+    repairPatches();
     const queue = innerQueue.getStore() ?? this.#queue;
-    const ambient = new TestTransaction(this.attempt, isolation);
+    const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey);
     const result = queue.tail.then(async () => runBlock(await this.begin(), async () => {
       const run = async () => await work();
       const value = await innerQueue.run({ tail: Promise.resolve() }, () => runWith({ ambient }, run));
@@ -117,6 +140,7 @@ export class Fixture extends Ambient {
 
 /** A transaction of the application inside a fixture. Its failure leaves the fixture usable. */
 class TestTransaction extends Ambient {
+  protected override readonly hasOutcome = false;
   failure: Error | undefined;
 
   override fail(cause: unknown): Error {

@@ -8,7 +8,10 @@ import type { Policy } from "./policy.js";
  * Savepoints would be unsafe here: concurrent blocks share a connection, so one rollback could undo the work of another.
  */
 export class Ambient implements Router {
-  constructor(readonly attempt: Attempt, readonly isolation: string | undefined) {}
+  /** It is false within a test's fixture, where nothing commits. */
+  protected readonly hasOutcome: boolean = true;
+
+  constructor(readonly attempt: Attempt, readonly isolation: string | undefined, readonly idempotencyKey?: string) {}
 
   static current(): Ambient | undefined {
     return currentContext().ambient as Ambient | undefined;
@@ -23,15 +26,19 @@ export class Ambient implements Router {
   }
 
   routeTo(key: object): Route | undefined {
-    const resource = this.policy.resources.get(key);
-    if (resource === undefined) return undefined;
+    const registration = this.policy.registrations.get(key);
+    if (!registration) return undefined;
+    const { resource, source } = registration;
     const { attempt } = this;
     return {
       transaction: attempt,
-      join: () => attempt.join(resource),
+      join: () => attempt.join(resource, source),
       client: () => attempt.joined(resource).client(),
       begin: async (isolation) => await this.begin(isolation),
       refuseUnjoined: () => this.refuseUnjoined(resource),
+      deferHook: (hook) => this.hasOutcome && this.isOpen && attempt.hooks.push(hook) > 0,
+      race: (promise) => attempt.state.race(promise),
+      runSeparately: (work, isolation) => attempt.settings.runSeparately(resource, work, isolation),
     };
   }
 

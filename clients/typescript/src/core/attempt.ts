@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import {
   AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError, retryable, sqlstate,
 } from "../base/errors.js";
+import { repairPatches } from "../base/patch.js";
 import { formatDuration } from "../base/time.js";
 import type { Answer, BranchAnswer } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
@@ -32,15 +33,15 @@ export class Attempt {
   readonly openBlocks = new Set<Block>();
   /** Why no further resource can join, if that is so. */
   joinRefusal: string | undefined;
-  // The result of each join, if the policy reuses joins.
-  readonly #handles = new Map<string, { source: unknown; handle: Promise<unknown> }>();
+  /** The hooks of inner transactions. They run at the outcome, after the hooks of the branches. */
+  readonly hooks: ((outcome: Outcome) => unknown)[] = [];
+  // The result of each join, and the source that was registered at that time.
+  readonly #handles = new Map<string, { source: unknown; registered: unknown; handle: Promise<unknown> }>();
   // Each request is a new part, so the branches of a repeated request have no vote.
   readonly #part: string | undefined;
   readonly #remoteVotes: Vote[] = [];
   #hasCalls = false;
   readonly #service: Service;
-  readonly #label: string;
-  readonly #canRetry: boolean;
   readonly #nextBegin: string | undefined;
   #promotion: Promise<void> | undefined;
   readonly #enlisted = new Map<string, BranchAnswer>();
@@ -55,10 +56,8 @@ export class Attempt {
   readonly #manual = new Set<string>();
   #mustReserveSlots = false;
 
-  constructor(service: Service, begun: Begun | undefined, settings: Settings) {
+  constructor(service: Service, begun: Begun | undefined, readonly settings: Settings) {
     this.#service = service;
-    this.#label = settings.label;
-    this.#canRetry = settings.canRetry ?? false;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
     this.#poolGate = settings.poolGate;
@@ -126,7 +125,7 @@ export class Attempt {
     }
     const branches = [...this.#joined.values()];
     await Promise.all(branches.map((branch) => branch.release({ kind: "unknown", error: undefined })));
-    if (branches.some(({ lease }) => lease.hasHooks?.())) {
+    if (this.hooks.length > 0 || branches.some(({ lease }) => lease.hasHooks?.())) {
       this.#runHooksAtOutcome().catch((error: unknown) => emitWarning("the hooks of a called service did not complete", error));
     }
     return { votes: this.#collectVotes() };
@@ -179,10 +178,18 @@ export class Attempt {
   /** Returns the library's object for the work at a resource. */
   join(resource: string, source: unknown = this.state.policy.sources.get(resource)): Promise<unknown> {
     const earlier = this.#handles.get(resource);
-    if (earlier && earlier.source === source && this.state.phase === "open") return this.state.race(earlier.handle);
+    const { id, phase, policy } = this.state;
+    const registered = policy.sources.get(resource);
+    if (earlier && policy.reusesJoins && phase === "open") {
+      if (earlier.source === source) return this.state.race(earlier.handle);
+      if (earlier.registered && earlier.registered !== registered) {
+        const text = `${nameOf(id)} was rolled back: the pool of ${resource} was replaced after it had joined; none of its changes remain`;
+        return Promise.reject(this.state.fail(new AbortedError(text, { id, resource, reason: "ROLLED_BACK_BY_CLIENT", retryable: true })));
+      }
+    }
     const handle = this.#joinSource(resource, source);
-    if (this.state.policy.reusesJoins && !earlier) {
-      this.#handles.set(resource, { source, handle });
+    if (!earlier) {
+      this.#handles.set(resource, { source, registered, handle });
       handle.catch(() => this.#handles.delete(resource));
     }
     return handle;
@@ -199,7 +206,7 @@ export class Attempt {
       if (this.joinRefusal) throw new TypeError(this.joinRefusal);
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
       const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#awaitAdmission(resource, ...pool));
-      acquired = this.state.policy.acquireConnection(acquire);
+      acquired = runWith({ isAcquiring: true }, acquire);
     } catch (error) {
       // A program that does not wait for join goes on with the connection, outside the transaction.
       throw this.state.failCall(resource, error);
@@ -312,6 +319,9 @@ export class Attempt {
         return result;
       });
     } finally {
+      if (repairPatches()) {
+        emitWarning("a library's method was replaced during a transaction, so statements may have run outside it", "restore spies afterwards");
+      }
       state.scope.running = false;
       state.phase = "preparing";
       this.#poolGate.leave(this.#poolUser);
@@ -377,7 +387,7 @@ export class Attempt {
     const cause = databaseErrors.findCause(outcome);
     // The coordinator counts an expiry itself.
     const hasExpired = id !== "" && this.state.left() <= 1;
-    if (cause && !isTest && !hasExpired && !(this.#canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
+    if (cause && !isTest && !hasExpired && !(this.settings.canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
     return cause && describeFailure(cause);
   }
 
@@ -424,7 +434,8 @@ export class Attempt {
     const branches = [...this.#joined.values()];
     await Promise.all(branches.map((branch) => branch.release(outcome)));
     const errors: unknown[] = [];
-    for (const hook of branches.flatMap(({ lease }) => lease.hooksAfter?.(outcome) ?? [])) {
+    const innerHooks = this.hooks.splice(0).map((hook) => () => hook(outcome));
+    for (const hook of [...branches.flatMap(({ lease }) => lease.hooksAfter?.(outcome) ?? []), ...innerHooks]) {
       try {
         await hook();
       } catch (error) {
@@ -461,8 +472,9 @@ export class Attempt {
     if (!this.state.id) await (this.#promotion ??= this.#promoteTransaction(resource));
     if (!this.#enlisted.has(resource)) {
       const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
-      const hasWork = this.#enlisted.size > 0 || this.#hasCalls || this.state.isPart;
-      this.#recordBranches(await this.#service.call("EnlistBranch", request, { hasWork }));
+      // Concurrent work can begin while the call waits for the end of an outage.
+      const hasWork = () => [...this.#joined.keys(), ...this.#manual].some((other) => other !== resource) || this.#hasCalls || this.state.isPart;
+      this.#recordBranches(await this.#service.call("EnlistBranch", request, { get hasWork() { return hasWork(); } }));
     }
     const branch = this.#enlisted.get(resource);
     if (!branch) throw new TypeError(`the coordinator did not return a branch at ${resource}`);
@@ -473,7 +485,7 @@ export class Attempt {
   async #promoteTransaction(...more: string[]): Promise<void> {
     const { state } = this;
     const resources = [...new Set([...this.#joined.keys(), ...more])];
-    const request = { resources, label: this.#label, timeout: formatDuration(state.left()) };
+    const request = { resources, label: this.settings.label, timeout: formatDuration(state.left()) };
     const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
     if (state.failure) {
       await this.#service.rollBack(answer.transactionId ?? "", "the transaction failed while it began", []);

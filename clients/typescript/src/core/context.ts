@@ -3,7 +3,7 @@ import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
 import { shareState } from "../base/shared.js";
-import type { Admit, PgClient } from "./lease.js";
+import type { Admit, Outcome, PgClient } from "./lease.js";
 import type { LockLease } from "./lock.js";
 
 /** A branch, as its guard sees it. */
@@ -42,6 +42,12 @@ export interface Route {
   begin(isolation?: string): Promise<Block>;
   /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
   refuseUnjoined(): Error;
+  /** Runs a hook at the outcome, and reports whether it will. A test's fixture and an ended transaction take no hooks. */
+  deferHook(hook: (outcome: Outcome) => unknown): boolean;
+  /** Waits for a promise, and throws as soon as the transaction fails. */
+  race<T>(promise: Promise<T>): Promise<T>;
+  /** Runs a function in a separate transaction of the same client. */
+  runSeparately<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T>;
 }
 
 export interface Router {
@@ -56,8 +62,10 @@ export interface Context {
   readonly locks: readonly LockLease[];
   /** The innermost transaction. It stays set after its end, so late work is refused. */
   readonly ambient?: Router | undefined;
-  /** Set within the callback of a registered library's own transaction. */
-  readonly local?: { readonly running: boolean } | undefined;
+  /** The callbacks of registered libraries' own transactions, the innermost first. `owners` has sources or routing keys. */
+  readonly locals?: readonly { readonly running: boolean; readonly owners: readonly object[] }[] | undefined;
+  /** Identifies the innermost call that has left a transaction. */
+  readonly departure?: symbol | undefined;
   /** The ids of the inner transactions that the code belongs to. */
   readonly blocks?: readonly number[] | undefined;
   /** The request of another service that the code handles. It stays set in detached and separate work. */
@@ -91,6 +99,11 @@ export function currentContext(): Context {
 /** Runs a function in the current context, with some parts replaced. */
 export function runWith<T>(changes: Partial<Context>, run: () => T): T {
   return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Runs a function outside the current transaction. With `scopes`, a lent client still recognizes late statements. */
+export function runDetached<T>(run: () => T, scopes: readonly Scope[] = []): T {
+  return runWith({ scopes, ambient: undefined, locals: undefined, departure: Symbol() }, run);
 }
 
 /** Runs a function in a context that was saved earlier. */

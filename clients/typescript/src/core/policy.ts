@@ -1,11 +1,9 @@
-import { runWith } from "./context.js";
-
 /** The rules that `Gavel.register` changes. Until that call, a client has the policy of legacy.ts. */
 export interface Policy {
   /** The pool or library instance of each registered resource. */
   readonly sources: ReadonlyMap<string, object>;
-  /** The resource of each routing key. */
-  readonly resources: ReadonlyMap<object, string>;
+  /** The registration of each routing key. A replaced pool keeps its entry, so its work cannot commit on its own. */
+  readonly registrations: WeakMap<object, { readonly resource: string; readonly source: object }>;
   /** Work joins the transaction of its context. Test fixtures and called services need that. */
   readonly joinsByContext: boolean;
   /** A second join of the same pool returns the same object. */
@@ -16,8 +14,6 @@ export interface Policy {
   readonly adoptsOpenTransactions: boolean;
   /** A rollback to a savepoint must not undo the work of another inner transaction. */
   readonly checksSavepoints: boolean;
-  /** Runs a function that takes a branch's connection from its pool. */
-  acquireConnection<T>(acquire: () => T): T;
   /** Reports whether a new transaction ignores the transactions around it. `outer` is the innermost transaction of gavel. */
   ignoresOuter(outer: { readonly policy: Policy; readonly isOpen: boolean } | undefined): boolean;
 }
@@ -30,10 +26,13 @@ export interface Routing {
   install(): void;
 }
 
+/** The sources and routing keys of all clients of this copy of the package. */
+export const registeredInCopy = new WeakSet();
+
 /** The pools that an application has registered with one client, and the rules for their transactions. */
 export class Registry implements Policy {
   readonly sources = new Map<string, object>();
-  readonly resources = new Map<object, string>();
+  readonly registrations: Policy["registrations"] = new WeakMap();
   readonly joinsByContext = true;
   readonly reusesJoins = true;
   readonly usesLibraryErrors = true;
@@ -44,17 +43,13 @@ export class Registry implements Policy {
 
   addSource(resource: string, source: object): void {
     if (this.sources.get(resource) === source) return;
-    if (this.sources.has(resource)) throw new TypeError(`${resource} is already registered with another pool`);
     const routing = this.findRouting(source);
-    const other = this.resources.get(routing.key);
-    if (other !== undefined) throw new TypeError(`the pool for ${resource} is already registered as ${other}`);
+    const other = this.registrations.get(routing.key)?.resource ?? resource;
+    if (other !== resource) throw new TypeError(`the pool for ${resource} is already registered as ${other}`);
     routing.install();
     this.sources.set(resource, source);
-    this.resources.set(routing.key, resource);
-  }
-
-  acquireConnection<T>(acquire: () => T): T {
-    return runWith({ isAcquiring: true }, acquire);
+    this.registrations.set(routing.key, { resource, source });
+    registeredInCopy.add(source).add(routing.key);
   }
 
   ignoresOuter(): boolean {

@@ -26,7 +26,10 @@ export interface Settings {
   readonly hasRetries: boolean;
   /** A retry may follow this run. In a part, the caller decides that. */
   readonly canRetry?: boolean;
-  readonly policy: Policy;
+  /** Returns the client's policy. The first `register` changes it, also during a transaction. */
+  readonly findPolicy: () => Policy;
+  /** Runs a function in a separate transaction of the same client. */
+  readonly runSeparately: <T>(resource: string, work: () => Promise<T>, isolation: string | undefined) => Promise<T>;
   readonly driver: Driver<State>;
   readonly poolGate: PoolGate;
   /** The resources that the transaction has named. */
@@ -49,7 +52,6 @@ export class State {
   id: string;
   readonly isPart: boolean;
   readonly isTest: boolean;
-  readonly policy: Policy;
   readonly driver: Driver<State>;
   /** The requests to other services that have no response yet. */
   pendingCalls = 0;
@@ -68,6 +70,7 @@ export class State {
   readonly databaseErrors = new DatabaseErrors();
   /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
   overridesThrown = false;
+  #findPolicy: () => Policy;
   readonly #service: Service;
   readonly #timeout: number;
   readonly #deadline: number;
@@ -82,7 +85,7 @@ export class State {
     this.isPart = settings.partOf !== undefined;
     this.foreignWork = Number(this.isPart);
     this.isTest = settings.isTest;
-    this.policy = settings.policy;
+    this.#findPolicy = settings.findPolicy;
     this.driver = settings.driver;
     this.isIsolated = isIsolated;
     this.isolation = isolation;
@@ -96,6 +99,10 @@ export class State {
     for (const lock of locks) lock.listeners.add(this.#onLockLoss);
   }
 
+  get policy(): Policy {
+    return this.#findPolicy();
+  }
+
   /** Returns the milliseconds until the timeout, at least 1. */
   left(): number {
     return Math.max(Math.ceil(this.#deadline - performance.now()), 1);
@@ -104,6 +111,9 @@ export class State {
   /** After this, only the coordinator can fail the transaction. */
   seal(): void {
     this.phase = "sealed";
+    // A later `register` must not refuse the background work that this transaction has started.
+    const { policy } = this;
+    this.#findPolicy = () => policy;
     clearTimeout(this.#timer);
     for (const lock of this.locks) lock.listeners.delete(this.#onLockLoss);
   }

@@ -53,7 +53,7 @@ export function routeDrizzle(db: Drizzle): Routing {
   const routing = routePool(session.client);
   const install = () => {
     // The adapter's own sessions inherit from this session, so the database gets the wrapper.
-    patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal(run)));
+    patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal([db], run)));
     routing.install();
   };
   return { key: routing.key, install };

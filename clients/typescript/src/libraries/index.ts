@@ -4,6 +4,7 @@ import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
 import { alreadyBegun } from "./errors.js";
 import { adaptKnex, isKnex, routeKnex } from "./knex.js";
 import { adaptKysely, isKysely, routeKysely } from "./kysely.js";
+import { findQueryBuilder, isMikroOrm, routeMikroOrm } from "./mikro-orm.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { adaptPrisma, isPrisma, routePrisma } from "./prisma.js";
 import { adaptSequelize, isSequelize, routeSequelize } from "./sequelize.js";
@@ -22,6 +23,7 @@ export function leaseConnection(source: unknown, transaction: object, admit: Adm
     if (isDrizzle(source)) return adaptDrizzle(source, admit);
     if (isDataSource(source)) return adaptTypeOrm(source, transaction, admit);
     if (isSequelize(source)) return adaptSequelize(source, admit);
+    if (isMikroOrm(source)) return leaseConnection(findQueryBuilder(source), transaction, admit);
     if ("afterCommit" in source && "sequelize" in source) throw alreadyBegun("Sequelize", "the instance of Sequelize");
     // The connections and pools of mysql, mysql2 and mariadb have this method.
     if ("escapeId" in source) throw new TypeError("MariaDB and MySQL cannot join; they need the SDK for Go");
@@ -29,7 +31,7 @@ export function leaseConnection(source: unknown, transaction: object, admit: Adm
     if (typeof (source as Partial<PgClient>).query === "function") return lendClient(source as PgClient);
   }
   throw new TypeError(
-    "join takes a pool or client of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize or " +
+    "join takes a pool or client of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize, MikroORM or " +
       "PrismaClient. For another driver, use beginStatements and prepareStatements",
   );
 }
@@ -43,10 +45,11 @@ export function findRouting(source: object): Routing {
     if (isDrizzle(source)) return routeDrizzle(source);
     if (isDataSource(source)) return routeTypeOrm(source);
     if (isSequelize(source)) return routeSequelize(source);
+    if (isMikroOrm(source)) return routeMikroOrm(source, findRouting);
     if (isPool(source)) return routePool(source);
   }
   throw new TypeError(
-    "register takes a pool of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize or PrismaClient. " +
-      "Pass a single client to tx.join",
+    "register takes a pool of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize, MikroORM or " +
+      "PrismaClient. Pass a single client to tx.join",
   );
 }

@@ -5,6 +5,8 @@ import { shareState } from "../base/shared.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
+import { deferExecutionPromise } from "./knex-hooks.js";
+import type { InnerTransaction } from "./knex-hooks.js";
 import { borrowClient } from "./pg.js";
 import { findRoute, markLocal, watchClient } from "./route.js";
 
@@ -31,7 +33,7 @@ interface Knex {
     readonly driverName?: string;
     readonly config: { readonly connection?: unknown; readonly pool?: { readonly max?: number } };
     readonly pool?: { readonly max?: number };
-    transaction: (this: Knex["client"], run: () => unknown, ...rest: unknown[]) => unknown;
+    transaction: (this: Knex["client"], run: (trx: InnerTransaction) => unknown, config?: { connection?: object }) => unknown;
     acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
     initializePool(): unknown;
     releaseConnection(connection: PgClient): Promise<void>;
@@ -82,8 +84,16 @@ function patchClientClass(prototype: Knex["client"]): void {
     const [key] = keys;
     return key ? acquireConnection().then((connection) => watchClient(key, connection)) : acquireConnection();
   });
-  patchMethod(prototype, "transaction", (transaction, [run], client) =>
-    listRegistered(client).length > 0 ? transaction(markLocal(run)) : transaction());
+  patchMethod(prototype, "transaction", (transaction, [run, config], client) => {
+    const keys = listRegistered(client);
+    if (keys.length === 0) return transaction();
+    // A transaction on a given connection, such as a branch's own transaction, is no inner transaction.
+    const route = config?.connection ? undefined : keys.map(findRoute).find(Boolean);
+    return transaction(markLocal(keys, (trx: InnerTransaction) => {
+      if (route) deferExecutionPromise(trx, route);
+      return run(trx);
+    }));
+  });
   patchMethod(prototype, "initializePool", (initializePool, _, client) => {
     const result = initializePool();
     recordPool(client);

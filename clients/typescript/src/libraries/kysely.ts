@@ -56,6 +56,8 @@ interface ControlledTransaction extends Kysely {
 }
 
 const registeredAdapters = shareState("kysely.registeredAdapters", new WeakSet());
+// The executors that already have their connection.
+const pinned = shareState("kysely.pinnedExecutors", new WeakSet<Executor>());
 const branchConnections = shareState("kysely.branchConnections", new WeakMap<Kysely, Connection>());
 
 export function isKysely(source: object): source is Kysely {
@@ -91,16 +93,7 @@ export function routeKysely(db: Kysely): Routing {
 
 /** The class outlives its instances, so its patches must not refer to any instance. */
 function patchExecutorClass(prototype: Executor): void {
-  // The executors that already have their connection.
-  const pinned = new WeakSet<Executor>();
-  for (const method of derivations) {
-    patchMethod(prototype, method, (derive, _, executor) => {
-      const derived = derive();
-      const isPinned = method === "withConnectionProvider" || pinned.has(executor);
-      if (isPinned && registeredAdapters.has(executor.adapter)) pinned.add(derived);
-      return derived;
-    });
-  }
+  trackPinnedExecutors(prototype);
   // Whether the program has taken a connection outside a transaction.
   const isUnjoined = new WeakMap<Connection, boolean>();
   patchMethod(prototype, "provideConnection", (provide, [use], executor) => {
@@ -110,12 +103,23 @@ function patchExecutorClass(prototype: Executor): void {
       return provide((...args: [Connection]) =>
         route && isUnjoined.get(args[0]) ? Promise.reject(route.refuseUnjoined()) : use(...args));
     }
-    if (route) return borrowConnection(route).then(markLocal(use));
+    const marked = markLocal([executor.adapter], use);
+    if (route) return borrowConnection(route).then(marked);
     return provide((...args: [Connection]) => {
       isUnjoined.set(args[0], !currentContext().isAcquiring);
-      return markLocal(use)(...args);
+      return marked(...args);
     });
   });
+}
+
+function trackPinnedExecutors(prototype: Executor): void {
+  for (const method of derivations.filter((name) => name in prototype)) {
+    patchMethod(prototype, method, (derive, _, executor) => {
+      const derived = derive();
+      if (method === "withConnectionProvider" || pinned.has(executor)) pinned.add(derived);
+      return derived;
+    });
+  }
 }
 
 async function borrowConnection(route: Route): Promise<Connection> {
@@ -140,6 +144,8 @@ async function borrowConnection(route: Route): Promise<Connection> {
 
 export function adaptKysely(db: Kysely, admit: Admit): Promise<Lease> {
   checkKysely(db);
+  // The program may register the instance after this join.
+  trackPinnedExecutors(Object.getPrototypeOf(db.getExecutor()) as Executor);
   return admitAtPool(db.getExecutor().adapter, admit, () => beginLease(db));
 }
 

@@ -102,7 +102,7 @@ function routeRequests(root: Prisma): void {
 function routeTransactions(root: Prisma): void {
   patchMethod(root, "_transactionWithCallback", async (proceed, [call], client) => {
     const route = client.$connect ? findRoute(root) : undefined;
-    const callback = markLocal(call.callback);
+    const callback = markLocal([root], call.callback);
     if (!route) return await proceed({ ...call, callback });
     return await runBlock(await route.begin(call.options?.isolationLevel), async () =>
       await callback(client._createItxClient(await findTransaction(route), "gavel", { stack: ["gavel"] })));

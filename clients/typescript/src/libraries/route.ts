@@ -9,12 +9,32 @@ import { isClient, textOf } from "../postgres/pg.js";
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
 export const fixtures = shareState("fixtures", new Set<Router>());
 
+/** Leads from the routing key of a query builder to the key of the library that runs on it. */
+export const parentKeys = shareState("parentKeys", new WeakMap<object, object>());
+const departures = shareState("handleDepartures", new WeakMap<object, symbol | undefined>());
+
 /** Returns the route for work on a registered pool, or undefined outside a transaction. */
 export function findRoute(key: object): Route | undefined {
+  const parent = parentKeys.get(key);
+  return findOwnRoute(key) ?? (parent && findOwnRoute(parent));
+}
+
+function findOwnRoute(key: object): Route | undefined {
   const { ambient, isAcquiring } = currentContext();
   if (isAcquiring) return undefined;
   if (ambient) return ambient.routeTo(key);
   return [...fixtures].map((fixture) => fixture.routeTo(key)).find(Boolean);
+}
+
+/** Records that an object of a library belongs to the current transaction. The library keeps it in a context of its own. */
+export function recordHandle(handle: object): void {
+  if (!departures.has(handle)) departures.set(handle, currentContext().departure);
+}
+
+/** Reports whether the code is detached or separate from a recorded object's transaction. A lost context does not count. */
+export function hasLeft(handle: unknown): boolean {
+  const { ambient, departure } = currentContext();
+  return departures.has(handle as object) && departures.get(handle as object) !== departure && (departure ?? ambient) !== undefined;
 }
 
 /**
@@ -44,13 +64,14 @@ export function bindToBlock<T extends object>(id: number, handle: T): T {
 }
 
 /** Wraps the callback of a library's own transaction, so `Gavel.transaction` can detect that outer transaction. */
-export function markLocal<A extends unknown[], R>(callback: (...args: A) => R): (...args: A) => R {
+export function markLocal<A extends unknown[], R>(keys: object[], callback: (...args: A) => R): (...args: A) => R {
   return (...args) => {
-    const local = { running: true };
+    const local = { running: true, owners: keys.flatMap((key) => [key, parentKeys.get(key) ?? key]) };
+    const locals = [local, ...(currentContext().locals ?? []).filter(({ running }) => running)];
     const end = () => void (local.running = false);
     let result: R | undefined;
     try {
-      return (result = runCallback({ local }, () => callback(...args)));
+      return (result = runCallback({ locals }, () => callback(...args)));
     } finally {
       if (result instanceof Promise) result.then(end, end);
       else end();

@@ -1,13 +1,14 @@
+import { emitWarning } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { markHandled } from "../base/time.js";
-import { newBlockId, runBlock } from "../core/context.js";
+import { newBlockId, runBlock, runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { wrongDriver } from "./errors.js";
-import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
+import { bindToBlock, findRoute, hasLeft, markLocal, recordHandle, watchClient } from "./route.js";
 
 export const library = {
   title: "Sequelize", packageName: "sequelize", minimumVersion: "6",
@@ -51,6 +52,9 @@ interface Sequelize {
 interface Options {
   readonly transaction?: unknown;
   readonly isolationLevel?: string;
+  /** `findOrCreate` passes its condition to `transaction`, and sets `exception` for its later queries. */
+  readonly where?: unknown;
+  readonly exception?: boolean;
 }
 
 type Callback = (transaction: SequelizeTransaction) => unknown;
@@ -63,6 +67,10 @@ interface SequelizeTransaction {
   commit(): Promise<void>;
   rollback(): Promise<void>;
 }
+
+// The transactions of `findOrCreate` calls with `transaction: null`.
+const detachedTransactions = new WeakSet();
+let hasWarnedOfNull = false;
 
 export function isSequelize(source: object): source is Sequelize {
   const { Sequelize: type } = source as { Sequelize?: unknown };
@@ -79,20 +87,41 @@ export function routeSequelize(sequelize: Sequelize): Routing {
   checkNames(library, "registered", sequelize);
   const install = () => {
     patchMethod(sequelize.connectionManager, "getConnection", async (connect) => watchClient(sequelize, await connect()));
-    patchMethod(sequelize, "query", async (query, [sql, options]) => {
-      // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
-      const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
-      const route = !isExplicit && findRoute(sequelize);
-      return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+    patchMethod(sequelize, "query", (query, [sql, options]) => {
+      const send = async () => {
+        // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
+        const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
+        const route = !isExplicit && findRoute(sequelize);
+        return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+      };
+      return detachedTransactions.has(options?.transaction as object) || optsOut(sequelize, options) ? runDetached(send) : send();
     });
-    patchMethod(sequelize, "transaction", (transaction, [first, second]) => {
+    patchMethod(sequelize, "transaction", async (transaction, [first, second]) => {
       const [options, callback] = typeof first === "function" ? [undefined, first] : [first, second];
-      const route = !options?.transaction && findRoute(sequelize);
-      const run = callback && markLocal(callback);
-      return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
+      const run = callback && markLocal([sequelize], callback);
+      const begin = () => {
+        const route = !options?.transaction && findRoute(sequelize);
+        return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
+      };
+      if (run || !options?.where || !optsOut(sequelize, options)) return await begin();
+      const detached = await runDetached(begin);
+      detachedTransactions.add(detached as object);
+      return detached;
     });
   };
   return { key: sequelize, install };
+}
+
+/**
+ * Reports whether a call leaves the transaction with `transaction: null`. Sequelize gives null that meaning only with
+ * `useCLS`. Other programs use null as the default of a parameter, and their work must stay atomic.
+ */
+function optsOut(sequelize: Sequelize, options: Options | undefined): boolean {
+  if (options?.transaction !== null || options.exception || !findRoute(sequelize)) return false;
+  if (sequelize.Sequelize._cls) return true;
+  if (!hasWarnedOfNull) emitWarning("without useCLS, a query with transaction: null joins the transaction", "to leave it, use gavel.detached");
+  hasWarnedOfNull = true;
+  return false;
 }
 
 /** The inner transaction shares the connection and the hooks of the branch's transaction. */
@@ -103,10 +132,21 @@ async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?:
   inner.commit = () => block.commit();
   inner.rollback = () => block.rollBack();
   if (!run) return inner;
+  recordHandle(inner);
+  if (Sequelize._cls) patchMethod(Sequelize._cls, "get", hideLeftTransaction);
   return await runBlock(block, () => Sequelize._clsRun(() => {
     Sequelize._cls?.set("transaction", inner);
     return run(inner);
   }));
+}
+
+/** Keeps the transaction of `useCLS`, and its savepoints, from detached and separate work. */
+function hideLeftTransaction(get: () => unknown, [key]: [string]): unknown {
+  const value = get();
+  if (key !== "transaction") return value;
+  let root = value as { parent?: object } | undefined;
+  while (root?.parent) root = root.parent;
+  return hasLeft(root) ? undefined : value;
 }
 
 export function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Lease> {

@@ -11,6 +11,7 @@ import type { Routing } from "../core/policy.js";
 import { catchError, wrongDriver } from "./errors.js";
 import { readPoolSize } from "./pg.js";
 import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
+import { checkTransactional, patchTransactional } from "./typeorm-transactional.js";
 
 // `broadcast` ignores an event for which it has no method.
 const broadcastMethods = ["Start", "Commit", "Rollback"].flatMap((step) =>
@@ -76,13 +77,15 @@ export function routeTypeOrm(source: DataSource): Routing {
   checkNames(library, "registered", source);
   const install = () => {
     if (!sharedRunners.has(source)) sharedRunners.set(source, new WeakMap());
+    patchTransactional();
     patchMethod(source, "createQueryRunner", (create) => {
       const route = findRoute(source);
+      if (route) checkTransactional(source);
       return route ? borrowRunner(findRunner(source, route.transaction, () => create("master")), route) : create();
     });
     // A callback has its block in the context, so it gets the shared runner's own manager.
     const mark = (run: (...args: unknown[]) => unknown) =>
-      markLocal(({ queryRunner }: Manager, ...rest: unknown[]) => run(queryRunner.manager, ...rest));
+      markLocal([source], ({ queryRunner }: Manager, ...rest: unknown[]) => run(queryRunner.manager, ...rest));
     patchMethod(source.manager, "transaction", (transaction, args) =>
       transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {

@@ -83,10 +83,15 @@ function watchLoadedClasses(): boolean {
 
 /** A program may have loaded several copies of a class of pg, and this package may be unable to import any of them. */
 export function listLoadedPrototypes(...path: string[]): unknown[] {
+  return listLoadedModules(...path).map((exports) => (exports as { prototype?: unknown }).prototype);
+}
+
+/** Returns the exports of each loaded CommonJS module whose file ends with a path. */
+export function listLoadedModules(...path: string[]): unknown[] {
   const suffix = ["", ...path].join(sep);
   return Object.entries(createRequire(process.execPath).cache)
     .filter(([file]) => file.endsWith(suffix))
-    .map(([, module]) => (module?.exports as { prototype?: unknown }).prototype);
+    .map(([, module]): unknown => module?.exports);
 }
 
 async function sendProbes(connection: PgClient, count: number, found: (client: Client) => void): Promise<boolean> {

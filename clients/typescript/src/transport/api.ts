@@ -8,6 +8,7 @@ export interface Answer {
   timeout?: string;
   lock?: { token?: string; left?: string; logId?: string };
   transaction?: TransactionAnswer;
+  existing?: TransactionAnswer;
   next?: unknown;
   absentCalls?: string[];
   pendingResources?: string[];
@@ -78,6 +79,11 @@ export class CallError extends Error {
     this.isFinal = finalCodes.includes(code) && reason !== "FENCED";
     this.isTimeout = isTimeout;
     this.mayHaveEffect = !isUnsent && (reason ? unknownReasons.includes(reason) : !finalCodes.includes(code));
+  }
+
+  /** Reports whether the coordinator has refused the call because it has lost one of these resources. */
+  isOutageOf(resources: readonly string[] = []): boolean {
+    return this.metadata.outage === "true" && resources.some((resource) => resource === this.metadata.resource);
   }
 }
 

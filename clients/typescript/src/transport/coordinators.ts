@@ -28,10 +28,12 @@ export interface Limits {
   signal?: AbortSignal;
 }
 
-/** Request headers, which an older coordinator ignores. */
+/** Facts about a call. An older coordinator ignores their request headers. */
 export interface Hints {
   /** The transaction may hold rows. A stopping coordinator must still admit it, and it does not wait for an outage to end. */
   hasWork?: boolean;
+  /** The resources that the caller can omit. The call does not wait for the end of their outages. */
+  optional?: readonly string[];
   /** The request for the next transaction. Only the first attempt sends it. */
   nextBegin?: string | undefined;
 }
@@ -100,7 +102,7 @@ export class Coordinators {
       } catch (error) {
         if (!(error instanceof CallError)) throw error;
         mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);
-        if (isDefinite(method, error) || limits.signal?.aborted) throw error;
+        if (isDefinite(method, error) || error.isOutageOf(hints.optional) || limits.signal?.aborted) throw error;
         if (error.metadata.outage !== "true") {
           this.failures++;
           // The next call also starts at the next coordinator. A concurrent call may have moved on already.

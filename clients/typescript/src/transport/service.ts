@@ -5,8 +5,9 @@ import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, R
 import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import { barrierRefusals, CallError, isBegun } from "./api.js";
 import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
-import type { Coordinators, Hints } from "./coordinators.js";
+import type { Coordinators, Hints, Limits } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
+import type { Claim } from "./idempotency.js";
 import { Prefetcher } from "./prefetch.js";
 import type { BeginRequest, Begun } from "./prefetch.js";
 
@@ -18,6 +19,7 @@ export const responseMargin = 5000;
 export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
 // The pause after a coordinator has refused to look for a deadlock.
 const refusalPause = 1000;
+const earlierCall = "; an earlier call with this key may have committed";
 
 export const maxBranches = 64;
 
@@ -50,13 +52,42 @@ export class Service {
     void Promise.all([this.#prefetcher.clear(), this.reporter.close()]).then(() => this.#coordinators.close());
   }
 
-  async begin(request: BeginRequest): Promise<Begun> {
+  /** Begins a transaction. If the answer has `existing`, an earlier transaction with the claim's key is committed instead. */
+  async begin(request: BeginRequest, claim: Claim | undefined): Promise<Begun> {
     // A transaction belongs to the caller that began it, and the next token may name another caller.
-    const taken = this.#coordinators.hasTokenProvider ? undefined : this.#prefetcher.take(request);
+    const taken = claim || this.#coordinators.hasTokenProvider ? undefined : this.#prefetcher.take(request);
     if (taken?.answer) return taken;
     const { resources, timeout, label } = request;
-    const answer = await this.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
+    // The coordinator holds the call while another transaction has the key.
+    const limits = this.#chooseLimits("BeginTransaction", claim ? timeout : 0);
+    const body = { resources, timeout: formatDuration(timeout), label, ...claim };
+    let answer: Answer;
+    try {
+      answer = await this.#coordinators.call("BeginTransaction", body, limits, { optional: resources });
+    } catch (error) {
+      const failure = throwIfOutcome(error);
+      if (!failure.isOutageOf(resources)) throw refusedError(failure, claim ? earlierCall : "");
+      // The transaction may never use that database. Otherwise its join enlists the database, or is refused.
+      return await this.begin({ ...request, resources: resources.filter((name) => name !== failure.metadata.resource) }, claim);
+    }
+    if (answer.existing) await this.#awaitApplied(answer.existing);
     return { answer, timeout: parseDuration(answer.timeout) ?? timeout, nextBegin: taken?.nextBegin };
+  }
+
+  /** Waits as long as a commit does for the changes of an earlier transaction. Throws unless that transaction is committed. */
+  async #awaitApplied({ transactionId, outcome }: TransactionAnswer): Promise<void> {
+    if (outcome !== "OUTCOME_COMMITTED") await this.wait(transactionId);
+    const limits = { attempt: applyWait + responseMargin, start: 0, total: 0 };
+    // The decision stands without a response.
+    await this.#coordinators.call("CommitTransaction", { transactionId, wait: formatDuration(applyWait) }, limits).catch(throwIfOutcome);
+  }
+
+  /** `wait` is how long the coordinator may hold the call, in milliseconds. */
+  #chooseLimits(method: Method, wait = 0): Limits {
+    const limit = this.#connectTimeout;
+    // BeginTransaction waits for nothing else, so a coordinator that is silent for longer may be paused.
+    const attempt = wait + responseMargin + (method === "BeginTransaction" && this.#coordinators.hasStandby ? 0 : limit);
+    return { attempt, start: limit, total: wait + limit };
   }
 
   /** Runs a whole transaction. Without a key of the program, it has a new one. */
@@ -75,7 +106,7 @@ export class Service {
           { key: idempotencyKey, reason: failure.reason, cause: failure.cause },
         );
       }
-      throw refusedError(failure, key === undefined ? "" : "; an earlier call with this key may have committed");
+      throw refusedError(failure, key === undefined ? "" : earlierCall);
     }
   }
 
@@ -111,11 +142,8 @@ export class Service {
 
   /** Makes a call that may be repeated, and decides nothing. */
   async call(method: Method, request: object, hints?: Hints): Promise<Answer> {
-    const limit = this.#connectTimeout;
-    // BeginTransaction does not wait, so a coordinator that is silent this long may be paused.
-    const attempt = responseMargin + (method === "BeginTransaction" && this.#coordinators.hasStandby ? 0 : limit);
     try {
-      return await this.#coordinators.call(method, request, { attempt, start: limit, total: limit }, hints);
+      return await this.#coordinators.call(method, request, this.#chooseLimits(method), hints);
     } catch (error) {
       throw refusedError(throwIfOutcome(error));
     }

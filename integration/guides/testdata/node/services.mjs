@@ -17,7 +17,7 @@ async function startService(framework) {
   const app = express();
   const servers = { express: app };
   const createServer = (listener) => (servers.http = http.createServer(listener));
-  // {{typescript-applications.md: app.use}}
+  // {{typescript-applications.md: app.use(middleware)}}
   app.post("/reservations", handle);
   if (framework !== "fastify") return once(servers[framework].listen(address), "listening");
 

@@ -18,6 +18,11 @@ const steps = {
     const report = { total: 2000 };
     // {{typescript.md: tx.publish}}
   },
+  async commitOnce() {
+    const gavel = createClient();
+    const order = { id: 815, amount: 30 };
+    // {{typescript.md: idempotencyKey}}
+  },
   async isolate() {
     const gavel = createClient();
     // {{typescript.md: globalIsolation}}

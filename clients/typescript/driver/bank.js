@@ -1,0 +1,35 @@
+// What the tests with an account at both banks share.
+import { randomUUID } from "node:crypto";
+import { after } from "node:test";
+
+import { closers, openPool } from "./libraries/common.js";
+
+export const banks = ["bank_a", "bank_b"];
+export const urls = [process.env.BANK_A ?? "", process.env.BANK_B ?? ""];
+export const fail = () => Promise.reject(new RangeError("the application failed"));
+
+const observers = urls.map((url) => openPool(url));
+after(() => Promise.all(observers.map((pool) => pool.end())));
+
+/** Creates an empty account at both banks. */
+export async function createAccount() {
+  const id = randomUUID();
+  for (const pool of observers) await pool.query("INSERT INTO acct VALUES ($1, 0)", [id]);
+  const readBalance = async (pool) => Number((await pool.query("SELECT bal FROM acct WHERE id = $1", [id])).rows[0].bal);
+  return { id, increment: `UPDATE acct SET bal = bal + 1 WHERE id = '${id}'`, readBalances: () => Promise.all(observers.map(readBalance)) };
+}
+
+/** Opens an instance of a library until the end of a test. */
+export async function openLibrary(t, name, url = urls[0]) {
+  const { library } = await import(`./libraries/${name}.js`);
+  const db = await library.open(url);
+  t.after(() => closers[name](db));
+  return { library, db, run: async (text) => await library.sql(library.direct?.(db) ?? db, text) };
+}
+
+/** Returns the list that receives the warnings of a test. */
+export function recordWarnings(t) {
+  const warnings = /** @type {string[]} */ ([]);
+  t.mock.method(process, "emitWarning", (warning) => warnings.push(String(warning)));
+  return warnings;
+}

@@ -1,0 +1,96 @@
+// Idempotency keys, and names of unavailable databases. TestTypeScriptBegin runs this file with real servers.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+
+import { Gavel, InDoubtError } from "@gavel-tx/client";
+
+import { banks, createAccount, fail, openLibrary, urls } from "./bank.js";
+
+process.env.NODE_ENV = "test";
+
+async function openBank(t, options = {}) {
+  const [a, b, account] = [await openLibrary(t, "pg"), await openLibrary(t, "pg", urls[1]), await createAccount()];
+  const gavel = new Gavel({ plainCommit: true, ...options }).register({ bank_a: a.db, bank_b: b.db });
+  const [addA, addB] = [a, b].map(({ run }) => () => run(account.increment).then(() => "ran"));
+  return { ...account, gavel, a, addA, addB };
+}
+
+/** Returns the URLs of a proxy for each coordinator. `handle` gets the method, the body and a function that forwards the call. */
+function startProxies(t, handle) {
+  return Promise.all(String(process.env.GAVEL_URL).split(",").map(async (target) => {
+    const server = createServer(async (request, response) => {
+      const body = await text(request);
+      const forward = () => fetch(target + request.url, { method: "POST", headers: { "content-type": "application/json" }, body });
+      const answer = await handle(request.url?.split("/").at(-1), JSON.parse(body), forward);
+      response.writeHead(answer.status).end(await answer.text());
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => (server.close(), server.closeAllConnections()));
+    return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
+  }));
+}
+
+for (const mode of ["coordinator", "localCommits", "begin"]) {
+  test(`${mode}: a key commits once`, async (t) => {
+    const { gavel, id, a, addA, readBalances } = await openBank(t);
+    const key = { idempotencyKey: id, idempotencyBody: "x".repeat(10_000) };
+    const run = (work, options = {}) => gavel.transaction(["bank_a"], work, { ...key, ...options });
+    await gavel.testing[mode]?.();
+    try {
+      await assert.rejects(run(() => addA().then(fail)), RangeError);
+      await assert.rejects(run(() => run(addA, { idempotencyKey: "another" })), /its own idempotencyKey/);
+      let runs = 0;
+      const conflictOnce = () => (runs++ === 0 ? a.run("INSERT INTO conflict DEFAULT VALUES") : run(addA));
+      const results = await Promise.all(Array.from({ length: 12 }, () => run(conflictOnce, { retries: 1 })));
+      assert.deepEqual([results.filter((result) => result !== undefined), runs], [["ran"], 2]);
+      assert.equal(await run(fail, { idempotencyBody: Buffer.from(key.idempotencyBody) }), undefined);
+      await assert.rejects(run(fail, { idempotencyBody: "y" }), { reason: "IDEMPOTENCY_KEY_REUSED", retryable: false });
+    } finally {
+      await gavel.testing.rollback();
+    }
+    assert.deepEqual(await readBalances(), [mode === "begin" ? 0 : 1, 0]);
+  });
+}
+
+test("a key commits once without a write", async (t) => {
+  const { gavel, id } = await openBank(t);
+  const run = () => gavel.transaction([], async () => "ran", { idempotencyKey: id });
+  assert.deepEqual([await run(), await run()], ["ran", undefined]);
+});
+
+test("an invalid key or body is refused before the work", async () => {
+  const keys = ["", null, 7, "é".repeat(128)].map((idempotencyKey) => ({ idempotencyKey }));
+  for (const options of [...keys, { idempotencyBody: "x" }, { idempotencyKey: "k", idempotencyBody: {} }]) {
+    await assert.rejects(new Gavel().transaction(banks, fail, /** @type {object} */ (options)), /TypeError: idempotency/);
+  }
+});
+
+test("a repeated key resolves a transaction in doubt", async (t) => {
+  const url = await startProxies(t, async (method, _, forward) => {
+    const answer = await forward();
+    return method === "CommitTransaction" ? new Response("", { status: 502 }) : answer;
+  });
+  const { gavel, id, addA, addB, readBalances } = await openBank(t, { url, patience: 0 });
+  const transfer = () => gavel.transaction(banks, () => addA().then(addB), { idempotencyKey: id });
+  await assert.rejects(transfer(), InDoubtError);
+  assert.deepEqual([await transfer(), await readBalances()], [undefined, [1, 1]]);
+});
+
+test("an outage refuses only the transactions that use the database", async (t) => {
+  const debug = { reason: "RESOURCE_UNAVAILABLE", metadata: { outage: "true", resource: "bank_b" } };
+  const refusal = { code: "unavailable", details: [{ type: "google.rpc.ErrorInfo", debug }] };
+  let refusalsLeft = 1000;
+  const url = await startProxies(t, (_, { resources }, forward) =>
+    resources?.includes("bank_b") && refusalsLeft-- > 0 ? Response.json(refusal, { status: 503 }) : forward());
+  const { gavel, addA, addB, readBalances } = await openBank(t, { url });
+  await gavel.transaction(banks, addA);
+  await assert.rejects(gavel.transaction(banks, () => addA().then(addB)), { reason: "RESOURCE_UNAVAILABLE", retryable: true });
+  assert.equal(refusalsLeft, 997, "a refused call was repeated");
+  // A transaction without rows waits for the end of the outage.
+  refusalsLeft = 3;
+  await gavel.transaction(banks, () => addB().then(addA));
+  assert.deepEqual(await readBalances(), [2, 1]);
+});
