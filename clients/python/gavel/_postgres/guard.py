@@ -114,6 +114,8 @@ class Guard(Claim, abc.ABC):
         self.is_promoted = False
         #: The session of a promoted branch may lack the tag that deadlock detection needs.
         self.needs_tag = False
+        #: It runs once, just before the program's next query. Its statements may take the snapshot.
+        self.before_query: Send[None] | None = None
         # A call holds it while it changes the opening or the tag. The cursor may be missing, so other calls wait.
         self._setup_mutex = threading.Lock()
         self._mutex = threading.Lock()
@@ -163,6 +165,8 @@ class Guard(Claim, abc.ABC):
                     await self.barrier.wait()
                 if self.needs_tag and kind is Kind.STATEMENT:
                     await self._as_sender(self._set_missing_tag)
+                if self.before_query and kind is Kind.STATEMENT and lead and lead().has_query:
+                    send = partial(self._run_query_after_hook, send)
                 if (self.opening or self.is_nested or self.is_promoted) and lead and kind is not Kind.ROLLBACK:
                     send = partial(self._run_promoted_text if self.is_promoted else self._run_text, send, lead())
                 if self.barrier:
@@ -292,6 +296,12 @@ class Guard(Claim, abc.ABC):
                 await self.set_tag()
         finally:
             self._setup_mutex.release()
+
+    async def _run_query_after_hook(self, send: Send[T]) -> T:
+        hook, self.before_query = self.before_query, None
+        if hook and self.has_cursor and self.driver.status() is Status.OPEN:
+            await self._as_sender(hook)
+        return await send()
 
     async def _run_promoted_text(self, send: Send[T], lead: Lead) -> T:
         # A rollback to a savepoint releases a tag that was set after the savepoint.

@@ -92,6 +92,10 @@ class Blocks(SimpleTestCase):
         )
         writes = {"select": methodcaller("execute", "SELECT f()"), "callproc": methodcaller("callproc", "f")}
         writes["catalog"] = methodcaller("execute", "CREATE OR REPLACE FUNCTION g() RETURNS int RETURN 1")
+        connections["billing"].cursor().execute(
+            "CREATE OR REPLACE FUNCTION h() RETURNS void LANGUAGE sql AS 'CREATE FUNCTION i() RETURNS int RETURN 1'"
+        )
+        writes["catalog by select"] = methodcaller("execute", "SELECT h()")
         for name, undone, has_written in itertools.product([*writes, "copy"], ["default", "billing"], [False, True]):
             with self.subTest(name, undone=undone, has_written=has_written):
                 with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic():

@@ -1,10 +1,12 @@
 """Runs with a coordinator, in the databases that it knows. It needs --testrunner project.runner.Runner."""
 
 import contextlib
+import itertools
 import os
 import queue
 import threading
 import time
+from operator import methodcaller
 from unittest import mock
 
 import psycopg
@@ -79,6 +81,20 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             with psycopg.connect(os.environ["BANK_B"]) as other:
                 other.execute("INSERT INTO project_order DEFAULT VALUES")
             self.assertEqual(Order.objects.using("billing").count(), 1)
+
+    def test_lock_before_a_block_is_no_write_of_that_block(self) -> None:
+        reads = [methodcaller("execute", "SELECT FROM project_invoice FOR UPDATE"), methodcaller("callproc", "now")]
+        levels: list[gavel.Isolation] = ["read committed", "repeatable read"]
+        Invoice.objects.create()
+        for read, level in itertools.product(reads, levels):
+            with self.subTest(read, level=level), atomic(isolation=level), connections["billing"].cursor() as cursor:
+                cursor.execute("LOCK project_invoice")
+                with transaction.atomic():
+                    with atomic():
+                        read(cursor)
+                        Order.objects.create()
+                    transaction.set_rollback(True)
+        self.assertEqual(count_both(), (0, 1))
 
     def test_message_makes_its_database_join(self) -> None:
         with atomic() as tx:
