@@ -4,6 +4,7 @@ package clients
 
 import (
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
@@ -68,4 +69,22 @@ func TestDjangoProject(t *testing.T) {
 		w.runDjango(t, w.forbiddenURL(), python, "-m", "django", "test", "project.tests",
 			"--settings=project.settings", "--noinput", "--parallel=2")
 	})
+}
+
+// TestDjangoEngine tests that project on gavel's ENGINE, and compares seeded programs with Django's
+// own backend.
+func TestDjangoEngine(t *testing.T) {
+	newWorld(t).runDjangoEngine(t, "DRIVER=psycopg", "PROGRAMS=30")
+}
+
+func (w *world) runDjangoEngine(t *testing.T, driver, programs string) {
+	t.Helper()
+	// Without a cache, each process would compile Django again.
+	test := []string{driver, programs, "PYTHONDONTWRITEBYTECODE=",
+		"PYTHONPYCACHEPREFIX=" + t.TempDir(), languages.PythonEnvironment(t, root),
+		"-m", "django", "test", "--settings=project.engine.settings"}
+	w.runDjango(t, slices.Concat(test, []string{"--testrunner=project.runner.Runner",
+		"project.engine.live", "project.engine.differential"})...)
+	w.runDjango(t, slices.Concat([]string{w.forbiddenURL()}, test,
+		[]string{"--noinput", "--parallel=2", "project.engine.tests"})...)
 }

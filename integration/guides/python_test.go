@@ -55,6 +55,9 @@ func TestPython(t *testing.T) {
 	const ordered = "order book; order invoice"
 	r.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
 	r.expectAtomic("python -m shop block", ordered, "receipt for book")
+	r.expect("python -m shop once", ordered)
+	r.expectAtomic("python -m shop request", ordered)
+	r.env["KEEP_ENGINE"] = "1"
 	r.expectAtomic("python -m shop request", ordered)
 	r.expect(offline+"python -m django test --keepdb shop.tests", "", "Ran 1 test")
 	r.expect(offline+"python -m pytest test_django.py", ordered)

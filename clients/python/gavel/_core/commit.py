@@ -117,7 +117,7 @@ class Committer:
 
     async def _promote_transaction(self, *more: str) -> None:
         """Begins a running transaction at the coordinator."""
-        request, elapsed = self.request, time.monotonic() - self._begun_at
+        request, elapsed = self.request, self.request.timeout - (self.scope.deadline - time.monotonic())
         resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)

@@ -12,10 +12,10 @@ import re
 import sys
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from types import TracebackType
-from typing import Any
+from typing import Any, cast
 
 import django
 from django import db
@@ -38,6 +38,8 @@ from .find_driver import MYSQL, find_driver, unwrap
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
+#: An adapter sets these attributes of its database.
+ADAPTER_ATTRIBUTES = ("gavel_adapter", *_SAVEPOINT_METHODS)
 _DATABASE = PrivateNames(
     "Django", *_SAVEPOINT_METHODS, "create_cursor", "execute_wrappers", "needs_rollback", "run_on_commit",
     "run_and_clear_commit_hooks", "savepoint_ids",
@@ -46,7 +48,7 @@ _BLOCK = PrivateNames("Django", "_from_testcase")
 HANDLER = PrivateNames("Django", "make_view_atomic")
 EXEMPT_VIEW = PrivateNames("Django", "_non_atomic_requests")
 
-#: For the transaction of a view: the aliases that the view has named in non_atomic_requests.
+#: For the transaction of a view or of transaction.atomic: the aliases that non_atomic_requests has named.
 exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDictionary()
 # The registered databases of all clients.
 _registered_aliases: set[str] = set()
@@ -69,7 +71,7 @@ class DatabaseSource(Source):
 
 
 def list_aliases(registry: Registry) -> list[str]:
-    return [source.alias for source in registry.sources.values() if isinstance(source, DatabaseSource)]
+    return [source.alias for source in list(registry.sources.values()) if isinstance(source, DatabaseSource)]
 
 
 def list_adapters(scope: Scope) -> list[DatabaseAdapter]:
@@ -82,6 +84,37 @@ def get_adapter(database: Any) -> DatabaseAdapter | None:
 
 def get_resource(database: Any) -> str:
     return str(database.settings_dict.get("GAVEL_RESOURCE", database.alias))
+
+
+def has_engine(database: Any) -> bool:
+    """Reports whether the database has gavel's ENGINE."""
+    return hasattr(database, "gavel_create_adapter")
+
+
+@contextlib.contextmanager
+def acting_locally(database: Any) -> Iterator[None]:
+    """Keeps gavel's ENGINE from extending Django's blocks and savepoints to other databases, and from connecting."""
+    before, database.gavel_is_local = getattr(database, "gavel_is_local", False), True
+    try:
+        yield
+    finally:
+        database.gavel_is_local = before
+
+
+class _LocalBlock:
+    """Django's own atomic block at one database."""
+
+    def __init__(self, database: Any, savepoint: bool = True) -> None:
+        self._database = database
+        self._block = transaction.atomic(database.alias, savepoint)
+
+    def __enter__(self) -> None:
+        with acting_locally(self._database):
+            self._block.__enter__()
+
+    def __exit__(self, *details: Any) -> None:
+        with acting_locally(self._database):
+            self._block.__exit__(*details)
 
 
 def check_supported(database: Any, policy: Policy) -> None:
@@ -109,8 +142,8 @@ def check_can_enter(database: Any, registry: Registry) -> None:
         )
     elif not is_in_test_case(database):
         problem = (
-            "is in an atomic block of Django: make gavel.django.atomic the outermost block; for ATOMIC_REQUESTS, add "
-            "gavel.django.AtomicRequestsMiddleware"
+            'is in an atomic block of Django: set its ENGINE to "gavel.django.postgresql", or make gavel.django.atomic '
+            "the outermost block; for ATOMIC_REQUESTS, add gavel.django.AtomicRequestsMiddleware"
         )
     elif not registry.is_test_mode:
         problem = 'is in the transaction of a TestCase: set TEST_RUNNER = "gavel.django.test.Runner"'
@@ -146,14 +179,10 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
         return adapter
     if database is not connections[database.alias]:
         raise TypeError(f"only the current thread's connections[{database.alias!r}] can join")
-    for other in list_adapters(scope):
+    for other in list_adapters(scope)[:1]:  # All adapters have one thread.
         other.check_thread()
-    try:
-        _connect_through_gate(database, scope)
-    except db.OperationalError as error:
-        scope.database_errors.record(get_resource(database), sqlstate(error))
-        raise
-    adapter = DatabaseAdapter(database, scope)
+    adapter = cast(DatabaseAdapter, getattr(database, "gavel_create_adapter", DatabaseAdapter)(database, scope))
+    adapter.connect()
     scope.owner.add_adapter(adapter)
     adapter.enter()
     # Work at this database must be undone too if an enclosing inner block fails.
@@ -163,14 +192,18 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
     return adapter
 
 
-def _connect_through_gate(database: Any, scope: Scope) -> None:
+@contextlib.contextmanager
+def pass_pool_gate(database: Any, scope: Scope) -> Iterator[None]:
+    """Encloses the code that connects to a database for a transaction."""
     pool, user, resource = getattr(database, "pool", None), scope.owner.pool_user, get_resource(database)
     limit = PoolLimit(pool, getattr(pool, "max_size", 0))
     if database.connection is None:
         run_blocking(user.request(scope, resource, limit))
     try:
-        check_can_enter(database, scope.owner.options.registry)
-    except BaseException:
+        yield
+    except BaseException as error:
+        if isinstance(error, db.OperationalError):
+            scope.database_errors.record(resource, sqlstate(error))
         user.leave()  # The program may catch the error, and then it no longer waits.
         raise
     user.connect(resource, limit)
@@ -209,6 +242,8 @@ def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many:
 
 def _admit_statement(database: Any) -> None:
     scope, adapter, alias = current_scope(), get_adapter(database), database.alias
+    if adapter is None and has_engine(database) and database.gavel_is_independent():
+        return
     if scope is not None and (adapter is None or adapter.scope is not scope):
         # An inner block of an exempt view still promises all or nothing.
         is_exempt = alias in exempt_aliases.get(scope, ()) and not scope.inner_blocks
@@ -258,8 +293,13 @@ class DatabaseAdapter(Adapter):
         # Completed inner blocks whose writes a savepoint has undone here. They must be undone everywhere.
         self._undone_writers: list[Savepoints] = []
 
+    def connect(self) -> None:
+        """Must come before `enter`. Raises if the database cannot enter."""
+        with pass_pool_gate(self.database, self.scope):
+            check_can_enter(self.database, self.scope.owner.options.registry)
+
     def enter(self) -> None:
-        database, block = self.database, transaction.atomic(using=self.database.alias)
+        database, block = self.database, _LocalBlock(self.database)
         with detached():
             block.__enter__()
             self._block, database.gavel_adapter = block, self
@@ -276,6 +316,10 @@ class DatabaseAdapter(Adapter):
         with database.wrap_database_errors if scope.policy.adds_native_classes else contextlib.nullcontext():
             run_blocking(scope.owner.join(self._resource, database if scope.policy.manages_django else self, None))
 
+    def has_failed_statement(self) -> bool:
+        """Reports whether PostgreSQL accepts only a rollback."""
+        return self._has_joined and self._driver.status() is Status.FAILED
+
     def poll_writes(self) -> bool:
         """Reports whether the database may have been written since the last call."""
         return self._writes is not None and run_blocking(self._writes.poll())
@@ -286,7 +330,7 @@ class DatabaseAdapter(Adapter):
             self.writers.update(dict.fromkeys(blocks))
 
     def record_statement(self, sql: object) -> None:
-        """Counts a statement as a write unless it looks like a read. A poll misses catalog changes and NOTIFY."""
+        """Counts a statement as a write unless it looks like a read. A poll misses NOTIFY."""
         if (blocks := self._list_watched_blocks()) and not _READ_OR_SAVEPOINT.match(str(sql)):
             self.writers.update(dict.fromkeys(blocks))
 
@@ -346,9 +390,11 @@ class DatabaseAdapter(Adapter):
 
     def _check_unused(self) -> None:
         """Raises if the driver's connection has run a statement that neither Django nor the branch has seen."""
-        if not (self._has_joined or self._is_enclosed) and find_driver(self.database.connection).status() not in ENDED:
+        connection = None if self._has_joined or self._is_enclosed else self.database.connection
+        if connection is not None and find_driver(connection).status() not in ENDED:
             raise self.scope.fail(
-                f"the driver's connection was used before it joined: call client.join({self._resource!r}) first",
+                f"the driver's connection was used before it joined: call connection.cursor() or "
+                f"client.join({self._resource!r}) first",
                 resource=self._resource,
             )
 
@@ -367,7 +413,7 @@ class DatabaseAdapter(Adapter):
         may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)
         with detached():
             block, self._block = self._block, None
-            for name in ("gavel_adapter", *_SAVEPOINT_METHODS):
+            for name in ADAPTER_ATTRIBUTES:
                 vars(database).pop(name, None)
             if not self._is_enclosed:  # The callbacks wait until all databases have left their blocks.
                 self._callbacks, database.run_on_commit = database.run_on_commit, []
@@ -451,47 +497,53 @@ class Savepoints:
         self._scope = scope
         self._savepoint = savepoint
         self._earlier_calls = scope.finished_calls
-        self._blocks = contextlib.ExitStack()
-        self._databases: list[Any] = []
+        self._blocks: dict[DatabaseAdapter, _LocalBlock] = {}
         self._ended_with_other_work = False
         #: A rollback could undo the block at only one database, so the adapters must know where the block writes.
         self.is_in_local_savepoint = any(adapter.local_savepoints for adapter in list_adapters(scope))
 
     def __enter__(self) -> None:
-        with self._blocks:
+        with contextlib.ExitStack() as entered:
             for adapter in list_adapters(self._scope):
                 adapter.check_thread()
                 self.add(adapter)
+                entered.push(self._blocks[adapter])
                 if self.is_in_local_savepoint:
                     if not self._savepoint:  # Otherwise `add` has recorded the writes of the enclosing blocks.
                         adapter.record_writes()
                     adapter.poll_writes()
-            self._blocks = self._blocks.pop_all()
+            entered.pop_all()
         self._scope.inner_blocks.append(self)
 
     def add(self, adapter: DatabaseAdapter) -> None:
-        database = adapter.database
-        self._blocks.enter_context(transaction.atomic(database.alias, self._savepoint))
-        adapter.local_savepoints.pop(database.savepoint_ids[-1], None)
-        self._databases.append(database)
+        block = _LocalBlock(adapter.database, self._savepoint)
+        block.__enter__()
+        adapter.local_savepoints.pop(adapter.database.savepoint_ids[-1], None)
+        self._blocks[adapter] = block
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        scope = self._scope
-        if error is not None or any(database.needs_rollback for database in self._databases):
-            for database in self._databases:
-                database.needs_rollback = True
+        scope, blocks = self._scope, contextlib.ExitStack()
+        # A database that may reject RELEASE ends first. Its error then makes the other databases roll back too.
+        joined = [adapter for adapter in self._blocks if adapter._has_joined]
+        failed = [adapter for adapter in joined if adapter.has_failed_statement()]
+        for adapter in sorted(self._blocks, key=(failed or joined).__contains__):
+            blocks.push(self._blocks[adapter])
+        if error is not None or any(adapter.database.needs_rollback for adapter in self._blocks):
+            for adapter in self._blocks:
+                adapter.database.needs_rollback = True
             if self._has_other_work():
                 scope.fail("an inner block has failed, and a savepoint cannot undo work outside Django", cause=error)
         else:
             for adapter in list_adapters(scope):
-                self._blocks.callback(adapter.record_writes)
+                blocks.callback(adapter.record_writes)
         try:
-            self._blocks.__exit__(kind, error, trace)
+            blocks.__exit__(kind, error, trace)
         except BaseException as failure:
             # Another database may already have released its savepoint.
-            if len(self._databases) > 1 or self._has_other_work():
+            is_undone = (failed or len(joined) == 1) and isinstance(failure, db.DatabaseError)
+            if (len(self._blocks) > 1 and not is_undone) or self._has_other_work():
                 scope.fail(f"an inner block could not end: {failure}", cause=failure)
             raise
         finally:
@@ -503,10 +555,13 @@ class Savepoints:
         return self._ended_with_other_work or any(self in adapter.writers for adapter in list_adapters(self._scope))
 
     def _has_other_work(self) -> bool:
-        """Reports whether the block may have used another service or library."""
-        scope = self._scope
-        has_calls = scope.pending_calls or scope.finished_calls > self._earlier_calls
-        return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > len(self._databases))
+        return has_other_work(self._scope, self._earlier_calls, len(self._blocks))
+
+
+def has_other_work(scope: Scope, earlier_calls: int, databases: int) -> bool:
+    """Reports whether another service or library may have worked since savepoints were set at that many databases."""
+    has_calls = scope.pending_calls or scope.finished_calls > earlier_calls
+    return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > databases)
 
 
 class _TakeoverAdapter(DriverAdapter):

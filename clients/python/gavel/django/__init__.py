@@ -1,9 +1,7 @@
 """One transaction over several databases of Django.
 
-gavel.django.register(client, "default", "billing")  # in AppConfig.ready
-
-with gavel.django.atomic():
-    ...
+With `"ENGINE": "gavel.django.postgresql"` in DATABASES, Django's own transaction.atomic covers all such databases.
+`atomic` is a block with gavel's options. After `register`, it also works with Django's own engine.
 """
 
 from ._atomic import Atomic, atomic

@@ -24,17 +24,22 @@ from .._libraries.django import (
     enter_database,
     get_adapter,
     get_resource,
+    has_engine,
     is_in_test_case,
     list_adapters,
     list_aliases,
 )
 from .._postgres.barrier import GlobalIsolation, needs_barriers
 from .._postgres.statements import Isolation
+from .._scope import Scope
 from .._transport.failures import Failure
+from .._transport.idempotency import create_key
+from ..testing import local_commits
 from ._registration import get_client
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+NESTED_DURABLE = "A durable atomic block cannot be nested within another atomic block."
 _NO_ALIASES = (
     'atomic needs the aliases of the databases: write gavel.django.atomic("default", "billing"), or call '
     "gavel.django.register first"
@@ -50,7 +55,7 @@ def atomic(
     *aliases: str | bool | None, using: str | None = ..., savepoint: bool = ..., durable: bool = ...,
     timeout: float = ..., label: str = ..., isolation: Isolation | None = ...,
     global_isolation: GlobalIsolation | None = ..., retries: int = ..., separate: bool = ...,
-    client: Client | None = ...,
+    client: Client | None = ..., idempotency_key: str | None = ..., idempotency_body: bytes | str = ...,
 ) -> Atomic: ...  # fmt: skip
 
 
@@ -66,6 +71,8 @@ def atomic(
     retries: int = 0,
     separate: bool = False,
     client: Client | None = None,
+    idempotency_key: str | None = None,
+    idempotency_body: bytes | str = b"",
 ) -> Any:
     """Returns a block or decorator, as django.db.transaction.atomic does, for several keys of DATABASES.
 
@@ -75,7 +82,8 @@ def atomic(
 
     `using`, `savepoint` and `durable` are Django's arguments. `retries` needs the decorator, because a block cannot be
     repeated. The other options and the errors are those of `Client.run`. `client` defaults to the client of `register`,
-    and then to a client with the settings of the environment.
+    and then to a client with the settings of the environment. If `idempotency_key` has committed before, the block does
+    not run, and raises AlreadyCommitted.
     """
     if len(aliases) in (2, 3) and isinstance(aliases[1], bool):  # Django's arguments are positional too.
         aliases, savepoint, durable = aliases[:1], aliases[1], (*aliases, durable)[2]
@@ -83,7 +91,10 @@ def atomic(
     names = [alias for alias in (*aliases, using) if alias not in (None, function)]
     if not all(isinstance(alias, str) for alias in names):
         raise TypeError(_NO_ALIASES)
-    options = {"timeout": timeout, "label": label, "isolation": isolation, "global_isolation": global_isolation}
+    options = {
+        "timeout": timeout, "label": label, "isolation": isolation, "global_isolation": global_isolation,
+        "idempotency_key": idempotency_key, "idempotency_body": idempotency_body,
+    }  # fmt: skip
     block = Atomic(
         cast("list[str]", names), client, options, is_lazy=not names, savepoint=savepoint, durable=durable,
         retries=retries, separate=separate,
@@ -147,7 +158,7 @@ class Atomic:
             raise TypeError(_NO_ALIASES)
         is_inner = client._joins_outer(self._separate)
         if self._durable and (is_inner or any(d.in_atomic_block and not is_in_test_case(d) for d in databases)):
-            raise RuntimeError("A durable atomic block cannot be nested within another atomic block.")
+            raise RuntimeError(NESTED_DURABLE)
         if is_inner:
             return self._open_inner(client, databases)
         if outer := self._find_unregistered_outer():
@@ -156,34 +167,17 @@ class Atomic:
 
     @contextlib.contextmanager
     def _open_outermost(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
-        # All blocks connect in one order, so pools cannot deadlock. Earlier code has often used the default database.
-        for database in sorted(databases, key=lambda d: (d.alias != db.DEFAULT_DB_ALIAS, d.alias)):
-            try:
-                check_can_enter(database, client._registry)
-            except db.OperationalError as error:
-                if not (client._registry.is_test_mode or will_retry(error)):
-                    client._service.failures.record(Failure(get_resource(database), sqlstate(error)), has_id=False)
-                raise
-        resources = [] if self._is_lazy else [get_resource(database) for database in databases]
-        tx = client.transaction(*resources, separate=self._separate, **self._options)
-        try:
-            with tx:
-                scope = tx._require_blocking().scope
+        with adapt_to_test_case(client, databases):
+            connect_in_order(client, databases)
+            resources = [] if self._is_lazy else [get_resource(database) for database in databases]
+            tx = client.transaction(*resources, separate=self._separate, **self._options)
+            with run_outermost(tx) as scope:
                 for database in databases:
                     adapter = enter_database(database, scope)
                     adapter.transaction = None if scope.policy.is_ambient else tx
                     if not self._is_lazy:
                         adapter.join()
                 yield tx
-                is_marked = any(adapter.database.needs_rollback for adapter in list_adapters(scope))
-                if is_marked and scope.open and scope.policy.manages_django:
-                    tx.rollback("Django has marked the block for rollback")
-        except Committed as error:
-            if client._registry.policy.adds_native_classes:
-                raise _add_hook_class(error) from error.__cause__
-            raise
-        finally:
-            _finish_interrupted(tx)
 
     @contextlib.contextmanager
     def _open_inner(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
@@ -203,10 +197,48 @@ class Atomic:
     def _open_unregistered_inner(self, outer: Transaction) -> Iterator[Transaction]:
         if needs_barriers(self._options["global_isolation"] or "none") and not outer._options.is_isolated:
             raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
+        key = create_key(self._options.get("idempotency_key"), self._options.get("idempotency_body", b""))
+        if key not in (None, outer._request.key):
+            raise ValueError("the enclosing block lacks this idempotency key: give the key to the outermost block")
         with contextlib.ExitStack() as savepoints:
             for alias in self._aliases:
                 savepoints.enter_context(transaction.atomic(alias, self._savepoint))
             yield outer
+
+
+def adapt_to_test_case(client: Client, databases: list[Any]) -> contextlib.AbstractContextManager[None]:
+    """With gavel's ENGINE, a TestCase turns the test mode on even if Django has not created its databases."""
+    is_needed = not client._registry.is_test_mode and any(has_engine(d) and is_in_test_case(d) for d in databases)
+    return local_commits(client) if is_needed else contextlib.nullcontext()
+
+
+def connect_in_order(client: Client, databases: list[Any]) -> None:
+    """All blocks connect in one order, so pools cannot deadlock. Earlier code has often used the default database."""
+    for database in sorted(databases, key=lambda d: (d.alias != db.DEFAULT_DB_ALIAS, d.alias)):
+        try:
+            check_can_enter(database, client._registry)
+        except db.OperationalError as error:
+            if not (client._registry.is_test_mode or will_retry(error)):
+                client._service.failures.record(Failure(get_resource(database), sqlstate(error)), has_id=False)
+            raise
+
+
+@contextlib.contextmanager
+def run_outermost(tx: Transaction) -> Iterator[Scope]:
+    """Runs a transaction with Django's rules for set_rollback and for the errors of callbacks."""
+    try:
+        with tx:
+            scope = tx._require_blocking().scope
+            yield scope
+            is_marked = any(adapter.database.needs_rollback for adapter in list_adapters(scope))
+            if is_marked and scope.open and scope.policy.manages_django:
+                tx.rollback("Django has marked the block for rollback")
+    except Committed as error:
+        if tx._options.registry.policy.adds_native_classes:
+            raise _add_hook_class(error) from error.__cause__
+        raise
+    finally:
+        _finish_interrupted(tx)
 
 
 def _finish_interrupted(tx: Transaction) -> None:

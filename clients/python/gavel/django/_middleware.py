@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import Any
 
@@ -13,10 +14,12 @@ from django.http import HttpResponse
 
 from .._client import Client
 from .._core.part import Part, Rejected, read_part
-from .._libraries.django import EXEMPT_VIEW, HANDLER, enter_database, exempt_aliases, list_aliases
+from .._libraries.django import EXEMPT_VIEW, HANDLER, enter_database, list_aliases
+from .._libraries.django_engine import cover_databases, list_engine_aliases
 from .._tasks import run_blocking
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 from ._atomic import Atomic
+from ._blocks import open_block
 from ._registration import require_client
 
 _View = Callable[..., Any]
@@ -36,7 +39,7 @@ class AtomicRequestsMiddleware:
     def __init__(self, get_response: _View, client: Client | None = None) -> None:
         self._get_response = get_response
         self._client = client or require_client()
-        _patch_handler()
+        patch_handler()
 
     def __call__(self, request: Any) -> Any:
         token = _running.set(self)
@@ -46,25 +49,34 @@ class AtomicRequestsMiddleware:
             _running.reset(token)
 
     def _wrap_view(self, view: _View) -> _View:
-        exempt: set[str] = getattr(view, "_non_atomic_requests", set())
-        registered = list_aliases(self._client._registry)
-        aliases = [a for a in registered if connections.settings[a]["ATOMIC_REQUESTS"] and a not in exempt]
-        if not aliases or base.iscoroutinefunction(view):  # Django refuses an async view.
-            return view
+        return _make_atomic(view, list_aliases(self._client._registry), self._open_block)
 
-        @functools.wraps(view)
-        def atomic_view(*args: Any, **kwargs: Any) -> Any:
-            # In a called service, a savepoint would hide the view's rollback from the caller.
-            with Atomic(aliases, self._client, {"timeout": self.timeout}, savepoint=False) as tx:
-                exempt_aliases[tx._require_blocking().scope] = exempt
-                return view(*args, **kwargs)
+    @contextlib.contextmanager
+    def _open_block(self, aliases: list[str], exempt: set[str]) -> Iterator[None]:
+        # In a called service, a savepoint would hide the view's rollback from the caller.
+        with Atomic(aliases, self._client, {"timeout": self.timeout}, savepoint=False) as tx:
+            cover_databases(tx._require_blocking().scope, exempt)
+            yield
 
-        vars(atomic_view)["_non_atomic_requests"] = {*exempt, *aliases}
-        return atomic_view
+
+def _make_atomic(view: _View, candidates: list[str], create_block: Callable[[list[str], set[str]], Any]) -> _View:
+    """Replaces Django's blocks for ATOMIC_REQUESTS at some databases by one block."""
+    exempt: set[str] = getattr(view, "_non_atomic_requests", set())
+    aliases = [a for a in candidates if connections.settings[a]["ATOMIC_REQUESTS"] and a not in exempt]
+    if not aliases or base.iscoroutinefunction(view):  # Django refuses an async view.
+        return view
+
+    @functools.wraps(view)
+    def atomic_view(*args: Any, **kwargs: Any) -> Any:
+        with create_block(aliases, exempt):
+            return view(*args, **kwargs)
+
+    vars(atomic_view)["_non_atomic_requests"] = {*exempt, *aliases}
+    return atomic_view
 
 
 @functools.cache
-def _patch_handler() -> None:
+def patch_handler() -> None:
     """Django has no hook around a view. Calling it from process_view would skip later middleware, such as CSRF."""
     HANDLER.require(base.BaseHandler)
     EXEMPT_VIEW.require(transaction.non_atomic_requests(lambda: None))
@@ -72,7 +84,9 @@ def _patch_handler() -> None:
 
     def make_view_atomic(handler: Any, view: _View, *args: Any, **kwargs: Any) -> Any:
         middleware = _running.get()
-        return original(handler, middleware._wrap_view(view) if middleware else view, *args, **kwargs)
+        aliases = [alias for alias in list_engine_aliases() if connections.settings[alias]["AUTOCOMMIT"]]
+        view = middleware._wrap_view(view) if middleware else _make_atomic(view, aliases, open_block)
+        return original(handler, view, *args, **kwargs)
 
     base.BaseHandler.make_view_atomic = make_view_atomic
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
@@ -16,19 +18,28 @@ from .._libraries.django import (
     watch_if_registered,
     watch_statements,
 )
+from .._libraries.django_engine import list_engine_aliases
 from .._policy import Policy
 
 _client: Client | None = None
+_mutex = threading.RLock()
 
 
 def register(client: Client, *aliases: str) -> None:
     """Is `Client.register` for keys of DATABASES. Call it in `AppConfig.ready`. It opens no connection.
 
-    The client becomes the default of `atomic`, the middleware and the test runner.
+    The client becomes the default of `atomic`, the middleware and the test runner. It also serves all databases with
+    gavel's ENGINE, which otherwise use `Client(plain_commit=True)`.
     """
     global _client  # noqa: PLW0603
     if not aliases:
         raise TypeError('register needs the aliases of the databases: write register(client, "default", "billing")')
+    with _mutex:
+        _add_databases(client, *aliases)
+        _client = client
+
+
+def _add_databases(client: Client, *aliases: str) -> None:
     for alias in aliases:
         database = connections[alias]
         check_supported(database, Policy())
@@ -40,14 +51,23 @@ def register(client: Client, *aliases: str) -> None:
         from .._libraries.cachalot import watch_late_commits
 
         watch_late_commits()
-    _client = client
+
+
+def _find_client() -> Client | None:
+    """Registers the databases with gavel's ENGINE. A project may add such a database at any time."""
+    aliases = list_engine_aliases()
+    if set(aliases).difference(list_aliases(_client._registry) if _client else ()):
+        with _mutex:
+            register(_client or Client(plain_commit=True), *aliases)
+    return _client
 
 
 def get_client() -> Client:
-    return _client or default_client()
+    return _find_client() or default_client()
 
 
 def require_client() -> Client:
-    if _client is None:
+    client = _find_client()
+    if client is None:
         raise ImproperlyConfigured('call gavel.django.register(client, "default", …) in AppConfig.ready')
-    return _client
+    return client

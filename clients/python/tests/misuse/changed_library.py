@@ -75,9 +75,11 @@ def use_django() -> None:
     import django
 
     os.environ["DJANGO_SETTINGS_MODULE"] = "project.settings"
-    django.setup()
     import gavel.django
+    from gavel.django.postgresql.base import DatabaseWrapper
 
+    django.setup()
+    DatabaseWrapper({})
     gavel.django.AtomicRequestsMiddleware(print)
     with gavel.django.atomic("default"), contextlib.suppress(django.db.transaction.TransactionManagementError):
         with gavel.detached(), django.db.transaction.atomic("billing"), gavel.django.atomic("billing"):

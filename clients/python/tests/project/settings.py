@@ -3,10 +3,10 @@ from typing import Any
 from urllib.parse import urlsplit
 
 
-def describe(resource: str) -> dict[str, Any]:
+def describe(resource: str, engine: str = "django.db.backends.postgresql") -> dict[str, Any]:
     url = urlsplit(os.environ[resource.upper()])
     return {
-        "ENGINE": "django.db.backends.postgresql", "HOST": url.hostname, "PORT": url.port, "USER": url.username,
+        "ENGINE": engine, "HOST": url.hostname, "PORT": url.port, "USER": url.username,
         "PASSWORD": url.password, "NAME": url.path[1:], "GAVEL_RESOURCE": resource, "ATOMIC_REQUESTS": True,
     }  # fmt: skip
 

@@ -7,6 +7,6 @@ from shop.apps import client
 
 def test_order_needs_no_coordinator() -> None:
     django.setup()
-    from shop.views import place_order
+    from shop.views import order_once
 
-    place_order("book")
+    order_once("book", "order-1")

@@ -23,4 +23,9 @@ ROOT_URLCONF = "shop.views"
 DATABASES = {"default": describe_database("bank_a"), "billing": describe_database("bank_b")}
 MIDDLEWARE: list[str] = []
 # {{django.md: ATOMIC_REQUESTS}}
-# {{django.md: TEST_RUNNER}}
+if os.environ.get("KEEP_ENGINE"):
+    DATABASES["billing"]["ATOMIC_REQUESTS"] = True
+    # {{django.md: TEST_RUNNER}}
+else:
+    # {{django.md: ["ENGINE"]}}
+    pass

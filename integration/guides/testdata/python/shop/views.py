@@ -27,6 +27,9 @@ def send_receipt(order: Order) -> None:
 # {{django.md: def place_order}}
 
 
+# {{django.md: def order_once}}
+
+
 def order_without_block(request: HttpRequest) -> HttpResponse:
     Invoice.objects.using("billing").create(order_id=Order.objects.create(cart="book").id)
     return HttpResponse()

@@ -1,0 +1,135 @@
+"""Django's transaction.atomic at the databases with gavel's ENGINE.
+
+A backend is not told about a block without a savepoint, about a block's exception, or that a block belongs to a
+TestCase. The engine therefore wraps the two methods of Django's Atomic. Other databases pass through unchanged.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections, transaction
+
+from .._core.commit import MAX_TIMEOUT
+from .._libraries.django import (
+    Savepoints,
+    acting_locally,
+    enter_database,
+    exempt_aliases,
+    get_adapter,
+    has_engine,
+    is_in_test_case,
+    list_adapters,
+)
+from .._libraries.django_engine import TRANSACTION_MODULE, cover_databases, is_free
+from .._scope import Scope, current_scope
+from ._atomic import NESTED_DURABLE, adapt_to_test_case, connect_in_order, run_outermost
+from ._registration import get_client
+
+
+@functools.cache
+def patch_atomic() -> None:
+    TRANSACTION_MODULE.require(transaction)
+    enter_original, exit_original = transaction.Atomic.__enter__, transaction.Atomic.__exit__
+
+    @functools.wraps(enter_original)
+    def enter(block: Any) -> None:
+        database = transaction.get_connection(block.using)
+        if not has_engine(database) or database.gavel_is_local:
+            enter_original(block)
+        elif can_manage(database) and (get_adapter(database) or not block._from_testcase):
+            _check_durable(block, database)
+            manager = open_block([database.alias], set(), savepoint=block.savepoint)
+            manager.__enter__()
+            database.atomic_blocks[-1]._from_testcase = block._from_testcase
+            database.gavel_adapter.blocks.append(manager)
+            database.gavel_blocks.append(database.gavel_adapter.blocks)
+        else:
+            if not database.in_atomic_block:
+                database.close_if_health_check_failed()
+                database.ensure_connection()
+            with acting_locally(database):
+                enter_original(block)
+            database.gavel_blocks.append([])
+
+    @functools.wraps(exit_original)
+    def exit(block: Any, exc_type: Any, exc_value: Any, traceback: Any) -> None:
+        database = transaction.get_connection(block.using)
+        is_recorded = has_engine(database) and not database.gavel_is_local and database.gavel_blocks
+        # Django lets the blocks of different databases end in any order. The innermost block always ends here.
+        if is_recorded and (managers := database.gavel_blocks.pop()):
+            managers.pop().__exit__(exc_type, exc_value, traceback)
+        else:
+            exit_original(block, exc_type, exc_value, traceback)
+
+    transaction.Atomic.__enter__, transaction.Atomic.__exit__ = enter, exit
+
+
+def can_manage(database: Any) -> bool:
+    """Reports whether a new block at the database belongs to gavel. Otherwise it is Django's own block."""
+    if get_adapter(database):
+        return True
+    scope = current_scope()
+    if scope and scope.owner.options.registry is not get_client()._registry:
+        return False  # The database's statements are refused unless it joins that transaction.
+    return is_free(database) and not (scope and database.alias in exempt_aliases.get(scope, ()))
+
+
+def _check_durable(block: Any, database: Any) -> None:
+    is_nested = not is_in_test_case(database) if get_adapter(database) else current_scope() is not None
+    if block.durable and is_nested:
+        raise RuntimeError(NESTED_DURABLE)
+
+
+def open_block(
+    aliases: list[str], exempt: set[str], *, savepoint: bool = True
+) -> contextlib.AbstractContextManager[None]:
+    """Returns one block in place of Django's blocks at some databases."""
+    databases = [connections[alias] for alias in aliases]
+    adapter = get_adapter(databases[0])
+    if scope := adapter.scope if adapter else current_scope():
+        return _open_inner(scope, databases, savepoint)
+    return _open_outermost(databases, exempt, savepoint)
+
+
+@contextlib.contextmanager
+def _open_outermost(databases: list[Any], exempt: set[str], savepoint: bool) -> Iterator[None]:
+    client = get_client()
+    with adapt_to_test_case(client, databases):
+        connect_in_order(client, databases)
+        with run_outermost(client.transaction(timeout=_read_timeout())) as scope:
+            if not scope.id:  # Django has no timeout, so gavel's timeout starts when the block needs the coordinator.
+                scope.deadline = time.monotonic() + MAX_TIMEOUT
+            for database in databases:
+                if savepoint or not database.in_atomic_block:  # Django would log a statement for the block.
+                    enter_database(database, scope)
+            cover_databases(scope, exempt)
+            yield
+
+
+@contextlib.contextmanager
+def _open_inner(scope: Scope, databases: list[Any], savepoint: bool) -> Iterator[None]:
+    if not scope.open:
+        raise scope.late_error()
+    for database in databases:
+        enter_database(database, scope)
+        if database.connection is None and not database.closed_in_transaction:
+            database.ensure_connection()
+    if databases[0].get_rollback():  # Django sets no savepoint in a broken block.
+        for adapter in list_adapters(scope):
+            adapter.database.needs_rollback = True
+    with Savepoints(scope, savepoint=savepoint):
+        yield
+
+
+def _read_timeout() -> float:
+    timeout = getattr(settings, "GAVEL_TIMEOUT", 30.0)
+    if not (isinstance(timeout, (int, float)) and timeout > 0):
+        raise ImproperlyConfigured(f"GAVEL_TIMEOUT must be a positive number of seconds (got {timeout!r})")
+    return timeout

@@ -1,0 +1,3 @@
+"""The database backend for `"ENGINE": "gavel.django.postgresql"`."""
+
+__all__ = []

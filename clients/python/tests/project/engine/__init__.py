@@ -1,0 +1,1 @@
+"""The project on gavel's ENGINE, without a registration, middleware or test runner."""

@@ -1,0 +1,1 @@
+"""A backend that combines gavel's backend with another one."""
