@@ -112,7 +112,7 @@ func buildJava(t *testing.T, dir string) javaBuild {
 	return javaBuild{
 		client:    languages.Javac(t, root, boot3, dir+"/client/src/main"),
 		starter:   starter(dir),
-		resources: dir + "/starter/src/main/resources",
+		resources: dir + "/starter/src/main/resources:" + dir + "/jta/src/main/resources",
 		core:      core(dir),
 		driver: languages.Javac(t, root, append([]string{core(home), starter(home)}, client...),
 			home+"/driver/client", home+"/driver/spring"),

@@ -41,6 +41,7 @@ func TestJTA(t *testing.T) {
 		})
 		t.Run("aot-"+boot, func(t *testing.T) { s.checkAOT(t, boot) })
 	}
+	t.Run("pools-boot4", func(t *testing.T) { s.checkPools(t, "boot4") })
 	t.Run("mutants", s.checkMutants)
 }
 
@@ -112,6 +113,10 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 			"forgottenUserTransactionRefusesLaterMethods"},
 		{"Workflow", "scope(status).sessions.recordRoutes();", "",
 			"auditReachesItsShardOrIsRefused"},
+		{"BoundConnections", "bindings.watch(method, this::checkPool);", "",
+			"hiddenPoolWarnsOrIsRefusedBeforeItsWrite"},
+		{"BoundConnections", "!Objects.equals(first, chosen)", "false",
+			"templateCannotSwitchDatabases"},
 		{"SliceAutoConfiguration", `!settings.containsProperty("spring.datasource.url")`, "true",
 			"sliceKeepsItsOwnDatabase"},
 	}
@@ -133,7 +138,8 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 	}
 	classes := languages.Javac(t, root, slices.Concat(path, javaWebClient(t)), dir)
 	out, err := s.run(t, append([]string{classes}, path...),
-		junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")...)
+		junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
+			"RouterChecks")...)
 	for _, m := range mutants {
 		if !regexp.MustCompile(" " + m.check + junitFailed).MatchString(out) {
 			t.Fatalf("%s does not notice the loss of %q (%v)\n%s", m.check, m.old, err, out)

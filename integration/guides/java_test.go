@@ -24,8 +24,8 @@ func (r *reader) buildJava(profile string) {
 	starter := languages.Javac(r, root,
 		slices.Concat(client, languages.JavaLibraries(r, root, "boot3,web")),
 		home+"/jta/src/main", home+"/starter/src/main")
-	path := append([]string{"classes", client[0], starter, home + "/starter/src/main/resources"},
-		languages.JavaLibraries(r, root, profile)...)
+	path := append([]string{"classes", client[0], starter, home + "/starter/src/main/resources",
+		home + "/jta/src/main/resources"}, languages.JavaLibraries(r, root, profile)...)
 	r.env["CLASSPATH"] = strings.Join(path, ":")
 	// Without this property, ActiveMQ opens a socket to generate its ids.
 	r.env["JAVA"] = strings.Join(languages.JVM(path...), " ") +
@@ -53,6 +53,7 @@ func TestJava(t *testing.T) {
 	r.expect("$JAVA plain.Steps execute; $JAVA plain.Steps execute", transferred)
 	r.expect("$JAVA plain.Steps publishUnderLock", "alice -30, message reports nightly ok; bob +30")
 	r.expectAtomic("$JAVA plain.Steps useJta", transferred)
+	r.expect("$JAVA plain.Steps useRouter", transferred)
 	r.expect("$JAVA plain.Steps useHibernate", "order invoice; bob +30")
 	r.expectExcerpts("examples/java/TransferJdbc.java", "{{java.md: gavel.begin}}")
 	r.expect("$JAVA -cp '"+languages.Java(t, root)+"' TransferJdbc alice bob 30", transferred,
@@ -63,6 +64,7 @@ func TestJava(t *testing.T) {
 	stages := []string{"Tomcat initialized", "Initialized JPA", "Started Application"}
 	app := r.start("$JAVA bank.Application --spring.profiles.active=java", stages...)
 	r.expectAtomic(post+"/transfer", transferred)
+	r.expect(strings.Repeat(post+"/once -d requestId=17\n", 2), transferred)
 	r.expectAtomic(post+"/jpa", "order book; order invoice")
 	r.expectAtomic(post+"/call", "order book; order invoice")
 	app.Stop(t.Context(), syscall.SIGKILL)

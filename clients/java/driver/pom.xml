@@ -108,6 +108,20 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- Databases for test mode. A test slice prefers them, so they need a separate class path. -->
+    <profile>
+      <id>embedded</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.h2database</groupId>
+          <artifactId>h2</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.hsqldb</groupId>
+          <artifactId>hsqldb</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
     <!-- Spring Boot 4 has a module for each test slice. -->
     <profile>
       <id>slices</id>

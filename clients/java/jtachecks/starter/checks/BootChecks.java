@@ -188,7 +188,7 @@ final class BootChecks extends Checks {
     });
   }
 
-  private static LocalContainerEntityManagerFactoryBean newFactory(DataSource source) {
+  static LocalContainerEntityManagerFactoryBean newFactory(DataSource source) {
     var factory = new LocalContainerEntityManagerFactoryBean();
     factory.setDataSource(source);
     factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());

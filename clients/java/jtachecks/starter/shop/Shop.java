@@ -48,9 +48,11 @@ public class Shop {
   public static class Shards extends AbstractRoutingDataSource {
     public static final ThreadLocal<String> KEY = new ThreadLocal<>();
 
-    Shards(DataSource a, DataSource b) {
+    @SuppressWarnings("this-escape")
+    public Shards(DataSource a, DataSource b) {
       setTargetDataSources(Map.of("a", a, "b", b));
       setDefaultTargetDataSource(a);
+      afterPropertiesSet();
     }
 
     @Override

@@ -2,7 +2,8 @@ package bank;
 
 import billing.*;
 import io.github.gaveltx.Message;
-import io.github.gaveltx.spring.GavelOutbox;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.spring.*;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jms.core.JmsTemplate;
 import org.springframework.transaction.annotation.Transactional;
@@ -17,11 +18,17 @@ class Steps {
   @Autowired Invoices invoices;
   @Autowired RestClient stock;
   @Autowired GavelOutbox outbox;
+  @Autowired GavelTransactionManager manager;
   @Autowired(required = false) JmsTemplate jms;
 
   @PostMapping("/transfer")
   public void transfer() {
     bank.transfer("alice", "bob", 30);
+  }
+
+  @PostMapping("/once")
+  public void transferOnce(String requestId) {
+    // {{java.md: withIdempotencyKey}}
   }
 
   @PostMapping("/jpa")

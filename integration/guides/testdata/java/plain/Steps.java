@@ -9,7 +9,9 @@ import java.time.Duration;
 import java.util.Map;
 import javax.sql.DataSource;
 import org.hibernate.cfg.Configuration;
+import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /** Runs the code of the Java guides that needs no Spring Boot. The argument names the method. */
 public final class Steps {
@@ -37,7 +39,7 @@ public final class Steps {
   }
 
   static void useJdbc() throws Exception {
-    // {{java.md: Options.over}}
+    // {{java.md: gavel.transaction}}
   }
 
   static void execute() throws Exception {
@@ -63,11 +65,33 @@ public final class Steps {
     // {{jta.md: jta.begin()}}
   }
 
+  static class BankRouter extends AbstractRoutingDataSource {
+    String key = "a";
+
+    @Override
+    protected Object determineCurrentLookupKey() {
+      return key;
+    }
+  }
+
+  // {{jta.md: BankRouter}}
+
+  static void useRouter() throws Exception {
+    GavelJta jta = new GavelJta(Gavel.builder().build());
+    BankRouter router = (BankRouter) new Steps().router(jta);
+    router.afterPropertiesSet();
+    jta.begin();
+    debit(router);
+    router.key = "b";
+    credit(router);
+    jta.commit();
+  }
+
   static void useHibernate() throws Exception {
     GavelJta jta = new GavelJta(Gavel.builder().build());
     DataSource a = jta.dataSource("bank_a", poolA);
     Configuration hibernate = new Configuration().addAnnotatedClass(Invoice.class);
-    hibernate.getProperties().putAll({{jta.md: GavelJtaPlatform}});
+    hibernate.getProperties().putAll({{jta.md: coordinator_class}});
     try (var factory = hibernate.buildSessionFactory()) {
       jta.begin();
       factory.createEntityManager().persist(new Invoice());

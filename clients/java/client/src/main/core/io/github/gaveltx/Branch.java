@@ -124,6 +124,12 @@ abstract class Branch {
     return error;
   }
 
+  /** Writes a message into the database's outbox. */
+  void publish(Message message) throws SQLException {
+    throw new RefusedException("embedded databases, MySQL and MariaDB have no outbox: publish at a "
+        + "PostgreSQL resource of the transaction, not at " + slot.resource());
+  }
+
   /** Prepares the branch and returns its evidence, or leaves a reader open and returns null. */
   abstract Map<String, ?> vote() throws SQLException;
 

@@ -30,6 +30,8 @@ final class Enlistment {
   private final DatabaseErrors errors;
   private final Deadline deadline;
   private final Duration timeout;
+  /** It is null for a transaction without a key. */
+  private final Options.IdempotencyKey idempotencyKey;
   private final boolean readOnly;
   private final boolean isIsolated;
   private final Map<String, Slot> slots = new LinkedHashMap<>();
@@ -51,6 +53,7 @@ final class Enlistment {
     this.gavel = gavel;
     this.deadline = deadline;
     this.timeout = options.timeout();
+    this.idempotencyKey = options.idempotencyKey();
     this.readOnly = options.readOnly();
   }
 
@@ -61,54 +64,101 @@ final class Enlistment {
   Slot slot(String resource) throws GavelException {
     requested.add(resource);
     if (!slots.containsKey(resource)) {
-      enlist(List.of(resource));
+      enlist(List.of(resource), false);
     }
     return slots.get(resource);
   }
 
-  void enlist(List<String> resources) throws GavelException {
+  /**
+   * Enlists the named resources, and claims the idempotency key. The program may never use a named
+   * database that has an outage, so each resource is then enlisted at its first use instead.
+   *
+   * @throws CommittedException if the key has already committed
+   */
+  void begin(List<String> named) throws GavelException {
+    boolean hasOutage = !named.isEmpty() && !enlist(named, true);
+    if (hasOutage || idempotencyKey != null) {
+      prefetchEpoch = null;
+      ensureId();
+    }
+  }
+
+  /** Returns false if the resources are optional, and one of them has an outage. */
+  private boolean enlist(List<String> resources, boolean isOptional) throws GavelException {
     if (readOnly && !isIsolated) {
       resources.forEach(resource -> slots.put(resource, Slot.local(resource, true)));
-      return;
+      return true;
+    }
+    Json answer = id.isEmpty()
+        ? beginTransaction(resources, isOptional)
+        : sendEnlist(resources, false, isOptional);
+    if (answer == null) {
+      return false;
     }
     requested.addAll(resources);
-    Json answer = id.isEmpty()
-        ? beginTransaction(resources)
-        : sendEnlist(resources, false);
     if (id.isEmpty()) {
       id = answer.text("transactionId");
     }
     answer.list("branches").stream().map(branch -> Slot.of(branch, readOnly))
         .forEach(s -> slots.put(s.resource(), s));
     mustAsk |= answer.flag("ask");
+    return true;
   }
 
   /** Begins a transaction that may hold rows already. A stopping coordinator still admits it. */
   void enlistAfterWork(List<String> resources) throws GavelException {
     hasWork = true;
-    enlist(resources);
+    enlist(resources, false);
   }
 
-  private Json beginTransaction(List<String> resources) throws GavelException {
+  private Json beginTransaction(List<String> resources, boolean isOptional) throws GavelException {
+    if (idempotencyKey != null) { // A prefetched transaction has no key.
+      return sendBegin(resources, isOptional);
+    }
     Prefetcher.Key key = new Prefetcher.Key(resources, timeout);
     Coordinators.Epoch epoch = gavel.coordinators.epoch();
     Json prefetched = gavel.prefetcher.take(key, epoch);
     if (gavel.prefetcher.recordBegin(key) || prefetched != null) {
       prefetchEpoch = epoch;
     }
-    return prefetched != null
-        ? prefetched
-        : sendRequest(Rpc.BEGIN, Map.of("resources", resources, "timeout", deadline.left()));
+    return prefetched != null ? prefetched : sendBegin(resources, isOptional);
+  }
+
+  private void ensureId() throws GavelException {
+    if (id.isEmpty()) {
+      id = sendBegin(List.of(), false).text("transactionId");
+    }
+  }
+
+  private Json sendBegin(List<String> resources, boolean isOptional) throws GavelException {
+    Map<String, Object> request =
+        new LinkedHashMap<>(Map.of("resources", resources, "timeout", deadline.left()));
+    if (idempotencyKey != null) {
+      request.put("idempotencyKey", idempotencyKey.key());
+      request.put("body", idempotencyKey.base64Body());
+    }
+    Rpc rpc = resources.isEmpty() ? Rpc.BEGIN_EMPTY : Rpc.BEGIN;
+    Json answer = sendRequest(rpc, request, isOptional);
+    if (answer == null || !answer.has("existing")) {
+      return answer;
+    }
+    id = answer.text("transactionId");
+    Json existing = answer.get("existing");
+    awaitApplied(existing.text("outcome").equals("OUTCOME_COMMITTED")
+        ? existing
+        : awaitOutcome(gavel.coordinators, id, Deadline.after(gavel.patience)));
+    throw new CommittedException(id);
   }
 
   /** Waits until the servers can hold prepared branches, if the coordinator wants to be asked. */
   void awaitRoom(List<String> resources) throws GavelException {
     if (mustAsk && !resources.isEmpty()) {
-      sendEnlist(resources, true);
+      sendEnlist(resources, true, false);
     }
   }
 
-  private Json sendEnlist(List<String> resources, boolean isPreparing) throws GavelException {
+  private Json sendEnlist(List<String> resources, boolean isPreparing, boolean isOptional)
+      throws GavelException {
     Map<String, Object> request =
         new LinkedHashMap<>(Map.of("transactionId", id, "resources", resources));
     if (isPreparing) {
@@ -118,7 +168,7 @@ final class Enlistment {
       request.put("part", part.name);
     }
     try {
-      return sendRequest(Rpc.ENLIST, request);
+      return sendRequest(Rpc.ENLIST, request, isOptional);
     } catch (GavelException e) {
       if (part != null && e.isRetryable() && e.reason().equals("RESOURCE_UNAVAILABLE")) {
         part.outage = e;
@@ -129,21 +179,20 @@ final class Enlistment {
 
   /** Gets an id. With global isolation, the coordinator then rejects services without barriers. */
   void announceCall() throws GavelException {
-    if (id.isEmpty()) {
-      id = sendRequest(Rpc.BEGIN_EMPTY, Map.of("timeout", deadline.left())).text("transactionId");
-    }
+    ensureId();
     if (isIsolated && !remoteVotes.hasCalls()) {
-      sendRequest(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "calls", true));
+      sendRequest(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "calls", true), false);
     }
   }
 
-  private Json sendRequest(Rpc rpc, Map<String, ?> request) throws GavelException {
+  private Json sendRequest(Rpc rpc, Map<String, ?> request, boolean isOptional)
+      throws GavelException {
     boolean mayHoldRows = hasWork || !slots.isEmpty() || remoteVotes.hasCalls() || part != null;
     String headers = mayHoldRows ? Coordinators.HAS_WORK : "";
     Duration total = withinTimeout(gavel.connectTimeout);
-    Duration attempt = rpc == Rpc.BEGIN ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;
+    Duration attempt = id.isEmpty() ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;
     return gavel.coordinators.request(rpc, headers, () -> request,
-        withinTimeout(attempt), Deadline.after(total));
+        withinTimeout(attempt), Deadline.after(total), isOptional);
   }
 
   private Duration withinTimeout(Duration limit) {

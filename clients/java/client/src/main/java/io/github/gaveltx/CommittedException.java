@@ -1,6 +1,9 @@
 package io.github.gaveltx;
 
-/** The transaction is committed, and a hook after the commit failed. Do not repeat the work. */
+/**
+ * The transaction is committed, so do not repeat the work. Either a hook after the commit failed,
+ * or {@link Gavel#begin} found that the idempotency key has already committed.
+ */
 public final class CommittedException extends GavelException {
   private static final long serialVersionUID = 1;
 
@@ -9,5 +12,10 @@ public final class CommittedException extends GavelException {
     super("the transaction is committed, but a hook after the commit failed: " + cause,
         transactionId, "", null, false);
     initCause(cause);
+  }
+
+  CommittedException(String transactionId) {
+    super("a transaction with this idempotency key has already committed: skip the work",
+        transactionId, "", null, false);
   }
 }

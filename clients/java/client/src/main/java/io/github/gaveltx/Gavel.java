@@ -50,6 +50,7 @@ public final class Gavel {
   final Duration patience;
   final GlobalIsolation globalIsolation;
 
+  private final TestKeys testKeys = new TestKeys();
   private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
   /** The transactions that the thread has begun. Each begin removes those that have ended. */
   private final ThreadLocal<List<Transaction>> begun = ThreadLocal.withInitial(ArrayList::new);
@@ -73,7 +74,8 @@ public final class Gavel {
 
   /**
    * Runs a block in a transaction, commits at its end, and returns its result. If the block throws,
-   * the transaction rolls back, and the caller gets the block's exception.
+   * the transaction rolls back, and the caller gets the block's exception. If the idempotency key
+   * of the options has already committed, the block does not run, and the result is null.
    *
    * @throws GavelException as {@link Transaction#commit} does. A RefusedException also means that
    *     this thread is in a transaction already, with which the block could not be atomic.
@@ -90,7 +92,12 @@ public final class Gavel {
 
   private <T, E extends Exception> T runOnce(Options options, Block<Transaction, T, E> block)
       throws GavelException, E {
-    Transaction transaction = begin(options);
+    Transaction transaction;
+    try {
+      transaction = begin(options);
+    } catch (CommittedException keyHasCommitted) {
+      return null;
+    }
     T result;
     try {
       result = block.run(transaction);
@@ -119,6 +126,7 @@ public final class Gavel {
    * thread, and is not retried. Prefer {@link #transaction}.
    *
    * @throws RefusedException if the coordinator refuses, or cannot be reached
+   * @throws CommittedException if the idempotency key of the options has already committed
    */
   public Transaction begin(Options options) throws GavelException {
     return startTransaction(new Transaction(this, options, locks.get(), null));
@@ -127,16 +135,25 @@ public final class Gavel {
   /**
    * Joins the transaction of a calling service. The request's deadline replaces the timeout.
    *
-   * @throws RefusedException in test mode, where the work would commit alone
+   * @throws RefusedException in test mode, where the work would commit alone, and with an
+   *     idempotency key
    */
   public Transaction begin(Options options, Part part) throws GavelException {
     if (testMode) {
-      throw new RefusedException("a service in test mode cannot join its caller's transaction");
+      throw new RefusedException("a service in test mode cannot join its caller's transaction: "
+          + "turn test mode off, and start a TestCoordinator");
+    }
+    if (options.idempotencyKey() != null) {
+      throw new RefusedException("a called service cannot have an idempotency key: "
+          + "set the key on the caller's transaction");
     }
     return startTransaction(new Transaction(this, part.applyDeadline(options), locks.get(), part));
   }
 
   private Transaction startTransaction(Transaction transaction) throws GavelException {
+    if (testMode) {
+      testKeys.claim(transaction);
+    }
     transaction.begin();
     begun.get().removeIf(other -> !other.isOpen());
     begun.get().add(transaction);
@@ -243,7 +260,8 @@ public final class Gavel {
           + "commits: take the lock first, and begin the transaction in its block");
     }
     if (outer.stream().anyMatch(held -> held.name().equals(name))) {
-      throw new RefusedException("lock " + name + " is held by this thread already");
+      throw new RefusedException("lock " + name + " is held by this thread already: "
+          + "pass the outer block's Lock on");
     }
     Lock lock = new Lock(this, name, ttl);
     lock.acquire(wait);
@@ -361,7 +379,8 @@ public final class Gavel {
     /**
      * Runs transactions without a coordinator, for the tests of an application. The databases
      * commit one after another, so transactions are NOT atomic. Named locks and {@link
-     * Gavel#execute} still need a coordinator. Defaults to false.
+     * Gavel#execute} still need a coordinator. Any JDBC database can join, such as H2. The client
+     * keeps idempotency keys in memory. Defaults to false.
      */
     public Builder testMode(boolean testMode) {
       this.testMode = testMode;

@@ -1,6 +1,7 @@
 package io.github.gaveltx;
 
 import java.time.Duration;
+import java.util.Base64;
 import java.util.List;
 import java.util.Objects;
 
@@ -17,11 +18,23 @@ import java.util.Objects;
  *     error. Defaults to 0.
  * @param globalIsolation applies over the databases. With READ_COMMITTED, a read-only transaction
  *     needs the coordinator too. Defaults to that of the client.
+ * @param idempotencyKey makes the transaction commit at most once. Defaults to null.
  */
 public record Options(List<String> resources, Duration timeout, Isolation isolation,
-    boolean readOnly, int retries, GlobalIsolation globalIsolation) {
+    boolean readOnly, int retries, GlobalIsolation globalIsolation, IdempotencyKey idempotencyKey) {
   /** The isolation levels of a branch. */
   public enum Isolation { DEFAULT, READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE }
+
+  /** The arguments of {@link Options#withIdempotencyKey(String, byte[])}. */
+  public record IdempotencyKey(String key, String base64Body) {
+    /** Throws an IllegalArgumentException for an empty key, which would protect nothing. */
+    public IdempotencyKey {
+      Objects.requireNonNull(base64Body, "base64Body");
+      if (key == null || key.isEmpty()) {
+        throw new IllegalArgumentException("idempotencyKey must not be empty");
+      }
+    }
+  }
 
   /** Throws an IllegalArgumentException for a value that is out of its range. */
   public Options {
@@ -37,6 +50,12 @@ public record Options(List<String> resources, Duration timeout, Isolation isolat
     }
   }
 
+  /** Sets no idempotency key. */
+  public Options(List<String> resources, Duration timeout, Isolation isolation, boolean readOnly,
+      int retries, GlobalIsolation globalIsolation) {
+    this(resources, timeout, isolation, readOnly, retries, globalIsolation, null);
+  }
+
   /** Takes the global isolation of the client. */
   public Options(List<String> resources, Duration timeout, Isolation isolation, boolean readOnly,
       int retries) {
@@ -50,26 +69,51 @@ public record Options(List<String> resources, Duration timeout, Isolation isolat
 
   /** Sets {@link #timeout}. */
   public Options withTimeout(Duration timeout) {
-    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
+    return new Options(
+        resources, timeout, isolation, readOnly, retries, globalIsolation, idempotencyKey);
   }
 
   /** Sets {@link #isolation}. */
   public Options withIsolation(Isolation isolation) {
-    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
+    return new Options(
+        resources, timeout, isolation, readOnly, retries, globalIsolation, idempotencyKey);
   }
 
   /** Sets {@link #readOnly}. */
   public Options withReadOnly(boolean readOnly) {
-    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
+    return new Options(
+        resources, timeout, isolation, readOnly, retries, globalIsolation, idempotencyKey);
   }
 
   /** Sets {@link #retries}. */
   public Options withRetries(int retries) {
-    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
+    return new Options(
+        resources, timeout, isolation, readOnly, retries, globalIsolation, idempotencyKey);
   }
 
   /** Sets {@link #globalIsolation}. */
   public Options withGlobalIsolation(GlobalIsolation globalIsolation) {
-    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
+    return new Options(
+        resources, timeout, isolation, readOnly, retries, globalIsolation, idempotencyKey);
+  }
+
+  /** Calls {@link #withIdempotencyKey(String, byte[])} with an empty body. */
+  public Options withIdempotencyKey(String key) {
+    return withIdempotencyKey(key, new byte[0]);
+  }
+
+  /**
+   * Makes the transaction commit at most once, even across restarts, while the coordinator retains
+   * outcomes (24 h by default). The coordinator decides the transaction, also with plain commit. A
+   * rollback frees the key. While another transaction has the key, the begin waits up to the
+   * client's connect timeout, and then throws a retryable RefusedException.
+   *
+   * @param key has 1 to 255 bytes
+   * @param body identifies the request, in at most 4096 bytes. The same key with another body is
+   *     refused with the reason IDEMPOTENCY_KEY_REUSED.
+   */
+  public Options withIdempotencyKey(String key, byte[] body) {
+    return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation,
+        new IdempotencyKey(key, Base64.getEncoder().encodeToString(body)));
   }
 }

@@ -1,7 +1,6 @@
 package io.github.gaveltx;
 
 import java.sql.Connection;
-import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -32,6 +31,7 @@ public final class Transaction implements AutoCloseable {
 
   private enum State { OPEN, ENDING, COMMITTED, ENDED }
 
+  final Options options;
   final List<Lock> locks;
   final Deadline deadline;
   final boolean isTest;
@@ -39,7 +39,6 @@ public final class Transaction implements AutoCloseable {
 
   private final Background background;
   private final Duration patience;
-  private final Options options;
   private final boolean isIsolated;
   /** It is null unless another service has begun the transaction. */
   private final Part part;
@@ -70,7 +69,8 @@ public final class Transaction implements AutoCloseable {
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
     this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
-        && locks.isEmpty() && !isIsolated && !options.readOnly() && part == null;
+        && locks.isEmpty() && !isIsolated && !options.readOnly() && part == null
+        && options.idempotencyKey() == null;
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
@@ -78,10 +78,11 @@ public final class Transaction implements AutoCloseable {
 
   void begin() throws GavelException {
     if (isIsolated && options.isolation().compareTo(Options.Isolation.READ_COMMITTED) > 0) {
+      state = State.ENDED;
       throw new RefusedException(Barrier.OTHER_LEVEL);
     }
-    if (!isPlain && !options.resources().isEmpty()) {
-      enlistment.enlist(options.resources());
+    if (!isPlain) {
+      enlistment.begin(options.resources());
     }
     timer = background.after(deadline.left(), this::handleTimeout);
   }
@@ -222,7 +223,9 @@ public final class Transaction implements AutoCloseable {
   private Branch newBranch(Slot slot, Object source, Connection connection) throws SQLException {
     String product = connection.getMetaData().getDatabaseProductName();
     if (!MysqlBranch.supports(product)) {
-      return new PostgresBranch(this, background, slot, source, Session.of(connection, product));
+      return isTest && !"PostgreSQL".equalsIgnoreCase(product)
+          ? new TestBranch(this, background, slot, source, connection)
+          : new PostgresBranch(this, background, slot, source, Session.of(connection, product));
     }
     Wrapped wrapped = MysqlBranch.admit(connection, locks);
     // XA START needs the prepared name, so the branch cannot begin plainly and be promoted later.
@@ -243,19 +246,7 @@ public final class Transaction implements AutoCloseable {
     if (branch == null) {
       throw new RefusedException("resource " + resource + " must join before publish");
     }
-    if (branch instanceof MysqlBranch) {
-      throw new RefusedException("MySQL and MariaDB have no outbox: publish at a PostgreSQL "
-          + "resource of the transaction, not at " + resource);
-    }
-    checkOpen();
-    Connection driver = Guard.wrap(this, branch, branch.wrapped.findDriver());
-    try (PreparedStatement insert = driver.prepareStatement(Sql.PUBLISH)) {
-      insert.setString(1, message.topic());
-      insert.setString(2, message.key());
-      insert.setBytes(3, message.payload());
-      insert.setString(4, Json.write(message.headers()));
-      insert.executeUpdate();
-    }
+    branch.publish(message);
   }
 
   /**
@@ -468,6 +459,10 @@ public final class Transaction implements AutoCloseable {
     return state == State.COMMITTED;
   }
 
+  boolean hasEndedWithoutCommit() {
+    return state == State.ENDED;
+  }
+
   boolean isOpen() {
     return state == State.OPEN;
   }
@@ -553,7 +548,7 @@ public final class Transaction implements AutoCloseable {
 
   private void failByTimeout() {
     fail(() -> Outcomes.aborted(id(), "its timeout of " + options.timeout().toMillis()
-        + " ms is over", Outcomes.EXPIRED, "57014"));
+        + " ms is over: shorten the work, or raise the timeout", Outcomes.EXPIRED, "57014"));
   }
 
   /** Returns null if the coordinator does not know the transaction. */

@@ -1,5 +1,7 @@
 package io.github.gaveltx;
 
+import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
@@ -326,6 +328,19 @@ final class PostgresBranch extends Branch {
     }
     if (!session.isIdle()) {
       connection.rollback();
+    }
+  }
+
+  @Override
+  void publish(Message message) throws SQLException {
+    transaction.checkOpen();
+    Connection driver = Guard.wrap(transaction, this, wrapped.findDriver());
+    try (PreparedStatement insert = driver.prepareStatement(Sql.PUBLISH)) {
+      insert.setString(1, message.topic());
+      insert.setString(2, message.key());
+      insert.setBytes(3, message.payload());
+      insert.setString(4, Json.write(message.headers()));
+      insert.executeUpdate();
     }
   }
 

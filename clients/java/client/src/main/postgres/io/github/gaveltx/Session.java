@@ -50,7 +50,8 @@ final class Session {
   static Session of(Connection connection, String product) throws SQLException {
     String advice = "a connection to " + product + " of type " + connection.getClass().getName()
         + " cannot join: use pgjdbc 42 (org.postgresql:postgresql) with wrappers that can unwrap, "
-        + "or the Connector/J of MySQL or MariaDB";
+        + "or the Connector/J of MySQL or MariaDB. For tests on an embedded database, turn on "
+        + "test mode";
     try {
       if (!connection.isWrapperFor(BaseConnection.class)) {
         throw new RefusedException(advice);

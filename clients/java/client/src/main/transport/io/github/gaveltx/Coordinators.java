@@ -82,6 +82,11 @@ final class Coordinators {
 
   Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
       Duration attempt, Deadline end) throws CallFailure, InterruptedException {
+    return ask(rpc, headers, request, attempt, end, false);
+  }
+
+  private Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
+      Duration attempt, Deadline end, boolean isOptional) throws CallFailure, InterruptedException {
     int lateCalls = 0;
     KeepAlive.Attempt tracked = new KeepAlive.Attempt(true);
     for (Backoff backoff = new Backoff(); ; backoff.pause(), tracked = tracked.next()) {
@@ -98,6 +103,8 @@ final class Coordinators {
         }
         if (!failure.isOutage()) {
           skipCoordinator(at);
+        } else if (isOptional) {
+          return null;
         } else if (lines.contains(HAS_WORK)) {
           throw failure; // A retry would keep the rows locked.
         }
@@ -146,8 +153,14 @@ final class Coordinators {
   /** Makes a call that decides nothing. An interrupt refuses it, and stays set. */
   Json request(Rpc rpc, String headers, Supplier<Map<String, ?>> request, Duration attempt,
       Deadline end) throws GavelException {
+    return request(rpc, headers, request, attempt, end, false);
+  }
+
+  /** An optional call returns null at once if a database that it names has an outage. */
+  Json request(Rpc rpc, String headers, Supplier<Map<String, ?>> request, Duration attempt,
+      Deadline end, boolean isOptional) throws GavelException {
     try {
-      return ask(rpc, () -> headers, request, attempt, end);
+      return ask(rpc, () -> headers, request, attempt, end, isOptional);
     } catch (CallFailure failure) {
       throw Outcomes.of(failure);
     } catch (InterruptedException e) {

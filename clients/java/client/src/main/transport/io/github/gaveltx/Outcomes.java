@@ -92,6 +92,9 @@ final class Outcomes {
     } else if (failure.reason().equals(LockLostException.REASON)) {
       outcome = new LockLostException(message, "");
     } else {
+      if (about.text("field").equals("timeout")) {
+        message += " Lower the transaction's timeout, or raise the coordinator's --max-timeout.";
+      }
       // Libraries take 08001 for a server that cannot be reached.
       boolean passing = !failure.isFinal();
       outcome = new RefusedException(message, failure.reason(), passing ? "08001" : null, passing);

@@ -8,7 +8,8 @@ import java.util.function.Predicate;
  * has a check that recognizes the coordinator's response.
  */
 enum Rpc {
-  BEGIN("TransactionService/BeginTransaction", r -> hasId(r) && hasBranches(r)),
+  BEGIN("TransactionService/BeginTransaction",
+      r -> hasId(r) && (hasBranches(r) || r.has("existing"))),
   BEGIN_EMPTY("TransactionService/BeginTransaction", Rpc::hasId),
   ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
   COMMIT("TransactionService/CommitTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),

@@ -5,11 +5,13 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.ReentrantLock;
+import javax.sql.DataSource;
 
 /** The connections that have joined one transaction, and the savepoints across them. */
 final class Connections {
@@ -21,6 +23,10 @@ final class Connections {
   private final Transaction transaction;
   /** The key is not the name, so the client sees and refuses a second pool for one resource. */
   private final Map<EnlistingDataSource, Connection> joined = new ConcurrentHashMap<>();
+  /** The target of each pool at its join. The lock guards this field and the next. */
+  private final Map<EnlistingDataSource, DataSource> joinedTargets = new HashMap<>();
+  /** The target of each pool when the program took the connection of its first statement. */
+  private final Map<EnlistingDataSource, DataSource> firstChoices = new HashMap<>();
   /** Held during a join. A connection may have been handed to another thread. */
   private final ReentrantLock joining = new ReentrantLock();
   /** The open savepoints, the outermost first. */
@@ -43,12 +49,36 @@ final class Connections {
     try {
       Connection connection = joined.get(source);
       if (connection == null) {
+        joinedTargets.put(source, source.routes.findTarget());
         connection = transaction.join(source.resource(), source.pool);
         // All work at this database is younger than the open savepoints.
         for (Mark mark : marks) {
           addSavepoint(mark, connection);
         }
         joined.put(source, connection);
+      }
+      return connection;
+    } finally {
+      joining.unlock();
+    }
+  }
+
+  /**
+   * Joins, and refuses a statement that a router means for another database.
+   *
+   * @param chosen was the router's target when the program took its connection
+   */
+  Connection joinForStatement(EnlistingDataSource source, DataSource chosen) throws SQLException {
+    joining.lock();
+    try {
+      Connection connection = join(source);
+      DataSource target = joinedTargets.get(source);
+      source.routes.checkSameDatabase(connection, target, source.routes.findTarget());
+      // A single early choice does not count: Hibernate takes a connection before the key is set.
+      DataSource first = firstChoices.putIfAbsent(source, chosen);
+      if (first != null && first != chosen) {
+        source.routes.checkSameDatabase(connection, target, first);
+        source.routes.checkSameDatabase(connection, target, chosen);
       }
       return connection;
     } finally {

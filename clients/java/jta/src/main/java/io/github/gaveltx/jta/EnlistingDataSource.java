@@ -10,10 +10,12 @@ import javax.sql.DataSource;
 
 /**
  * The DataSource of a resource. All connections that one transaction takes from it share a database
- * session, and unwrap to this object. Outside transactions, the pool works as usual.
+ * session, and unwrap to this object. Outside transactions, the pool works as usual. This object
+ * unwraps to its {@link GavelJta}.
  */
 public final class EnlistingDataSource implements DataSource {
   final DataSource pool;
+  final Routes routes;
 
   private final GavelJta manager;
   private final String resource;
@@ -25,6 +27,7 @@ public final class EnlistingDataSource implements DataSource {
     this.advice = "this connection of " + resource + " would commit alone: "
         + "call getConnection() within the transaction";
     this.resource = Objects.requireNonNull(resource, "resource");
+    this.routes = new Routes(resource, pool);
   }
 
   /** Returns the coordinator's name for the database. */
@@ -48,12 +51,15 @@ public final class EnlistingDataSource implements DataSource {
 
   @Override
   public <T> T unwrap(Class<T> type) throws SQLException {
+    if (type == GavelJta.class) {
+      return type.cast(manager);
+    }
     return type.isInstance(this) ? type.cast(this) : pool.unwrap(type);
   }
 
   @Override
   public boolean isWrapperFor(Class<?> type) throws SQLException {
-    return type.isInstance(this) || pool.isWrapperFor(type);
+    return type.isInstance(this) || type == GavelJta.class || pool.isWrapperFor(type);
   }
 
   @Override

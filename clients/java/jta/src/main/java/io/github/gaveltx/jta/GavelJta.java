@@ -16,7 +16,10 @@ import jakarta.transaction.TransactionSynchronizationRegistry;
 import jakarta.transaction.UserTransaction;
 import java.sql.Connection;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Objects;
+import java.util.TreeSet;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 
@@ -39,6 +42,7 @@ public final class GavelJta
 
   private final Supplier<Gavel> gavel;
   private final Options defaults;
+  private final Map<String, EnlistingDataSource> sources = new ConcurrentHashMap<>();
   private final ThreadLocal<JtaTransaction> current = new ThreadLocal<>();
   /** The defaults with the thread's own timeout, if it has set one. */
   private final ThreadLocal<Options> options = new ThreadLocal<>();
@@ -55,6 +59,10 @@ public final class GavelJta
 
   /** Asks for the client at each begin, for a container that creates the pools first. */
   public GavelJta(Supplier<Gavel> gavel, Options defaults) {
+    if (defaults.idempotencyKey() != null) {
+      throw new IllegalArgumentException("an idempotency key belongs to one transaction: "
+          + "call bind(gavel.begin(options)) instead of setting the key in the defaults");
+    }
     this.gavel = gavel;
     this.defaults = defaults.withRetries(0);
   }
@@ -63,10 +71,27 @@ public final class GavelJta
    * Returns a DataSource whose connections join the thread's transaction.
    *
    * @param resource is the coordinator's name for the database
-   * @param pool is an ordinary pool, without XA
+   * @param pool is an ordinary pool, without XA. The caller closes it. It may route between a
+   *     primary and its standbys. For a router over several databases, wrap each of its pools.
    */
   public EnlistingDataSource dataSource(String resource, DataSource pool) {
-    return new EnlistingDataSource(this, resource, pool);
+    EnlistingDataSource source = new EnlistingDataSource(this, resource, pool);
+    sources.put(resource, source);
+    return source;
+  }
+
+  /**
+   * Returns the latest result of {@link #dataSource(String, DataSource)} for a resource.
+   *
+   * @throws IllegalArgumentException if the resource has no DataSource
+   */
+  public EnlistingDataSource dataSource(String resource) {
+    EnlistingDataSource source = sources.get(resource);
+    if (source == null) {
+      throw new IllegalArgumentException("resource must be one of "
+          + new TreeSet<>(sources.keySet()) + " (got " + resource + ")");
+    }
+    return source;
   }
 
   /**
@@ -215,7 +240,7 @@ public final class GavelJta
   private JtaTransaction requireTransaction() {
     JtaTransaction transaction = current.get();
     if (transaction == null) {
-      throw new IllegalStateException("this thread has no transaction");
+      throw new IllegalStateException("this thread has no transaction: call begin first");
     }
     return transaction;
   }

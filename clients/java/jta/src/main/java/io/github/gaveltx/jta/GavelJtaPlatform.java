@@ -15,7 +15,7 @@ public final class GavelJtaPlatform implements JtaPlatform {
   /** The manager, with the status of {@link #getCurrentStatus}. */
   private final transient TransactionManager view;
 
-  /** Creates the platform. The Spring Boot starter does so automatically. */
+  /** Creates the platform. Hibernate does so automatically if its DataSource leads to gavel. */
   public GavelJtaPlatform(GavelJta manager) {
     this.manager = manager;
     this.view = Proxies.of(TransactionManager.class, (proxy, method, args) ->

@@ -3,6 +3,7 @@ package io.github.gaveltx.jta;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.sql.Connection;
+import javax.sql.DataSource;
 
 /**
  * A connection of one transaction that joins when it is first needed. Hibernate takes one when its
@@ -11,11 +12,13 @@ import java.sql.Connection;
 final class LazyConnection implements InvocationHandler {
   private final JtaTransaction transaction;
   private final EnlistingDataSource source;
+  private final DataSource chosenTarget;
   private volatile boolean closed;
 
   private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
     this.transaction = transaction;
     this.source = source;
+    this.chosenTarget = source.routes.findTarget();
   }
 
   static Connection of(JtaTransaction transaction, EnlistingDataSource source) {
@@ -50,6 +53,9 @@ final class LazyConnection implements InvocationHandler {
           return null;
         }
         break;
+      case "createStatement", "prepareStatement", "prepareCall":
+        return Proxies.forward(
+            transaction.connections.joinForStatement(source, chosenTarget), method, args);
       default:
         break;
     }

@@ -5,6 +5,7 @@ import io.github.gaveltx.jta.GavelJta;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Wrapper;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
@@ -13,26 +14,39 @@ import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
-import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.support.AbstractBeanFactory;
+import org.springframework.core.env.Environment;
+import org.springframework.jdbc.UncategorizedSQLException;
 
 /** Intercepts every DataSource bean, so its connections join the transaction or are refused. */
-final class DataSources implements BeanPostProcessor, SmartInitializingSingleton {
+final class DataSources
+    implements BeanFactoryPostProcessor, BeanPostProcessor, SmartInitializingSingleton {
   /** An independent DataSource claims to wrap this. */
   interface Independent {}
 
   /** Every DataSource bean claims to wrap this. */
   private interface Intercepted {}
 
-  private final GavelProperties properties;
-  private final BeanFactory beans;
+  BoundConnections boundConnections;
+
+  private GavelProperties properties;
+  private ConfigurableListableBeanFactory beans;
   private final Map<String, String> resourceOfBean = new HashMap<>();
   private final Set<String> intercepted = ConcurrentHashMap.newKeySet();
 
-  DataSources(GavelProperties properties, BeanFactory beans) {
-    this.properties = properties;
+  /**
+   * Registers an early post-processor. While Spring 7 creates the others, it calls the static
+   * bean methods of entity manager factories to learn their types, which creates their pools.
+   */
+  @Override
+  public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
+    this.properties = GavelProperties.of(beans.getBean("environment", Environment.class));
     this.beans = beans;
+    this.boundConnections = new BoundConnections(properties, beans);
     for (String resource : properties.resources().keySet()) {
       String bean = properties.beanName(resource);
       if (resourceOfBean.put(bean, resource) != null || isIndependent(bean)) {
@@ -40,14 +54,37 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
             + " must be named only once in gavel.resources and gavel.independent");
       }
     }
+    beans.addBeanPostProcessor(new EarlyProcessor());
   }
 
-  /** Reports whether a DataSource, which may be null, currently leads to a marker. */
-  static boolean wraps(DataSource source, Class<?> marker) {
+  /** Stands in until Spring registers the outer object. Spring must count the two separately. */
+  private final class EarlyProcessor implements BeanPostProcessor {
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+      boolean isNeeded = bean instanceof DataSource
+          && (resourceOfBean.containsKey(name) || properties.policy().guardsEarlyPools())
+          && !((AbstractBeanFactory) beans).getBeanPostProcessors().contains(DataSources.this);
+      return isNeeded ? DataSources.this.postProcessAfterInitialization(bean, name) : bean;
+    }
+  }
+
+  /** Reports whether a JDBC object, which may be null, currently leads to a marker. */
+  static boolean wraps(Wrapper source, Class<?> marker) {
     try {
       return source != null && source.isWrapperFor(marker);
-    } catch (SQLException | IllegalStateException e) {
+    } catch (SQLException | RuntimeException e) {
       return false; // A routing DataSource without a key has no target.
+    }
+  }
+
+  /** Returns null if the wrapper leads to no resource. */
+  static String findResource(Wrapper wrapper) {
+    try {
+      return wrapper.isWrapperFor(EnlistingDataSource.class)
+          ? wrapper.unwrap(EnlistingDataSource.class).resource()
+          : null;
+    } catch (SQLException e) {
+      throw new UncategorizedSQLException("find the database of a statement", null, e);
     }
   }
 
@@ -67,8 +104,7 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
 
   EnlistingDataSource resource(String name) throws SQLException {
     if (!properties.resources().containsKey(name)) {
-      throw new IllegalArgumentException(
-          "resource must be one of " + properties.resources().keySet() + " (got " + name + ")");
+      return beans.getBean(GavelJta.class).dataSource(name);
     }
     return beans.getBean(properties.beanName(name), DataSource.class)
         .unwrap(EnlistingDataSource.class);
@@ -93,6 +129,10 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
       return bean;
     }
     intercepted.add(name);
+    if (bean instanceof EnlistingDataSource && !resourceOfBean.containsKey(name)
+        && !isIndependent(name)) {
+      return bean;
+    }
     ProxyFactory proxy = new ProxyFactory(bean);
     // A subclass keeps injection by the concrete type working.
     proxy.setProxyTargetClass(!Modifier.isFinal(bean.getClass().getModifiers()));
@@ -102,6 +142,8 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
 
   private final class Interceptor implements MethodInterceptor {
     private final GavelJta jta = beans.getBean(GavelJta.class);
+    private final String bean;
+    private final DataSource pool;
     private final boolean isIndependent;
     /** Null if the bean is no resource. */
     private final EnlistingDataSource resource;
@@ -109,33 +151,48 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
 
     Interceptor(String bean, DataSource pool) {
       String name = resourceOfBean.get(bean);
+      this.bean = bean;
+      this.pool = pool;
       this.isIndependent = isIndependent(bean);
       this.resource = name == null ? null : jta.dataSource(name, pool);
       this.advice = "DataSource " + bean + " would commit alone within this transaction: "
           + (name == null
-              ? "name it in gavel.resources, or allow that in gavel.independent"
+              ? "name it in gavel.resources, or allow that in gavel.independent. If it routes "
+                  + "between databases, wrap each pool in GavelJta.dataSource(name, pool) instead"
               : "call getConnection() without arguments");
     }
 
     @Override
     public Object invoke(MethodInvocation call) throws Throwable {
       Object[] args = call.getArguments();
-      boolean asksForResource =
-          resource != null && args.length == 1 && args[0] == EnlistingDataSource.class;
+      Object own = args.length == 1 ? findOwn(args[0]) : null;
       return switch (call.getMethod().getName()) {
         case "getConnection" -> getConnection(call);
-        case "unwrap" -> asksForResource ? resource : call.proceed();
-        case "isWrapperFor" -> asksForResource || args[0] == Intercepted.class
+        case "unwrap" -> own != null ? own : call.proceed();
+        case "isWrapperFor" -> own != null || args[0] == Intercepted.class
             || args[0] == Independent.class && isIndependent || (Boolean) call.proceed();
         default -> call.proceed();
       };
+    }
+
+    /** Hibernate asks for the manager at the start, when a router may have no target. */
+    private Object findOwn(Object type) {
+      if (type == GavelJta.class && !isIndependent) {
+        return jta;
+      }
+      return type == EnlistingDataSource.class ? resource : null;
     }
 
     private Object getConnection(MethodInvocation call) throws Throwable {
       if (resource != null && call.getArguments().length == 0) {
         return resource.getConnection();
       }
-      return isIndependent ? call.proceed() : jta.guard((Connection) call.proceed(), advice);
+      Connection connection = (Connection) call.proceed();
+      Connection guarded = isIndependent ? connection : jta.guard(connection, advice);
+      // The connection is unguarded if the bean is independent, or is the pool below a resource.
+      return guarded == connection || jta.getTransaction() == null
+          ? guarded
+          : boundConnections.watchRoute(bean, pool, guarded);
     }
   }
 }

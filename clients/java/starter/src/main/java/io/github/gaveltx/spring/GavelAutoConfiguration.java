@@ -11,7 +11,6 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
-import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -41,9 +40,10 @@ import org.springframework.util.function.SingletonSupplier;
 public final class GavelAutoConfiguration {
   GavelAutoConfiguration() {}
 
+  /** A parameter would cause a lookup by type, which can create pools too early. */
   @Bean
-  static DataSources gavelDataSources(Environment environment, ListableBeanFactory beans) {
-    return new DataSources(GavelProperties.of(environment), beans);
+  static DataSources gavelDataSources() {
+    return new DataSources();
   }
 
   @Bean
@@ -102,12 +102,12 @@ public final class GavelAutoConfiguration {
   @Bean
   @Primary
   GavelTransactionManager transactionManager(Gavel gavel, GavelJta jta, Environment environment,
-      ObjectProvider<Sessions.Provider> orm,
+      DataSources dataSources, ObjectProvider<Sessions.Provider> orm,
       ObjectProvider<TransactionExecutionListener> listeners) {
     Workflow workflow = new Workflow(
         gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE), readDefaults(environment));
     listeners.orderedStream().forEach(workflow::addListener);
-    return new GavelTransactionManager(workflow);
+    return new GavelTransactionManager(workflow, dataSources.boundConnections);
   }
 
   @Bean

@@ -30,6 +30,8 @@ import org.springframework.util.ClassUtils;
  * @param plainCommit commits at one database without the coordinator
  * @param tokenFile takes the place of the token, and is read for each request
  * @param testMode commits one database after another, without a coordinator. It needs spring-test.
+ * @param strictPools refuses a statement for which Spring would use a pool outside gavel, or the
+ *     connection of a router's earlier target. Defaults to false, which logs a warning.
  */
 public record GavelProperties(
     @DefaultValue("true") boolean enabled,
@@ -44,13 +46,23 @@ public record GavelProperties(
     boolean jta,
     boolean plainCommit,
     String tokenFile,
-    boolean testMode) {
+    boolean testMode,
+    boolean strictPools) {
 
   /** Takes all settings. */
   @ConstructorBinding
   public GavelProperties {}
 
-  /** Leaves jta, plainCommit, tokenFile and testMode at their defaults. */
+  /** Leaves strictPools at its default. */
+  public GavelProperties(boolean enabled, List<String> address, String tls, String token,
+      Duration connectTimeout, Duration patience, String globalIsolation,
+      Map<String, Resource> resources, List<String> independent, boolean jta, boolean plainCommit,
+      String tokenFile, boolean testMode) {
+    this(enabled, address, tls, token, connectTimeout, patience, globalIsolation, resources,
+        independent, jta, plainCommit, tokenFile, testMode, false);
+  }
+
+  /** Leaves the settings after independent at their defaults. */
   public GavelProperties(boolean enabled, List<String> address, String tls, String token,
       Duration connectTimeout, Duration patience, String globalIsolation,
       Map<String, Resource> resources, List<String> independent) {
@@ -77,7 +89,8 @@ public record GavelProperties(
         new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
     GavelProperties properties =
         Binder.get(environment).bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
-    require(!properties.resources.isEmpty(), "gavel.resources must name at least one database");
+    require(properties.jta || !properties.resources.isEmpty(), "gavel.resources must name at least "
+        + "one database, unless you set gavel.jta=true and call GavelJta.dataSource(name, pool)");
     require(!properties.testMode
         || ClassUtils.isPresent("org.springframework.test.context.TestContext", null),
         "gavel.test-mode is not atomic, so it is allowed only with spring-test on the class path");

@@ -2,17 +2,22 @@ package io.github.gaveltx.spring;
 
 import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.CommittedException;
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
 import org.springframework.dao.ConcurrencyFailureException;
 import org.springframework.dao.DataAccessException;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
 import org.springframework.jdbc.support.SQLExceptionTranslator;
+import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.TransactionTimedOutException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.DefaultTransactionStatus;
+import org.springframework.transaction.support.TransactionCallback;
 
 /**
  * The transaction manager over all resources. It wraps Spring's base class, whose final {@code
@@ -20,10 +25,34 @@ import org.springframework.transaction.support.DefaultTransactionStatus;
  */
 public class GavelTransactionManager implements PlatformTransactionManager {
   private final Workflow workflow;
+  private final BoundConnections connections;
   private final SQLExceptionTranslator translator = new SQLExceptionSubclassTranslator();
 
-  GavelTransactionManager(Workflow workflow) {
+  GavelTransactionManager(Workflow workflow, BoundConnections connections) {
     this.workflow = workflow;
+    this.connections = connections;
+  }
+
+  /**
+   * Runs work in a new transaction with the options, which can have an idempotency key and retries.
+   * {@code @Transactional} methods in the work join that transaction, so their timeouts do not
+   * apply. Any exception of the work causes a rollback. The commit throws as {@link #commit} does.
+   *
+   * @return the result after the commit. If the idempotency key has already committed, the work
+   *     does not run, and the result is null.
+   * @throws IllegalTransactionStateException if the thread already has a transaction
+   * @throws CannotCreateTransactionException if the begin fails, as for a key with another body
+   */
+  public <T> T execute(Options options, TransactionCallback<T> work) {
+    return Gavel.retry(options.retries(), () -> executeOnce(options.withRetries(0), work));
+  }
+
+  private <T> T executeOnce(Options options, TransactionCallback<T> work) {
+    try {
+      return new Workflow.OptionsTemplate(this, options).execute(work);
+    } catch (Workflow.KeyHasCommitted e) {
+      return null;
+    }
   }
 
   @Override
@@ -33,6 +62,7 @@ public class GavelTransactionManager implements PlatformTransactionManager {
     }
     TransactionStatus status = workflow.getTransaction(definition);
     workflow.enterMethod((DefaultTransactionStatus) status);
+    connections.enterMethod(status);
     return status;
   }
 
@@ -42,6 +72,10 @@ public class GavelTransactionManager implements PlatformTransactionManager {
    */
   @Override
   public void commit(TransactionStatus status) {
+    connections.leaveMethod(status, () -> commitAndTranslate(status));
+  }
+
+  private void commitAndTranslate(TransactionStatus status) {
     Scope scope = status.isNewTransaction() && !status.isCompleted()
         ? Workflow.scope((DefaultTransactionStatus) status)
         : null;
@@ -77,6 +111,6 @@ public class GavelTransactionManager implements PlatformTransactionManager {
 
   @Override
   public void rollback(TransactionStatus status) {
-    workflow.rollback(status);
+    connections.leaveMethod(status, () -> workflow.rollback(status));
   }
 }

@@ -22,6 +22,11 @@ enum Policy {
     return this == JTA;
   }
 
+  /** Reports whether a pool that precedes the post-processors refuses to commit alone. */
+  boolean guardsEarlyPools() {
+    return this == JTA;
+  }
+
   /** Handles work that may not commit with the transaction, which release 0.3.0 accepted. */
   void refuseOrWarn(Class<?> logger, RuntimeException refusal) {
     if (this == JTA) {

@@ -1,14 +1,18 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.CommittedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GavelException;
 import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.HeuristicException;
+import io.github.gaveltx.InDoubtException;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.JtaTransaction;
 import java.time.Duration;
 import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.InvalidTimeoutException;
 import org.springframework.transaction.SavepointManager;
@@ -19,6 +23,7 @@ import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.SmartTransactionObject;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** Connects Spring's rules of propagation and synchronization to a {@link Scope}. */
 final class Workflow extends AbstractPlatformTransactionManager {
@@ -75,9 +80,21 @@ final class Workflow extends AbstractPlatformTransactionManager {
       if (definition instanceof PartDefinition request) {
         jta.bind(gavel.begin(defaults, request.part()));
         jta.putResource(Part.class, request.part());
+      } else if (definition instanceof OptionsTemplate template) {
+        Options options = template.options;
+        jta.bind(gavel.begin(options.globalIsolation() == GlobalIsolation.DEFAULT
+            ? options.withGlobalIsolation(defaults.globalIsolation())
+            : options));
+        jta.putResource(Options.class, options);
       } else {
         jta.bind(gavel.begin(readOptions(definition)));
       }
+    } catch (CommittedException e) {
+      throw new KeyHasCommitted(e);
+    } catch (HeuristicException e) { // This and the next are outcomes of the key's transaction.
+      throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e);
+    } catch (InDoubtException e) {
+      throw new HeuristicCompletionException(HeuristicCompletionException.STATE_UNKNOWN, e);
     } catch (GavelException e) {
       throw new CannotCreateTransactionException(e.getMessage(), e);
     }
@@ -172,6 +189,16 @@ final class Workflow extends AbstractPlatformTransactionManager {
         || propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
       return;
     }
+    if (definition instanceof OptionsTemplate) {
+      throw new IllegalTransactionStateException("the options of execute cannot apply to this "
+          + "thread's open transaction: call execute outside @Transactional");
+    }
+    if (definition.getIsolationLevel() > TransactionDefinition.ISOLATION_READ_COMMITTED
+        && jta.getResource(Options.class) instanceof Options options
+        && readOptions(definition).isolation().compareTo(options.isolation()) > 0) {
+      throw new IllegalTransactionStateException("a method cannot raise the isolation level within "
+          + "execute: set the level with Options.withIsolation");
+    }
     // A method that only stores entities would return without a statement, and without an error.
     if (outer.unwrap().hasFailed()
         && !TransactionSynchronizationManager.isSynchronizationActive()) {
@@ -235,6 +262,28 @@ final class Workflow extends AbstractPlatformTransactionManager {
     @Override
     public int getPropagationBehavior() {
       return PROPAGATION_REQUIRES_NEW;
+    }
+  }
+
+  /** Asks for a transaction with the client's options. A template is its own definition. */
+  static final class OptionsTemplate extends TransactionTemplate {
+    private static final long serialVersionUID = 1;
+
+    private final transient Options options;
+
+    OptionsTemplate(GavelTransactionManager manager, Options options) {
+      super(manager);
+      this.options = options;
+      setReadOnly(options.readOnly());
+    }
+  }
+
+  /** Skips the work of an {@link OptionsTemplate}. */
+  static final class KeyHasCommitted extends CannotCreateTransactionException {
+    private static final long serialVersionUID = 1;
+
+    KeyHasCommitted(CommittedException cause) {
+      super(cause.getMessage(), cause);
     }
   }
 

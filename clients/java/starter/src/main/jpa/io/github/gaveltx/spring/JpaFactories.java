@@ -16,6 +16,9 @@ import org.springframework.util.function.SingletonSupplier;
 /** Connects the application's entity manager factories to gavel, except for independent ones. */
 final class JpaFactories
     implements BeanPostProcessor, SmartInitializingSingleton, Sessions.Provider {
+  static final String USE_JTA =
+      "set gavel.jta=true, and call setJtaDataSource on a factory that you initialize yourself";
+
   private static final boolean HAS_HIBERNATE =
       ClassUtils.isPresent("org.hibernate.SessionFactory", JpaFactories.class.getClassLoader());
 

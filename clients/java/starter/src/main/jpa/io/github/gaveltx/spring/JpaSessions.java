@@ -62,14 +62,14 @@ final class JpaSessions implements Sessions {
     String refused = "EntityManagerFactory " + name + " cannot take part in this transaction: ";
     if (!JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)) {
       return newRefusal(factory.bean(), refused + "name its DataSource in gavel.resources, or "
-          + "the factory in gavel.independent. For a routing DataSource, set gavel.jta=true.");
+          + "the factory in gavel.independent. For a routing DataSource, " + JpaFactories.USE_JTA);
     }
     if (factory.mode() == Mode.UNSUPPORTED) {
       return newRefusal(factory.bean(), refused + "use Hibernate, and no other JTA manager");
     }
     if (tracker.isInPart() && SessionTracker.hasTenants(factory.bean())) {
       return newRefusal(factory.bean(), refused + "GavelFilter would open its session before "
-          + "the tenant is known: set gavel.jta=true");
+          + "the tenant is known: " + JpaFactories.USE_JTA);
     }
     EntityManagerFactoryInfo info = (EntityManagerFactoryInfo) factory.bean();
     if (before != null && before.getEntityManager().getTransaction().isActive()) {

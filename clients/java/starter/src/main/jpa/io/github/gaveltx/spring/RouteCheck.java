@@ -1,13 +1,9 @@
 package io.github.gaveltx.spring;
 
-import io.github.gaveltx.jta.EnlistingDataSource;
-import java.sql.SQLException;
-import java.sql.Wrapper;
 import javax.sql.DataSource;
 import org.hibernate.SessionEventListener;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
-import org.springframework.jdbc.UncategorizedSQLException;
 
 /**
  * Refuses a statement if a routing DataSource has switched to another database. A resource-local
@@ -36,26 +32,16 @@ final class RouteCheck implements SessionEventListener {
     }
     String chosen;
     try {
-      chosen = findResource(source);
+      chosen = DataSources.findResource(source);
     } catch (IllegalStateException noTarget) {
       return; // The key was cleared, and no other database was chosen.
     }
-    String connected =
-        findResource(session.getJdbcCoordinator().getLogicalConnection().getPhysicalConnection());
+    String connected = DataSources.findResource(
+        session.getJdbcCoordinator().getLogicalConnection().getPhysicalConnection());
     if (connected != null && !connected.equals(chosen)) {
       throw new InvalidDataAccessApiUsageException("the DataSource now routes to another database, "
-          + "but this EntityManager keeps its connection to " + connected + ": set gavel.jta=true");
-    }
-  }
-
-  /** Returns null if the wrapper leads to no resource. */
-  static String findResource(Wrapper wrapper) {
-    try {
-      return wrapper.isWrapperFor(EnlistingDataSource.class)
-          ? wrapper.unwrap(EnlistingDataSource.class).resource()
-          : null;
-    } catch (SQLException e) {
-      throw new UncategorizedSQLException("find the database of a statement", null, e);
+          + "but this EntityManager keeps its connection to " + connected + ": "
+          + JpaFactories.USE_JTA);
     }
   }
 }

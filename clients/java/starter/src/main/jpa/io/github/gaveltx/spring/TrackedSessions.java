@@ -103,7 +103,7 @@ final class TrackedSessions {
     /** Returns the resource that would get the next statement, or null. */
     private String findRoute() {
       return JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)
-          ? RouteCheck.findResource(JpaFactories.findDataSource(factory.bean()))
+          ? DataSources.findResource(JpaFactories.findDataSource(factory.bean()))
           : null;
     }
 
@@ -124,7 +124,7 @@ final class TrackedSessions {
             + " has changes that would not commit with this transaction: "
             + (factory.mode() == Mode.INDEPENDENT
                 ? "write to an independent factory through its own transaction manager"
-                : "set gavel.jta=true"));
+                : JpaFactories.USE_JTA));
       }
     }
 

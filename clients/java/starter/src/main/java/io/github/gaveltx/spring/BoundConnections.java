@@ -1,0 +1,153 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.jta.EnlistingDataSource;
+import io.github.gaveltx.jta.GavelJta;
+import java.sql.Connection;
+import java.sql.Statement;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.aopalliance.intercept.MethodInvocation;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.beans.BeanWrapper;
+import org.springframework.beans.BeanWrapperImpl;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.dao.InvalidDataAccessApiUsageException;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/**
+ * Checks the connections that Spring binds to a transaction, as for JdbcTemplate and MyBatis. With
+ * gavel.strict-pools, a wrong connection is refused before its statement. Otherwise it is logged.
+ */
+final class BoundConnections {
+  private final GavelProperties properties;
+  private final BeanFactory beans;
+  /** It is null without gavel.strict-pools. */
+  private final ThreadBindings bindings;
+  private final Set<String> logged = ConcurrentHashMap.newKeySet();
+
+  BoundConnections(GavelProperties properties, BeanFactory beans) {
+    this.properties = properties;
+    this.beans = beans;
+    this.bindings = properties.strictPools() ? new ThreadBindings() : null;
+  }
+
+  void enterMethod(TransactionStatus method) {
+    if (bindings != null && method.hasTransaction()) {
+      bindings.watch(method, this::checkPool);
+    }
+  }
+
+  /** Runs the commit or rollback of a method. Its hooks can still bind connections. */
+  void leaveMethod(TransactionStatus method, Runnable completion) {
+    if (bindings == null) {
+      warnOfPools();
+      completion.run();
+      return;
+    }
+    try {
+      completion.run();
+    } finally {
+      bindings.unwatch(method);
+    }
+  }
+
+  private void warnOfPools() {
+    try {
+      TransactionSynchronizationManager.getResourceMap().forEach(this::checkPool);
+    } catch (RuntimeException e) { // A warning must not prevent the completion.
+      LogFactory.getLog(getClass()).warn("the transaction's pools could not be checked", e);
+    }
+  }
+
+  private void checkPool(Object key, Object holder) {
+    if (!(key instanceof DataSource pool) || !DataSources.isHidden(pool)
+        || beans.getBean(GavelJta.class).getTransaction() == null || isIndependent(pool)) {
+      return;
+    }
+    Connection connection = findConnection(holder);
+    if (connection != null && !DataSources.wraps(connection, EnlistingDataSource.class)) {
+      refuseOrWarn("a pool of type " + pool.getClass().getName() + " commits alone within this "
+          + "transaction: wrap it in GavelJta.dataSource(name, pool), or declare it as a bean and "
+          + "list that bean in gavel.independent");
+    }
+  }
+
+  private static Connection findConnection(Object bound) {
+    return bound instanceof ConnectionHolder holder && holder.getConnectionHandle() != null
+        ? holder.getConnection()
+        : null;
+  }
+
+  /** An independent template, factory or transaction manager also exempts its pool. */
+  private boolean isIndependent(DataSource pool) {
+    return properties.independent().stream()
+        .filter(name -> beans.containsBean(name) && beans.isSingleton(name)).map(beans::getBean)
+        .anyMatch(bean -> bean == pool || hasPool(new BeanWrapperImpl(bean), pool));
+  }
+
+  private static boolean hasPool(BeanWrapper bean, DataSource pool) {
+    return Stream.of("dataSource", "jdbcOperations.dataSource")
+        .anyMatch(path -> bean.isReadableProperty(path) && bean.getPropertyValue(path) == pool);
+  }
+
+  /** Wraps a connection of a bean that may be a router. Spring reuses it after a change of key. */
+  Connection watchRoute(String bean, DataSource router, Connection connection) {
+    ProxyFactory proxy = new ProxyFactory(Connection.class, new RouteWatch(bean, router));
+    proxy.setTarget(connection);
+    return (Connection) proxy.getProxy(getClass().getClassLoader());
+  }
+
+  private final class RouteWatch implements MethodInterceptor {
+    private final String bean;
+    private final DataSource router;
+    /** The router's resource at the first statement. */
+    private String first;
+
+    RouteWatch(String bean, DataSource router) {
+      this.bean = bean;
+      this.router = router;
+    }
+
+    @Override
+    public Object invoke(MethodInvocation call) throws Throwable {
+      if (Statement.class.isAssignableFrom(call.getMethod().getReturnType())) {
+        checkRoute(((ProxyMethodInvocation) call).getProxy());
+      }
+      return call.proceed();
+    }
+
+    private void checkRoute(Object connection) {
+      String chosen;
+      try {
+        chosen = DataSources.findResource(router);
+      } catch (RuntimeException noTarget) {
+        return; // The key was cleared, and no other database was chosen.
+      }
+      first = first == null ? chosen : first;
+      // A program that holds a connection itself expects the connection to keep its database.
+      if (!Objects.equals(first, chosen) && TransactionSynchronizationManager.getResourceMap()
+          .values().stream().anyMatch(holder -> findConnection(holder) == connection)) {
+        refuseOrWarn("DataSource " + bean + " now routes to another pool, but Spring keeps its "
+            + "connection to " + first + ": use a JdbcTemplate or SqlSessionFactory for each "
+            + "database. For a primary and its standbys, name the router in gavel.resources");
+      }
+    }
+  }
+
+  private void refuseOrWarn(String message) {
+    if (properties.strictPools()) {
+      throw new InvalidDataAccessApiUsageException(message);
+    }
+    if (logged.add(message)) {
+      LogFactory.getLog(getClass()).warn(message + ". Set gavel.strict-pools=true to refuse this.");
+    }
+  }
+}
