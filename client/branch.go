@@ -151,6 +151,12 @@ type OpenOptions struct {
 	// Watched is true if the transaction is serializable across databases. Only the PostgreSQL
 	// branches of pgxtx and sqltx support that; the client rejects other branches.
 	Watched bool
+	// Marked is true if the coordinator will probably validate the branch. The branch then needs no
+	// watcher in advance.
+	Marked bool
+	// Imports is true if a [ReadOpener] should only get a connection, because the branch will begin
+	// on a snapshot of the coordinator. Only pgxtx and sqltx support that; other openers ignore it.
+	Imports bool
 }
 
 // Opener begins a branch of a transaction, on a session that it takes from the application's

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,10 @@ type Client struct {
 	// lastFailure is the time of the last reported failure, or nil.
 	lastFailure atomic.Pointer[time.Time]
 	poolGate    poolgate.Gate
+	// markSupport maps the name of a resource to a *markSupport.
+	markSupport sync.Map
+	// lastExportFailure is when the coordinator last failed to open snapshots, or nil.
+	lastExportFailure atomic.Pointer[time.Time]
 }
 
 // New returns a Client that uses d. It does not close d. The options become the defaults of the
@@ -92,8 +97,8 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		s.global = settings{}.with(opts).global
 		return outer.runNested(ctx, c, s, fn)
 	}
-	if s.global.hasWatchers() {
-		s.plan = txn.PlanClassic // The other plans decide before the watchers are confirmed.
+	if s.global.isSerializable() {
+		s.plan = txn.PlanClassic // The other plans decide before the validation.
 	}
 	for try := 0; ; try++ {
 		failure, err := c.runAttempt(ctx, s, fn)

@@ -73,7 +73,7 @@ func (t *transaction) checkExpiry(start time.Time) (limit time.Duration, expired
 	}
 	writers := 0
 	for _, b := range branches {
-		if b.HasWritten() || t.settings.global.hasWatchers() {
+		if b.HasWritten() || t.settings.isValidated() {
 			writers++
 		}
 	}

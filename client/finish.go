@@ -52,6 +52,9 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 		a := newAbortedError(txn.CauseClient, cause)
 		t.setBranchError(a.addFailureDetails(entries, failure), ctxErr)
 		a.addContextCause(ctxErr)
+		if fnErr != nil && ctxErr == nil && !a.Retryable {
+			a = cmp.Or(t.findStaleRead(ctx, entries, fnErr), a)
+		}
 		return t.abort(ctx, entries, a)
 	}
 	return t.commit(ctx, entries)
@@ -139,7 +142,10 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	callCtx, cancel := withGracePeriod(ctx, t.settings.effectiveTimeout())
 	defer cancel()
 	voters := newVoters(entries)
-	if registered || t.settings.global.hasWatchers() {
+	if t.settings.isValidated() {
+		t.chooseValidation(ctx, entries, registered)
+	}
+	if registered || t.settings.isValidated() {
 		if a := reviewBranches(callCtx, voters); a != nil {
 			return t.abort(ctx, entries, a)
 		}
@@ -462,7 +468,7 @@ func (t *transaction) commitByVote(
 
 // castVotes gets all votes in parallel. If a vote is No, it returns the responsible voter.
 func (t *transaction) castVotes(ctx context.Context, id txn.ID, voters []*voter) (failed *voter) {
-	if t.settings.global.hasWatchers() {
+	if t.settings.isValidated() {
 		return prepareWatched(ctx, id, voters)
 	}
 	runParallel(voters, func(v *voter) { v.castVote(ctx, id) })
@@ -494,8 +500,8 @@ func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitReques
 		}
 		r.Votes = append(r.Votes, vote)
 	}
-	// A branch that another process has enlisted has no watcher.
-	r.Complete = t.settings.global.hasWatchers()
+	// A branch that another process has enlisted is not validated.
+	r.Complete = t.settings.isValidated()
 	if called {
 		r.Votes = append(r.Votes, votes...)
 		r.Complete, r.Plan = true, txn.PlanClassic

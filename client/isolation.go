@@ -28,13 +28,19 @@ import (
 // snapshots are older. The transaction can use no other database, and cannot be propagated to other
 // processes. Only PostgreSQL has such snapshots.
 //
+//	GlobalIsolation(Serializable, bankA, bankB)
+//
+// The committed transactions of this level have a serial order, and the function sees consistent
+// snapshots. With [ReadOnly], it never fails with a conflict. All writers of the tables must use
+// the level. The databases must be PostgreSQL primaries that `gavel init` has set up. Other
+// databases, groups and calls to other processes are rejected, and [Delegate] has no effect.
+//
 //	GlobalIsolation(Serializable)
 //
-// The committed transactions of this level have a serial order. All writers of their tables must
-// use the level. An attempt that will roll back can see half of another transaction. The databases
-// must be PostgreSQL primaries that `gavel init` has set up. Each database object opens up to two
-// connections outside its pool. Groups and calls to other processes are rejected, and [Delegate]
-// has no effect.
+// Prefer the form with names. Without names, each database takes its snapshot at its first use. An
+// attempt that will roll back can then see half of another transaction, and readers can fail with
+// conflicts. Reads without a predicate lock, as by ON CONFLICT DO NOTHING, are not ordered. If the
+// function fails after it has read outdated data, InTx returns a conflict instead of its error.
 //
 // A conflict, or a database that applies no commits for 5 s, fails the transaction with SQLSTATE
 // 40001; see [Retry]. The option also sets the level of every branch, so [Isolation] must not name
@@ -52,27 +58,36 @@ type globalIsolation struct {
 func (g globalIsolation) hasBarriers() bool { return g.level == ReadCommitted }
 
 func (g globalIsolation) hasSnapshots() bool {
-	return g.level == RepeatableRead || g.level == Strict
+	return g.level == RepeatableRead || g.level == Strict ||
+		g.isSerializable() && len(g.databases) > 0
 }
 
-func (g globalIsolation) hasWatchers() bool { return g.level == Serializable }
+func (g globalIsolation) isSerializable() bool { return g.level == Serializable }
+
+// readsPrefix reports whether the transaction only reads a prefix of the serial order.
+func (s settings) readsPrefix() bool {
+	return s.global.isSerializable() && s.global.hasSnapshots() && s.readOnly
+}
+
+// isValidated reports whether the branches need marks or watchers.
+func (s settings) isValidated() bool { return s.global.isSerializable() && !s.readsPrefix() }
 
 // branchLevel is the isolation level at each database.
 func (s settings) branchLevel() Level {
 	switch {
 	case s.global.hasBarriers():
 		return ReadCommitted
+	case s.global.isSerializable():
+		return Serializable
 	case s.global.hasSnapshots():
 		return RepeatableRead
-	case s.global.hasWatchers():
-		return Serializable
 	}
 	return s.level
 }
 
 func (s settings) validateGlobalIsolation() error {
 	switch g := s.global; {
-	case g.level != "" && !g.hasBarriers() && !g.hasSnapshots() && !g.hasWatchers():
+	case g.level != "" && !g.hasBarriers() && !g.hasSnapshots() && !g.isSerializable():
 		return fmt.Errorf("%w: GlobalIsolation must be one of %q, %q, %q and %q (got %q)",
 			ErrOption, ReadCommitted, RepeatableRead, Strict, Serializable, g.level)
 	case s.level != "" && s.level != s.branchLevel():
@@ -83,8 +98,8 @@ func (s settings) validateGlobalIsolation() error {
 		_, err := g.sources()
 		return err
 	case len(g.databases) > 0:
-		return fmt.Errorf("%w: GlobalIsolation takes databases only with %q and %q", ErrOption,
-			RepeatableRead, Strict)
+		return fmt.Errorf("%w: GlobalIsolation takes databases only with %q, %q and %q", ErrOption,
+			RepeatableRead, Strict, Serializable)
 	}
 	return nil
 }
@@ -111,22 +126,32 @@ func (t *transaction) openSnapshots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := newSnapshotSet(ctx, t, t.settings.global.level, sources)
-	for _, src := range sources {
-		s.add(src, ReadOptions{OpenOptions: t.openOptions()})
-	}
-	if err := s.openConsistent(ctx); err != nil {
+	if err := t.openSnapshotBranches(ctx, sources); err != nil {
 		return markRetryable(explainWait(ctx, "the snapshots of GlobalIsolation", err))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.mu.registered:
-		t.registrar.enlist(s.resourceNames(s.all)...)
+		t.registrar.enlist(listResources(sources)...)
 	case len(sources) > 1:
 		t.registerResources()
 	}
 	return nil
+}
+
+func (t *transaction) openSnapshotBranches(ctx context.Context, sources []readSource) error {
+	if t.settings.readsPrefix() {
+		return t.importPrefix(ctx, sources)
+	}
+	if isImported, err := t.tryImport(ctx, sources); isImported || err != nil {
+		return err
+	}
+	s := newSnapshotSet(ctx, t, t.settings.global.level, sources)
+	for _, src := range sources {
+		s.add(src, ReadOptions{OpenOptions: t.openOptions()})
+	}
+	return s.openConsistent(ctx)
 }
 
 // explainWait wraps the error of a wait. If ctx has ended, it replaces txn.ErrUnknown with the

@@ -17,13 +17,12 @@ func (d namedDatabase) AddToRead(p *ReadPlan) { p.Database(string(d), nil) }
 func TestGlobalIsolationRefusesBadOptions(t *testing.T) {
 	a := namedDatabase("a")
 	for want, opts := range map[string][]Option{
-		`only with "REPEATABLE READ"`: {GlobalIsolation(Serializable, a)},
-		`(got "EVENTUAL")`:            {GlobalIsolation(Eventual)},
-		"1 to 64 databases (got 0)":   {GlobalIsolation(RepeatableRead)},
-		"names a twice":               {GlobalIsolation(Strict, a, a)},
-		"takes databases only with":   {GlobalIsolation(ReadCommitted, a)},
-		"takes only databases":        {GlobalIsolation(RepeatableRead, a, Strict)},
-		"must not be nil":             {GlobalIsolation(RepeatableRead, nil)},
+		`(got "EVENTUAL")`:          {GlobalIsolation(Eventual)},
+		"1 to 64 databases (got 0)": {GlobalIsolation(RepeatableRead)},
+		"names a twice":             {GlobalIsolation(Strict, a, a)},
+		"takes databases only with": {GlobalIsolation(ReadCommitted, a)},
+		"takes only databases":      {GlobalIsolation(RepeatableRead, a, Strict)},
+		"must not be nil":           {GlobalIsolation(RepeatableRead, nil)},
 		`Isolation is "SERIALIZABLE"`: {GlobalIsolation(ReadCommitted),
 			Isolation(Serializable)},
 	} {

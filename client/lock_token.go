@@ -85,7 +85,7 @@ func (t *transaction) checkCallAllowed() (err error) {
 		err = fmt.Errorf("%w: a called process cannot share the snapshots of GlobalIsolation, so "+
 			"the call was not sent; use the level %q, or make the call with Detach", ErrNoSnapshot,
 			ReadCommitted)
-	case t.settings.global.hasWatchers():
+	case t.settings.global.isSerializable():
 		err = errSerializableCall
 	case len(t.inheritedLocks) > 0:
 		err = fmt.Errorf("client: a called process cannot check the token of lock %.80q, so the "+

@@ -76,7 +76,7 @@ func newPart(
 }
 
 func (s settings) validatePart() error {
-	if s.global.hasWatchers() {
+	if s.global.isSerializable() {
 		return errSerializableCall
 	}
 	if s.global.hasSnapshots() {

@@ -23,7 +23,9 @@ func newPoolTimeout() (p poolTimeout) {
 }
 
 func (p *poolTimeout) start(d time.Duration) {
-	p.timer = time.AfterFunc(d, func() { p.cancel(&poolTimeoutError{d}) })
+	if p.timer == nil {
+		p.timer = time.AfterFunc(d, func() { p.cancel(&poolTimeoutError{d}) })
+	}
 }
 
 func (p *poolTimeout) stop() {

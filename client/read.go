@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The levels of [Client.ReadTx], besides [ReadCommitted] and [RepeatableRead].
+// The levels of [Client.ReadTx], besides [ReadCommitted], [RepeatableRead] and [Serializable].
 const (
 	// Eventual reads a possibly stale snapshot of each database, at a replica if the database
 	// object has one.
@@ -70,7 +70,7 @@ type ReadOpener func(ctx context.Context, o ReadOptions) (ReadBranch, error)
 
 // ReadOptions tell a [ReadOpener] how to open a branch.
 type ReadOptions struct {
-	// OpenOptions have the isolation level: ReadCommitted or RepeatableRead.
+	// OpenOptions have the isolation level: ReadCommitted, RepeatableRead or Serializable.
 	OpenOptions
 	// Replica allows a replica that has applied everything up to Seen. If none has, the primary
 	// serves the read.
@@ -106,8 +106,10 @@ type ReadBranch interface {
 //	RepeatableRead  the default: each database at one moment, and no transaction of the
 //	                coordinator is half seen
 //	Strict          all databases at the same moment, after ReadTx was called
+//	Serializable    a state between two transactions of the serial order of
+//	                GlobalIsolation(Serializable); their commits wait while the snapshots open
 //
-// At the last two levels, the snapshots are opened and checked first, and fn is called only once.
+// At the last three levels, the snapshots are opened and checked first, and fn is called only once.
 // If other transactions commit meanwhile, some snapshots are reopened. After six attempts, the
 // coordinator delays commits while the snapshots are opened.
 //
@@ -166,9 +168,11 @@ func (p *ReadPlan) buildSettings(defaults settings) (settings, error) {
 		return s, fmt.Errorf("%w: of the options of InTx, ReadTx takes only Timeout", ErrOption)
 	case timeout < 0:
 		return s, fmt.Errorf("%w: Timeout must be at least 0 (got %v)", ErrOption, timeout)
-	case !slices.Contains([]Level{Eventual, ReadCommitted, RepeatableRead, Strict}, p.level):
-		return s, fmt.Errorf("%w: the level of ReadTx must be one of %q, %q, %q and %q (got %q)",
-			ErrOption, Eventual, ReadCommitted, RepeatableRead, Strict, p.level)
+	case !slices.Contains([]Level{Eventual, ReadCommitted, RepeatableRead, Strict, Serializable},
+		p.level):
+		return s, fmt.Errorf("%w: the level of ReadTx must be one of %q, %q, %q, %q and %q "+
+			"(got %q)", ErrOption, Eventual, ReadCommitted, RepeatableRead, Strict, Serializable,
+			p.level)
 	}
 	return settings{timeout: timeout, uses: listResources(p.sources)},
 		validateSources("ReadTx", p.sources)
@@ -204,6 +208,9 @@ func validateSources(givenTo string, sources []readSource) error {
 // openReadBranches opens the branches of a read, with mutually consistent snapshots if the level
 // requires them.
 func (t *transaction) openReadBranches(ctx context.Context, p ReadPlan) error {
+	if p.level == Serializable {
+		return t.importPrefix(ctx, p.sources)
+	}
 	s, session := newSnapshotSet(ctx, t, p.level, p.sources), SessionFrom(ctx)
 	for _, src := range p.sources {
 		o := ReadOptions{OpenOptions: OpenOptions{Level: RepeatableRead, ReadOnly: true,
@@ -245,14 +252,17 @@ func (t *transaction) finishRead(ctxErr, err error) error {
 func (s *snapshotSet) add(src readSource, o ReadOptions) {
 	e := &branchEntry{resource: src.resource, firstUsed: time.Now(), ready: make(chan struct{}),
 		tracer: s.t.settings.tracer}
+	s.t.mu.Lock()
 	s.t.mu.entries = append(s.t.mu.entries, e)
+	s.t.mu.Unlock()
 	connected := make(chan struct{})
 	turn := connectTurn{s.lastConnected, sync.OnceFunc(func() { close(connected) })}
 	s.lastConnected = connected
 	s.all = append(s.all, &snapshot{branchEntry: e, openFirst: func(ctx context.Context) error {
 		defer turn.end()
 		ctx = context.WithValue(ctx, connectTurnKey{}, turn)
-		s.t.openBranch(ctx, e, func(ctx context.Context, _ OpenOptions) (Branch, error) {
+		s.t.openBranch(ctx, e, func(ctx context.Context, own OpenOptions) (Branch, error) {
+			o.Marked = own.Marked
 			return src.open(ctx, o)
 		})
 		return e.err

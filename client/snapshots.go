@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/snapshotset"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -27,37 +28,11 @@ type Snapshotter interface {
 var ErrLocalCommits = errors.New("client: transactions kept committing while the snapshots were " +
 	"opened; repeat the read, or use client.RepeatableRead")
 
-const (
-	// attemptsBeforeHold is the number of attempts before the coordinator is asked for a hold,
-	// during which it delays commits.
-	attemptsBeforeHold = 6
-	// attemptsPerHold is the number of attempts that a strict read makes within one hold.
-	attemptsPerHold = 3
-	// maxHolds limits the holds for one read. A hold may end before its reader is done, and a
-	// delegate may commit during it.
-	maxHolds = 4
-)
+// attemptsBeforeHold is the number of attempts before the coordinator is asked for a hold, during
+// which it delays commits.
+const attemptsBeforeHold = 6
 
-// snapshotSet opens snapshots until they are mutually consistent:
-//
-//	token ─▶ open all ─▶ check ─▶ none stale: read
-//	            ▲          │
-//	            └── reopen the stale ones; from the seventh attempt, all during a hold
-//
-// # At the level Strict
-//
-// Local transactions commit without the coordinator, so their read dependencies are unknown. The
-// snapshots must therefore show all databases at one instant. Everything that a visible transaction
-// read was then committed before that instant, and is visible too.
-//
-// That instant is when the last snapshot was opened. Afterwards, a second check at each other
-// database must find no commit since that database's snapshot. This is sufficient. It is also
-// necessary: a commit in between could have been read by a transaction that a newer snapshot shows.
-//
-// Global transactions count as commits too, because a local transaction can have read their
-// changes. The coordinator's check finds global transactions that are only partly visible, and
-// waits for transactions that were acknowledged before they were applied. gavel's housekeeping does
-// not count: it writes nothing on which a transaction of the application depends.
+// snapshotSet opens the branches of a transaction with snapshots. See package snapshotset.
 type snapshotSet struct {
 	t   *transaction
 	all []*snapshot
@@ -76,8 +51,9 @@ func newSnapshotSet(
 		return session.watermarkOf(src.resource).kind == watermarkUnapplied
 	})
 	strict := level == Strict
-	return &snapshotSet{t: t, strict: strict, needsAcked: unapplied || strict,
-		needsCheck: unapplied || strict || level == RepeatableRead && len(sources) > 1}
+	needsAcked := unapplied || strict || level == Serializable && len(sources) > 1
+	return &snapshotSet{t: t, strict: strict, needsAcked: needsAcked,
+		needsCheck: needsAcked || level == RepeatableRead && len(sources) > 1}
 }
 
 // snapshot is one database's entry in a snapshotSet.
@@ -86,27 +62,29 @@ type snapshot struct {
 	// openFirst opens the branch with its first snapshot.
 	openFirst func(ctx context.Context) error
 	isOpen    bool
-	err       error
-	// changed is true if a transaction has committed since the snapshot was taken.
-	changed bool
+	// export is the snapshot to import, and importErr is the result.
+	export    txn.ExportedSnapshot
+	importErr error
 }
 
-func (s *snapshot) openOrReopen(ctx context.Context) {
+func (s *snapshot) openOrReopen(ctx context.Context) (txn.Snapshot, error) {
 	if !s.isOpen {
-		s.err = s.openFirst(ctx)
-		s.isOpen = s.err == nil
-		return
+		if err := s.openFirst(ctx); err != nil {
+			return txn.Snapshot{}, err
+		}
+		s.isOpen = true
+	} else if err := s.branch.(ReadBranch).Reopen(ctx); err != nil {
+		return txn.Snapshot{}, withResource(s.resource, err)
 	}
-	if err := s.branch.(ReadBranch).Reopen(ctx); err != nil {
-		s.err = withResource(s.resource, err)
-	}
+	return s.branch.(ReadBranch).Snapshot(), nil
 }
 
-func (s *snapshot) checkChanged(ctx context.Context) {
-	var err error
-	if s.changed, err = s.branch.(ReadBranch).Changed(ctx); err != nil {
-		s.err = withResource(s.resource, err)
+func (s *snapshot) checkChanged(ctx context.Context) (bool, error) {
+	changed, err := s.branch.(ReadBranch).Changed(ctx)
+	if err != nil {
+		return false, withResource(s.resource, err)
 	}
+	return changed, nil
 }
 
 func (s *snapshotSet) openConsistent(ctx context.Context) error {
@@ -114,158 +92,31 @@ func (s *snapshotSet) openConsistent(ctx context.Context) error {
 		// Limit the wait, because two reads can deadlock on each other's pool connections.
 		s.t.poolTimeout.start(s.t.settings.effectiveTimeout())
 	}
-	if !s.needsCheck {
-		return s.forEach(ctx, s.all, (*snapshot).openOrReopen)
-	}
-	coordinator, ok := s.t.client.decider.(Snapshotter)
-	if !ok {
-		return fmt.Errorf("%w: the Decider of this Client cannot compare snapshots; read one "+
-			"database, or use client.ReadCommitted", ErrNoSnapshot)
-	}
-	var token, holdToken string
-	defer func() {
-		if holdToken != "" {
-			releaseHold(ctx, coordinator, holdToken)
-		}
-	}()
-	stale := s.all
-	for try := 0; ; try++ {
-		hold := try >= attemptsBeforeHold
-		if token == "" || hold {
-			var err error
-			token, err = coordinator.StartRead(ctx, txn.ReadStart{Resources: s.resourceNames(s.all),
-				Hold: hold})
-			if err != nil {
-				return fmt.Errorf("client: begin to read %s: %w",
-					strings.Join(s.resourceNames(s.all), ", "), err)
-			}
-			stale = s.all
-			if hold {
-				holdToken = token
-			}
-		}
-		if err := s.takeSnapshots(ctx, stale, hold); err != nil {
-			return err
-		}
-		// Call CheckRead even if a database has changed, because the call releases the hold.
-		names, err := coordinator.CheckRead(ctx, txn.ReadCheck{Token: token,
-			Snapshots: s.txnSnapshots(), Strict: s.needsAcked})
-		if err == nil {
-			holdToken = ""
-		}
-		stale = s.staleSnapshots(names)
-		switch {
-		case err == nil && len(stale) == 0:
-			return nil
-		case try == attemptsBeforeHold+maxHolds-1, !canRetryRead(err):
-			return s.giveUpError(err, stale)
-		case err != nil:
-			token = ""
-			s.t.client.backOff(ctx, try)
+	set := snapshotset.Set{NeedsAcked: s.needsAcked, IsStrict: s.strict, ErrorPrefix: "client: ",
+		AttemptsBeforeHold: attemptsBeforeHold,
+		BackOff:            func(try int) { s.t.client.backOff(ctx, try) }}
+	if s.needsCheck {
+		var ok bool
+		if set.Checker, ok = s.t.client.decider.(Snapshotter); !ok {
+			return fmt.Errorf("%w: the Decider of this Client cannot compare snapshots; read one "+
+				"database, or use client.ReadCommitted", ErrNoSnapshot)
 		}
 	}
-}
-
-// takeSnapshots opens some snapshots, and finds the databases that have changed since. A hold does
-// not stop local commits, such as those of autovacuum, and writers wait for each hold. So the
-// snapshots of changed databases are opened again within the hold.
-func (s *snapshotSet) takeSnapshots(ctx context.Context, subset []*snapshot, hold bool) error {
-	for try := 1; ; try++ {
-		if err := s.forEach(ctx, subset, (*snapshot).openOrReopen); err != nil {
-			return err
-		}
-		if err := s.detectChanges(ctx, subset); err != nil {
-			return err
-		}
-		if subset = s.staleSnapshots(nil); !hold || len(subset) == 0 || try == attemptsPerHold {
-			return nil
-		}
-	}
-}
-
-// releaseHold releases the hold of a failed read. Otherwise commits wait until the hold expires.
-func releaseHold(ctx context.Context, coordinator Snapshotter, token string) {
-	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
-	defer cancel()
-	_, _ = coordinator.CheckRead(callCtx, txn.ReadCheck{Token: token})
-}
-
-// canRetryRead reports whether a read can continue after CheckRead returned err. A restart of the
-// coordinator or a lost response only requires a new token. If ctx has ended, the next step fails.
-func canRetryRead(err error) bool {
-	reason := txn.ReasonOf(err)
-	return reason == "" || reason == txn.ReasonReadExpired
-}
-
-// detectChanges finds the databases that have changed since their snapshots were opened. If only
-// one snapshot was just opened, it is the newest and needs no check.
-func (s *snapshotSet) detectChanges(ctx context.Context, opened []*snapshot) error {
-	if !s.strict {
-		return nil
-	}
-	older := slices.DeleteFunc(slices.Clone(s.all), func(o *snapshot) bool {
-		o.changed = false
-		return len(opened) == 1 && o == opened[0]
-	})
-	return s.forEach(ctx, older, (*snapshot).checkChanged)
-}
-
-// forEach calls do for the snapshots in parallel, and returns the first error.
-func (s *snapshotSet) forEach(
-	ctx context.Context, subset []*snapshot, do func(*snapshot, context.Context),
-) error {
-	runParallel(subset, func(snap *snapshot) { do(snap, ctx) })
-	for _, snap := range subset {
-		if snap.err != nil {
-			return snap.err
-		}
-	}
-	return nil
-}
-
-// staleSnapshots returns the snapshots to reopen, because the coordinator named them or their
-// database has changed.
-func (s *snapshotSet) staleSnapshots(names []string) (stale []*snapshot) {
 	for _, snap := range s.all {
-		if snap.changed || slices.Contains(names, snap.resource) {
-			stale = append(stale, snap)
-		}
+		set.Members = append(set.Members, &snapshotset.Member{Resource: snap.resource,
+			Open: snap.openOrReopen, Changed: snap.checkChanged})
 	}
-	if len(stale) == 0 && len(names) > 0 {
-		return s.all
-	}
-	return stale
-}
-
-func (s *snapshotSet) txnSnapshots() []txn.Snapshot {
-	seen := make([]txn.Snapshot, len(s.all))
-	for i, snap := range s.all {
-		seen[i] = snap.branch.(ReadBranch).Snapshot()
-		seen[i].Resource = snap.resource
-	}
-	return seen
-}
-
-func (s *snapshotSet) resourceNames(subset []*snapshot) []string {
-	names := make([]string, len(subset))
-	for i, snap := range subset {
-		names[i] = snap.resource
-	}
-	return names
-}
-
-// giveUpError explains why the snapshots are still inconsistent after the last attempt.
-func (s *snapshotSet) giveUpError(checkErr error, stale []*snapshot) error {
-	changed := slices.DeleteFunc(slices.Clone(stale), func(o *snapshot) bool { return !o.changed })
+	err := set.Open(ctx)
+	e, isStale := errors.AsType[*snapshotset.StaleError](err)
 	switch {
-	case checkErr != nil:
-		return fmt.Errorf("client: check a read: %w", checkErr)
-	case len(changed) > 0:
-		return withResource(changed[0].resource, fmt.Errorf("%w: %s", ErrLocalCommits,
-			strings.Join(s.resourceNames(changed), ", ")))
+	case !isStale:
+		return err
+	case len(e.Changed) > 0:
+		return withResource(e.Changed[0], fmt.Errorf("%w: %s", ErrLocalCommits,
+			strings.Join(e.Changed, ", ")))
 	}
-	return withResource(stale[0].resource, fmt.Errorf("client: the snapshot of %s %w",
-		stale[0].resource, errStaleSnapshot))
+	return withResource(e.Stale[0], fmt.Errorf("client: the snapshot of %s %w", e.Stale[0],
+		errStaleSnapshot))
 }
 
 var errStaleSnapshot = errors.New("still lacks a transaction that the others have; repeat the read")

@@ -268,6 +268,7 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 	if t.settings.global.hasBarriers() {
 		o.Barrier = &Barrier{t: t, entry: e}
 	}
+	o.Marked = o.Watched && t.client.canUseMarks(ctx, e.resource)
 	b, err := t.openWatched(ctx, e.resource, open, o)
 	if err == nil && o.Barrier != nil {
 		err = requireBarrier(ctx, b, e.resource)
@@ -305,7 +306,7 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 func (t *transaction) openOptions() OpenOptions {
 	return OpenOptions{Level: t.settings.branchLevel(), ReadOnly: t.settings.readOnly,
 		IdleTimeout: t.settings.effectiveTimeout(), ID: t.registrar.txID(),
-		Watched: t.settings.global.hasWatchers()}
+		Watched: t.settings.isValidated()}
 }
 
 // markEnded stops the function from using the transaction. It returns the open branches, which the

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/deadlock"
+	"github.com/gavel-tx/gavel/coordinator/internal/isolation"
 	"github.com/gavel-tx/gavel/coordinator/internal/presence"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
@@ -48,6 +49,7 @@ type Coordinator struct {
 
 	deadlocks deadlock.Graph
 	clients   presence.Tracker
+	isolation *isolation.Service
 
 	// inspectSem limits concurrent diagnostic queries to maxInspections.
 	inspectSem chan struct{}
@@ -224,6 +226,7 @@ func (c *Coordinator) run(state *protocol.State) {
 	for _, r := range c.cfg.Resources {
 		c.startWorkers(r)
 	}
+	c.startIsolation(ctx)
 	c.wg.Go(func() { l.run(ctx) })
 	c.wg.Go(func() { c.watchClients(ctx) })
 	if c.cfg.Tenure != nil && c.keys != nil {
@@ -323,36 +326,6 @@ func (c *Coordinator) stoppedError() error {
 	return fmt.Errorf("%w: %w", ErrClosed, txn.ErrUnknown)
 }
 
-// request sends an event to the loop and waits for its reply.
-func (c *Coordinator) request(ctx context.Context, e protocol.Event) (protocol.Reply, error) {
-	req := &pendingRequest{reply: make(chan protocol.Reply, 1), caller: CallerOf(ctx)}
-	if t := txn.TraceOf(ctx); !t.IsZero() {
-		trace := t // The copy limits the heap allocation to traced requests.
-		req.trace = &trace
-	}
-	if !c.mailbox.put(input{event: e, request: req}) {
-		return protocol.Reply{}, c.mailboxError()
-	}
-	for {
-		var cause error
-		select {
-		case r := <-req.reply:
-			return r, r.Err
-		case <-ctx.Done():
-			cause = context.Cause(ctx)
-		case <-c.nextSpaceCheck():
-			if c.Writable() {
-				continue
-			}
-			cause = errUnwritable
-		}
-		// Cancel the request in the loop. Otherwise abandoned requests would fill memory, and a
-		// Begin would start a transaction without a client.
-		c.mailbox.put(input{event: e, request: req, canceled: true})
-		return protocol.Reply{}, fmt.Errorf("%w: %w", txn.ErrUnknown, cause)
-	}
-}
-
 // Begin starts a transaction, or enlists more resources in an existing transaction. Unless the
 // transaction has a delegate, nothing is durable on return, and a crash rolls the transaction back.
 // A rejected request returns a *txn.Refusal.
@@ -388,7 +361,9 @@ func (c *Coordinator) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun,
 			return txn.Begun{}, err
 		}
 		if !rep.LookAgain {
-			return *rep.Begun, nil
+			begun := *rep.Begun
+			begun.Validates = true
+			return begun, nil
 		}
 	}
 }
@@ -410,7 +385,7 @@ func (c *Coordinator) deadlineOf(ctx context.Context) protocol.Instant {
 func (c *Coordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	r.Votes = slices.Clone(r.Votes)
 	begun := time.Now()
-	result, err := c.resultOf(c.request(ctx, protocol.Commit{Request: r}))
+	result, err := c.resultOf(c.requestCommit(ctx, r))
 	c.observeCommit(ctx, result, err, time.Since(begun))
 	if r.GroupSize > 0 && result.Outcome == txn.OutcomeCommitted {
 		c.observeGroup(r.GroupSize)
@@ -515,30 +490,6 @@ func (c *Coordinator) resultOf(rep protocol.Reply, err error) (txn.Result, error
 		return txn.Result{}, err
 	}
 	return *rep.Result, nil
-}
-
-// queryCore runs f in the loop and returns its result.
-func queryCore[T any](ctx context.Context, c *Coordinator, f func(*core.Core) T) (T, error) {
-	found := make(chan T, 1)
-	var none T
-	if !c.mailbox.put(input{do: func(l *loop) { found <- f(l.core) }}) {
-		return none, c.stoppedError()
-	}
-	select {
-	case v := <-found:
-		return v, nil
-	case <-c.loopDone:
-		return none, c.stoppedError()
-	case <-ctx.Done():
-		return none, fmt.Errorf("coordinator: %w", context.Cause(ctx))
-	}
-}
-
-// queryMachine is queryCore for an f that reads the machine.
-func queryMachine[T any](
-	ctx context.Context, c *Coordinator, f func(*protocol.Machine) T,
-) (T, error) {
-	return queryCore(ctx, c, func(k *core.Core) T { return f(k.Machine()) })
 }
 
 // Close stops at once and waits for every goroutine. The next epoch rolls back undecided

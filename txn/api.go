@@ -96,6 +96,8 @@ type Begun struct {
 	// branch, the client then sends a BeginRequest with Preparing, and waits for the answer.
 	// Otherwise a PREPARE may find the server full.
 	Ask bool
+	// Validates reports that the coordinator obeys [BranchVote.Mark]. Older coordinators ignore it.
+	Validates bool
 	// Timeout is the remaining time until the transaction is rolled back if it is undecided.
 	Timeout time.Duration
 	// Existing is set if the idempotency key was used before. It is the result of that transaction,
@@ -155,6 +157,10 @@ type BranchVote struct {
 	// IsOwnRollback marks a No that the application has asked for, as with an expected row count.
 	// The health verdict does not count it as a failure. It is not sent over the network.
 	IsOwnRollback bool
+	// Mark is the result of gavel.insert_mark in a serializable branch. If any vote has a mark,
+	// each branch must vote Yes with a mark, or ReadOnly if it was not used. The coordinator then
+	// validates the branches, and a conflict rolls the transaction back with SQLSTATE 40001.
+	Mark string
 }
 
 // CommitRequest asks for the decision. It closes the set of branches. A No vote makes it a

@@ -24,6 +24,8 @@ const (
 	manyClients = 32
 	// maxRetries is how often a transaction is repeated before it counts as failed.
 	maxRetries = 5
+	// unnamed stands for the serializable level without the names of the databases.
+	unnamed = client.Serializable + " without names"
 )
 
 const isolationHeading = `
@@ -55,7 +57,7 @@ func (r *rig) measureIsolation(ctx context.Context) error {
 	}
 	fmt.Fprintf(r.Report, isolationHeading, bench.DefaultAccounts, r.Rounds, r.Duration, maxRetries)
 	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
-		client.Serializable}
+		client.Serializable, unnamed}
 	for _, w := range []workload{
 		{"at one database", r.conn, r.DBs[0], r.DBs[0], levels[:2]},
 		{"coordinator process", r.conn, r.DBs[0], r.DBs[1], levels},
@@ -93,7 +95,10 @@ func (r *rig) compareLevels(ctx context.Context, w workload, clients int) error 
 	var loads []bench.Load
 	for _, level := range w.levels {
 		var snapshots []client.ReadOption
-		if level == client.RepeatableRead || level == client.Strict {
+		switch level {
+		case unnamed:
+			level = client.Serializable
+		case client.RepeatableRead, client.Strict, client.Serializable:
 			snapshots = []client.ReadOption{w.from, w.to}
 		}
 		l := &levelLine{workload: w}

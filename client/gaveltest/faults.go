@@ -245,6 +245,24 @@ func (r *faultyResource) FindMarkers(
 	return nil, errors.ErrUnsupported
 }
 
+// ValidateMarks implements participant.Isolator if the wrapped resource does.
+func (r *faultyResource) ValidateMarks(ctx context.Context, marks []string) ([]bool, error) {
+	if isolator, ok := r.Resource.(participant.Isolator); ok {
+		return isolator.ValidateMarks(ctx, marks)
+	}
+	return nil, errors.ErrUnsupported
+}
+
+// OpenExporter implements participant.Isolator if the wrapped resource does.
+func (r *faultyResource) OpenExporter(
+	ctx context.Context, level txn.SnapshotLevel,
+) (participant.Exporter, error) {
+	if isolator, ok := r.Resource.(participant.Isolator); ok {
+		return isolator.OpenExporter(ctx, level)
+	}
+	return nil, errors.ErrUnsupported
+}
+
 // ListLogs implements participant.LogLister if the wrapped resource does.
 func (r *faultyResource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
 	if l, ok := r.Resource.(participant.LogLister); ok {

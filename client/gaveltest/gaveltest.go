@@ -368,3 +368,20 @@ func (g *Gavel) StartRead(ctx context.Context, r txn.ReadStart) (string, error) 
 func (g *Gavel) CheckRead(ctx context.Context, r txn.ReadCheck) ([]string, error) {
 	return g.currentCoordinator().CheckRead(ctx, r)
 }
+
+// OpenSnapshots implements client.Isolator.
+func (g *Gavel) OpenSnapshots(
+	ctx context.Context, r txn.SnapshotRequest,
+) (txn.SnapshotLease, error) {
+	return g.currentCoordinator().OpenSnapshots(ctx, r)
+}
+
+// ReleaseSnapshots implements client.Isolator.
+func (g *Gavel) ReleaseSnapshots(ctx context.Context, lease string) {
+	g.currentCoordinator().ReleaseSnapshots(ctx, lease)
+}
+
+// ValidateBranch implements client.Isolator.
+func (g *Gavel) ValidateBranch(ctx context.Context, resource, mark string) error {
+	return g.currentCoordinator().ValidateBranch(ctx, resource, mark)
+}

@@ -203,11 +203,11 @@ func (b *branch) sendCommit(ctx context.Context) error {
 func (b *branch) Watch() *lockwatch.Watch { return &b.server.Watch }
 
 // setUpWatcher is for a transaction that is serializable across databases.
-func (b *branch) setUpWatcher(ctx context.Context) error {
+func (b *branch) setUpWatcher(ctx context.Context, isMarked bool) error {
 	// A pipelined BEGIN takes the snapshot too, but lacks the savepoint of a read-only branch.
 	b.mode.separateBegin = b.mode.separateBegin || b.beginOpts.ReadOnly
-	err := b.server.SetUpWatcher(ctx, &b.db.watchers, b.db.configureConn)
-	b.SetWatcher(b.server.Serializable, b.protectReads)
+	err := b.server.SetUpWatcher(ctx, &b.db.watchers, b.db.configureConn, isMarked)
+	b.SetWatcher(b.server.Serializable, b.protectReads, b.server.CheckReads)
 	return err
 }
 

@@ -217,7 +217,7 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
 	err = db.fences.Raise(ctx, &b.server, b.beginOpts)
 	if err == nil && o.Watched && !db.readOnly {
-		err = b.setUpWatcher(ctx)
+		err = b.setUpWatcher(ctx, o.Marked)
 	}
 	if err != nil {
 		b.Session.Release(true)

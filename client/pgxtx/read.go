@@ -86,6 +86,9 @@ func (db *DB) openWithSnapshot(ctx context.Context, o client.ReadOptions) (*bran
 	}
 	b := opened.(*branch)
 	b.reading = &postgres.Reading{Lend: db.withSpareConn}
+	if o.Imports {
+		return b, nil
+	}
 	if err = b.takeSnapshot(ctx); err == nil {
 		err = b.reading.CheckPlace(ctx, o, b.Reopen)
 	}
@@ -129,6 +132,17 @@ func (b *branch) Reopen(ctx context.Context) error {
 	}
 	b.setTx(nil)
 	return b.takeSnapshot(ctx)
+}
+
+// ImportSnapshot begins a branch that was opened with client.OpenOptions.Imports.
+func (b *branch) ImportSnapshot(ctx context.Context, s txn.ExportedSnapshot) error {
+	if err := b.acquireConn(); err != nil {
+		return err
+	}
+	defer b.Leave()
+	o := b.beginOpts
+	o.Snapshot = &s
+	return b.beginWithSQL(ctx, pgbranch.BeginSQL(o))
 }
 
 // Position implements client.PositionedBranch.

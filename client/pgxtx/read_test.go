@@ -249,7 +249,7 @@ func TestReadMistakes(t *testing.T) {
 			"names bank_a twice"},
 		"an option of InTx": {bk.client.ReadTx(t.Context(), nothing, bk.a,
 			client.IdempotencyKey("k", nil)), "takes only Timeout"},
-		"a level of InTx": {bk.client.ReadTx(t.Context(), nothing, bk.a, client.Serializable),
+		"an unknown level": {bk.client.ReadTx(t.Context(), nothing, bk.a, client.Level("DIRTY")),
 			`must be one of "EVENTUAL"`},
 		"a context that has ended": {bk.client.ReadTx(ended, nothing, bk.a, bk.b),
 			"context canceled"},

@@ -157,7 +157,8 @@ func (c *Client) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, erro
 		}
 		c.dispatcher.maybePrefetch(r, resp)
 	}
-	begun := txn.Begun{Timeout: resp.GetTimeout().AsDuration() - age, Ask: resp.GetAsk()}
+	begun := txn.Begun{Timeout: resp.GetTimeout().AsDuration() - age, Ask: resp.GetAsk(),
+		Validates: resp.GetValidates()}
 	if r.Timeout > 0 {
 		begun.Timeout = min(begun.Timeout, r.Timeout)
 	}
@@ -189,7 +190,8 @@ func (c *Client) enlist(ctx context.Context, r txn.BeginRequest) (txn.Begun, err
 	if err != nil {
 		return txn.Begun{}, err
 	}
-	begun := txn.Begun{ID: r.ID, Timeout: resp.GetTimeout().AsDuration(), Ask: resp.GetAsk()}
+	begun := txn.Begun{ID: r.ID, Timeout: resp.GetTimeout().AsDuration(), Ask: resp.GetAsk(),
+		Validates: resp.GetValidates()}
 	if begun.Branches, err = wire.DecodeEnlisted(resp.GetBranches()); err != nil {
 		return txn.Begun{}, &invalidResponse{err}
 	}

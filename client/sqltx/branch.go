@@ -75,7 +75,7 @@ func (db *DB) openBranch(
 	}
 	b.Session, b.Barrier = releasingSession{b.session, b}, o.Barrier
 	if s, ok := b.session.(*postgresSession); ok && s.Serializable != nil {
-		b.SetWatcher(s.Serializable, s.Protect)
+		b.SetWatcher(s.Serializable, s.Protect, s.CheckReads)
 	}
 	return b, nil
 }

@@ -54,8 +54,8 @@ func beginPostgres(
 			return err
 		}
 		if o.Watched && !db.readOnly {
-			err = s.beginWatched(ctx, begin)
-		} else {
+			err = s.beginWatched(ctx, o)
+		} else if !o.Imports {
 			err = s.begin(ctx, pg, begin, o.firstSQL)
 		}
 		if err != nil {
@@ -87,11 +87,13 @@ func (s *postgresSession) begin(
 }
 
 // beginWatched is begin for a transaction that is serializable across databases.
-func (s *postgresSession) beginWatched(ctx context.Context, o pgbranch.BeginOptions) error {
-	if err := s.SetUpWatcher(ctx, s.db.watchers, s.db.configureLike(s.Pgx)); err != nil {
+func (s *postgresSession) beginWatched(ctx context.Context, o beginOptions) error {
+	err := s.SetUpWatcher(ctx, s.db.watchers, s.db.configureLike(s.Pgx), o.Marked)
+	if err != nil || o.Imports {
 		return err
 	}
-	if err := s.Pgx.PgConn().Exec(ctx, s.Serializable.BeginSQL(o)).Close(); err != nil {
+	sql := s.Serializable.BeginSQL(o.postgresOptions())
+	if err := s.Pgx.PgConn().Exec(ctx, sql).Close(); err != nil {
 		s.Serializable.Leave()
 		return fmt.Errorf("begin a branch: %w", err)
 	}

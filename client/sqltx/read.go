@@ -29,6 +29,9 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 	}
 	b := opened.(*branch)
 	b.reading = &postgres.Reading{}
+	if o.Imports {
+		return b, nil
+	}
 	err = withStdlibConn(b.conn, func(c *stdlib.Conn) error {
 		b.reading.Lend = db.spareConnLender(c.Conn())
 		return nil
@@ -77,6 +80,17 @@ func (b *branch) Reopen(ctx context.Context) error {
 		return fmt.Errorf("sqltx: %s: open another snapshot: %w", b.db.resource, err)
 	}
 	return b.takeSnapshot(ctx)
+}
+
+// ImportSnapshot begins a branch that was opened with client.OpenOptions.Imports.
+func (b *branch) ImportSnapshot(ctx context.Context, s txn.ExportedSnapshot) error {
+	o := b.beginOpts.postgresOptions()
+	o.Snapshot = &s
+	err := withPgConn(b.conn, func(pg *pgconn.PgConn) error { return pgbranch.Begin(ctx, pg, o) })
+	if err != nil {
+		return b.db.fences.Explain(err, o)
+	}
+	return nil
 }
 
 // Position implements client.PositionedBranch.

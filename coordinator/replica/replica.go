@@ -39,6 +39,7 @@ type decider interface {
 	client.Rollbacker
 	client.CommitAwaiter
 	client.Snapshotter
+	client.Isolator
 	client.Locker
 	client.Untangler
 	client.FailureReporter

@@ -203,6 +203,7 @@ func (s *Server) BeginTransaction(
 		Timeout:       durationpb.New(begun.Timeout),
 		Delegate:      uint32(begun.Delegate),
 		Ask:           begun.Ask,
+		Validates:     begun.Validates,
 	}
 	_, answer.Ahead = s.coordinator.(prefetcher)
 	if begun.Existing != nil {
@@ -224,10 +225,11 @@ func (s *Server) EnlistBranch(
 		return nil, wire.Status(err)
 	}
 	return &gavelv1.EnlistBranchResponse{
-		Branches: wire.EncodeEnlisted(begun.Branches),
-		Timeout:  durationpb.New(begun.Timeout),
-		Delegate: uint32(begun.Delegate),
-		Ask:      begun.Ask,
+		Branches:  wire.EncodeEnlisted(begun.Branches),
+		Timeout:   durationpb.New(begun.Timeout),
+		Delegate:  uint32(begun.Delegate),
+		Ask:       begun.Ask,
+		Validates: begun.Validates,
 	}, nil
 }
 

@@ -55,7 +55,7 @@ func allMutants() []mutant {
 		connectionMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
-		guardMutants, serializableMutants,
+		guardMutants, serializableMutants, markMutants,
 		adoptionMutants)
 }
 

@@ -79,18 +79,18 @@ var serializableMutants = []mutant{{
 	tests: []test{schedule("SeesWriterWithLeadingLock", "found G-single")},
 }, {
 	name: "WATCHED_TRIGGERS_LATE", fault: "runs deferred triggers after the insert",
-	edits: []edit{{watchedBranchFile, `b.watcher.key)`, `b.watcher.key)
-		if mutant.On() {
-			sql = sql[len(runTriggersSQL):]
-		}`}},
+	edits: []edit{{watchedBranchFile, `return b.protect(ctx, conn, runTriggersSQL)`,
+		`if mutant.On() {
+			return b.protect(ctx, conn, "")
+		}
+		return b.protect(ctx, conn, runTriggersSQL)`}},
 	tests: []test{schedule("RunsDeferredWorkBeforeCommit", "has not run before COMMIT")},
 }, {
 	name: "WATCHED_TRIGGERS_ONCE", fault: "lets a deferred trigger defer more work to COMMIT",
-	edits: []edit{{watchedBranchFile, `sql := runTriggersSQL`, `runTriggersSQL := runTriggersSQL
-		if mutant.On() {
-			runTriggersSQL = "SET CONSTRAINTS ALL IMMEDIATE; "
+	edits: []edit{{watchedBranchFile, `if b.isLocal {`, `if mutant.On() {
+			prelude = "SET CONSTRAINTS ALL IMMEDIATE; "
 		}
-		sql := runTriggersSQL`}},
+		if b.isLocal {`}},
 	tests: []test{schedule("RunsDeferredWorkBeforeCommit", "triggers that keep deferring")},
 }, {
 	name: "WATCHED_QUEUE_LATE", fault: "runs queued statements after the insert",
@@ -112,8 +112,8 @@ var serializableMutants = []mutant{{
 	tests: []test{schedule("OrdersReaderAtOneDatabase", "want no anomaly")},
 }, {
 	name: "WATCHED_ANY_PLAN", fault: "allows plans that decide before the confirmation",
-	edits: []edit{{"client/client.go", `if s.global.hasWatchers() {`,
-		`if s.global.hasWatchers() && !mutant.On() {`}},
+	edits: []edit{{"client/client.go", `if s.global.isSerializable() {`,
+		`if s.global.isSerializable() && !mutant.On() {`}},
 	tests: []test{schedule("SurvivesLostWatcherAtEachStep/delegate", "found G2")},
 }, {
 	name: "WATCHED_VOTE_UNKNOWN", fault: "lets the coordinator resolve an unknown vote",
@@ -133,7 +133,8 @@ var serializableMutants = []mutant{{
 	tests: []test{schedule("RefusesWhatItCannotCover", "has not received")},
 }, {
 	name: "WATCHED_CALL_SENT", fault: "carries a serializable transaction to a service",
-	edits: []edit{{"client/lock_token.go", `hasWatchers():`, `hasWatchers() && !mutant.On():`}},
+	edits: []edit{{"client/lock_token.go", `isSerializable():`,
+		`isSerializable() && !mutant.On():`}},
 	tests: []test{schedule("RefusesWhatItCannotCover", "called services")},
 }, {
 	name: "WATCHED_ANY_BRANCH", fault: "accepts a branch without a watcher",

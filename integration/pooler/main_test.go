@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 		testdb.Postgres(&srv, pghost.Config{Name: "pooled"}, `CREATE ROLE gavel_owner NOLOGIN;
 			CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN; GRANT gavel_owner TO app, gavel`),
 		testdb.Databases(&srv, banks[:], testdb.Accounts+`GRANT ALL ON acct TO app`,
-			strings.Join(pgbranch.WatchSchema("app"), ";")),
+			strings.Join(pgbranch.WatchSchema("app", "gavel"), ";")),
 		testdb.Pgbouncer(&bouncer, &srv, pooled()))
 }
 

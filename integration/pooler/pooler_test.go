@@ -243,8 +243,8 @@ const protocolViolation = "08P01"
 
 // TestSerializableTransfersCommit: branches must leave a backend for their watcher.
 func TestSerializableTransfersCommit(t *testing.T) {
-	c := client.New(gavel(t), client.GlobalIsolation(client.Serializable),
-		client.Retry(client.MaxRetries))
+	c := client.New(struct{ client.Decider }{gavel(t)},
+		client.GlobalIsolation(client.Serializable), client.Retry(client.MaxRetries))
 	for name, do := range moves(t, pools(t, "transaction", pgx.QueryExecModeCacheStatement)) {
 		err := c.InTx(t.Context(), func(ctx context.Context) error {
 			return errors.Join(do(ctx, 0, 0, "alice"), srv.Exec(ctx, banks[0], `DO $$BEGIN
@@ -260,4 +260,26 @@ func TestSerializableTransfersCommit(t *testing.T) {
 		}
 		join.Wait()
 	}
+}
+
+// TestSerializableImportsSnapshots: with marks, branches may take all backends.
+func TestSerializableImportsSnapshots(t *testing.T) {
+	p := pools(t, "transaction", pgx.QueryExecModeCacheStatement)
+	a, b := pgxtx.New(banks[0], p[0]), pgxtx.New(banks[1], p[1])
+	c := client.New(gavel(t), client.GlobalIsolation(client.Serializable, a, b),
+		client.Retry(client.MaxRetries))
+	do := moves(t, p)["pgxtx"]
+	var join sync.WaitGroup
+	for range clients {
+		join.Go(func() { transferAll(t, c, do) })
+		join.Go(func() {
+			err := c.ReadTx(t.Context(), func(ctx context.Context) error {
+				return a.QueryRow(ctx, "SELECT count(*) FROM acct").Scan(new(int))
+			}, a, b, client.Serializable)
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	join.Wait()
 }

@@ -153,6 +153,10 @@ func stageEffectWithoutCause(p *play) {
 // betweenDatabases returns a context in which f runs once: after a transaction has begun at a, and
 // before it begins at b.
 func (p *play) betweenDatabases(hasSnapshots bool, f func()) context.Context {
+	if p.level == client.Strict {
+		// TestExportedSnapshotsKeepTheirLevel has the schedule for the coordinator's snapshots.
+		p.client = client.New(withoutIsolator(p.decider))
+	}
 	var session atomic.Uint32
 	once := sync.OnceFunc(func() {
 		if hasSnapshots {

@@ -62,11 +62,14 @@ type appenderReport struct {
 
 // appender runs random serializable transactions until it is killed.
 type appender struct {
-	client   *client.Client
-	queryRow [2]func(ctx context.Context, sql string, args ...any) pgx.Row
+	client *client.Client
+	// databases is nil if the client uses watchers.
+	databases []client.ReadOption
+	queryRow  [2]func(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// runAppender returns only with an error. Every third process uses database/sql.
+// runAppender returns only with an error. Every third process uses database/sql, and every other
+// process uses watchers.
 func runAppender() error {
 	var conf applicationConfig
 	if err := json.Unmarshal([]byte(os.Getenv(appenderVariable)), &conf); err != nil {
@@ -76,20 +79,31 @@ func runAppender() error {
 	if err != nil {
 		return err
 	}
+	var decider client.Decider = conn
+	usesWatchers := conf.Number%2 == 0
+	if usesWatchers {
+		decider = withoutIsolator(conn)
+	}
 	// The timeout limits how long the prepared branches of a killed process block the others.
-	a := &appender{client: client.New(conn, client.GlobalIsolation(conf.Level),
+	a := &appender{client: client.New(decider, client.GlobalIsolation(conf.Level),
 		client.Timeout(2*time.Second))}
 	for i, name := range []string{"bank_a", "bank_b"} {
 		pool, err := pgxpool.New(context.Background(), conf.DSNs[i])
 		if err != nil {
 			return err
 		}
-		a.queryRow[i] = pgxtx.New(name, pool).QueryRow
+		native := pgxtx.New(name, pool)
+		var named client.ReadOption = native
+		a.queryRow[i] = native.QueryRow
 		if conf.Number%3 == 0 {
 			db := sqltx.New(name, stdlib.OpenDBFromPool(pool), sqltx.PostgreSQL)
 			a.queryRow[i] = func(ctx context.Context, sql string, args ...any) pgx.Row {
 				return db.QueryRowContext(ctx, sql, args...)
 			}
+			named = db
+		}
+		if !usesWatchers {
+			a.databases = append(a.databases, named)
 		}
 	}
 	failed := make(chan error)
@@ -107,6 +121,9 @@ func (a *appender) runClient(number int) error {
 		isReader := !slices.ContainsFunc(report.Ops, func(op cycles.Op) bool { return !op.Read })
 		if isReader && r.IntN(2) == 0 {
 			options = append(options, client.ReadOnly())
+		}
+		if r.IntN(2) == 0 {
+			options = append(options, client.GlobalIsolation(client.Serializable, a.databases...))
 		}
 		err := a.client.InTx(context.Background(), func(ctx context.Context) error {
 			for i := range report.Ops {

@@ -35,7 +35,10 @@ func runSQL(db *sqltx.DB, sql string) action {
 
 // An ACCESS EXCLUSIVE lock assigns the XID. Before the snapshot, that would hide the writer.
 func TestSerializableSeesWriterWithLeadingLock(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testSeesWriterWithLeadingLock)
+}
+
+func testSeesWriterWithLeadingLock(t *testing.T, p *play) {
 	wantConflict(t, p.try(p.read("a.y"), meanwhile(func() {
 		p.commit(runPgx(p.dbs["a"], "LOCK cell"), p.add("a.x"))
 		p.commit(p.read("a.x"), p.add("b.x"))
@@ -44,7 +47,10 @@ func TestSerializableSeesWriterWithLeadingLock(t *testing.T) {
 }
 
 func TestSerializableKeepsTransactionModes(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testKeepsTransactionModes)
+}
+
+func testKeepsTransactionModes(t *testing.T, p *play) {
 	standard, readOnly := p.openSQL(t, "a"), []client.Option{client.ReadOnly()}
 	for _, c := range []struct {
 		sql, state string
@@ -72,7 +78,10 @@ func TestSerializableKeepsTransactionModes(t *testing.T) {
 
 // A transaction at one database confirms no watcher, so nothing may read during its COMMIT.
 func TestSerializableRunsDeferredWorkBeforeCommit(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testRunsDeferredWorkBeforeCommit)
+}
+
+func testRunsDeferredWorkBeforeCommit(t *testing.T, p *play) {
 	p.exec("a", `CREATE SEQUENCE calls; CREATE FUNCTION count_call() RETURNS trigger
 		LANGUAGE plpgsql AS $$BEGIN PERFORM nextval('calls'); RETURN NULL; END$$;
 		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON cell INITIALLY DEFERRED
@@ -96,7 +105,10 @@ func TestSerializableRunsDeferredWorkBeforeCommit(t *testing.T) {
 }
 
 func TestSerializableNeedsOnePoolConnection(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testNeedsOnePoolConnection)
+}
+
+func testNeedsOnePoolConnection(t *testing.T, p *play) {
 	conf := p.pools["a"].Config()
 	conf.MaxConns = 1
 	pool, err := pgxpool.NewWithConfig(t.Context(), conf)
@@ -133,7 +145,7 @@ func (c oldCoordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begu
 }
 
 func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t, 0).newPlayWithWatchers(t)
 	want := func(text string, err error) {
 		t.Helper()
 		if err == nil || isConflict(err) || !strings.Contains(err.Error(), text) {

@@ -29,6 +29,7 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -45,6 +46,12 @@ type stage struct {
 	pools   map[string]*pgxpool.Pool
 	dbs     map[string]*pgxtx.DB
 	hold    atomic.Pointer[commitHold]
+	// afterValidation runs once, when the database a has validated some marks.
+	afterValidation atomic.Pointer[func()]
+	// betweenExports runs once, after an export at a and before the export at b.
+	betweenExports atomic.Pointer[func()]
+	// beforeLogSync runs once, before the log makes records durable.
+	beforeLogSync atomic.Pointer[func()]
 	// lag is how much longer than a the database b takes to commit a prepared branch.
 	lag time.Duration
 }
@@ -76,7 +83,12 @@ func openStageAt(t *testing.T, lag time.Duration, dsns map[string]string) *stage
 	s := &stage{pools: map[string]*pgxpool.Pool{}, dbs: map[string]*pgxtx.DB{}, lag: lag}
 	names := slices.Sorted(maps.Keys(dsns))
 	conf := coordinator.Config{Dir: testdb.Log(t), SegmentSize: testdb.SegmentSize,
-		Logger: slog.New(slog.DiscardHandler)}
+		Logger: slog.New(slog.DiscardHandler), FS: vfs.Hooked(vfs.OS(), func(c vfs.Call) error {
+			if c.Op == vfs.OpDatasync {
+				runOnce(&s.beforeLogSync)
+			}
+			return nil
+		})}
 	for _, name := range names {
 		dsn := dsns[name]
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: dsn})
@@ -188,6 +200,21 @@ func (r heldResource) Commit(
 	return r.Resource.Commit(ctx, f, b)
 }
 
+// ValidateMarks implements participant.Isolator.
+func (r heldResource) ValidateMarks(ctx context.Context, marks []string) ([]bool, error) {
+	valid, err := r.Resource.ValidateMarks(ctx, marks)
+	if r.name == "a" && len(marks) > 0 {
+		runOnce(&r.stage.afterValidation)
+	}
+	return valid, err
+}
+
+func runOnce(hook *atomic.Pointer[func()]) {
+	if f := hook.Swap(nil); f != nil {
+		(*f)()
+	}
+}
+
 // probeTimeout is how long the coordinator may take to let a transaction go on during a hold. After
 // that the hold is released, so a slow machine cannot fail a test.
 const probeTimeout = 50 * time.Millisecond
@@ -250,11 +277,22 @@ func (c heldCoordinator) CheckRead(ctx context.Context, r txn.ReadCheck) ([]stri
 	return c.Coordinator.CheckRead(ctx, r)
 }
 
+// OpenSnapshots implements client.Isolator.
+func (c heldCoordinator) OpenSnapshots(
+	ctx context.Context, r txn.SnapshotRequest,
+) (txn.SnapshotLease, error) {
+	if h := c.stage.hold.Load(); h.isHolding() {
+		defer time.AfterFunc(probeTimeout, h.release).Stop()
+	}
+	return c.Coordinator.OpenSnapshots(ctx, r)
+}
+
 // play is one history on a stage. It is safe for concurrent use.
 type play struct {
 	*stage
-	t     *testing.T
-	level client.Level
+	client *client.Client
+	t      *testing.T
+	level  client.Level
 	// options are those of every transaction.
 	options []client.Option
 	// now counts begins and ends, and value is the last one that was appended.
@@ -270,7 +308,7 @@ type play struct {
 // newPlay empties the lists. Its transactions have a level over databases, which may be empty.
 func (s *stage) newPlay(t *testing.T, level client.Level) *play {
 	t.Helper()
-	p := &play{stage: s, t: t, level: level, plans: map[txn.Plan]int{}}
+	p := &play{stage: s, client: s.client, t: t, level: level, plans: map[txn.Plan]int{}}
 	if p.hasSnapshots() {
 		p.options = append(p.options, client.GlobalIsolation(level, s.dbs["a"], s.dbs["b"]))
 	} else if level != "" {

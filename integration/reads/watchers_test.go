@@ -79,6 +79,28 @@ var commitSteps = map[string]func(func()) client.Option{
 	"after the votes": afterVotes, "before the decision": beforeDecision,
 }
 
+// withoutIsolator hides the methods that version 0.4.0 lacks, so a client uses watchers.
+func withoutIsolator(d client.Decider) client.Decider {
+	return struct {
+		client.Decider
+		client.Rollbacker
+		client.Snapshotter
+	}{d, d.(client.Rollbacker), d.(client.Snapshotter)}
+}
+
+func (s *stage) newPlayWithWatchers(t *testing.T) *play {
+	t.Helper()
+	s.client = client.New(withoutIsolator(s.decider))
+	return s.newPlay(t, client.Serializable)
+}
+
+// forEachMethod runs a schedule with marks and with watchers.
+func forEachMethod(t *testing.T, run func(*testing.T, *play)) {
+	t.Helper()
+	t.Run("marks", func(t *testing.T) { run(t, openStage(t, 0).newPlay(t, client.Serializable)) })
+	t.Run("watchers", func(t *testing.T) { run(t, openStage(t, 0).newPlayWithWatchers(t)) })
+}
+
 const watcherSessions = ` FROM pg_stat_activity WHERE application_name = 'gavel-watcher'
 	AND datname = current_database()`
 
@@ -133,7 +155,7 @@ func TestSerializableRefusesWriteSkewAtEachStep(t *testing.T) {
 	s := openStage(t, 0)
 	for name, step := range commitSteps {
 		t.Run(name, func(t *testing.T) {
-			p := s.newPlay(t, client.Serializable)
+			p := s.newPlayWithWatchers(t)
 			first, second := p.runWriteSkew(step, func() {})
 			p.wantSerialOrder()
 			wantConflict(t, first, name == "before the votes")
@@ -147,7 +169,7 @@ func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
 	for name, step := range commitSteps {
 		for _, databases := range []string{"a", "b", "a b"} {
 			t.Run(name+" at "+databases, func(t *testing.T) {
-				p := s.newPlay(t, client.Serializable)
+				p := s.newPlayWithWatchers(t)
 				first, _ := p.runWriteSkew(step,
 					func() { p.killWatchers(strings.Fields(databases)...) })
 				p.wantSerialOrder()
@@ -158,7 +180,7 @@ func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
 	for name, option := range map[string]client.Option{"delegate": client.Delegate("b"),
 		"decided": client.Ack(txn.AckDecided), "key": client.IdempotencyKey("lost", nil)} {
 		t.Run(name, func(t *testing.T) {
-			p := s.newPlay(t, client.Serializable)
+			p := s.newPlayWithWatchers(t)
 			first, _ := p.runWriteSkew(betweenVotes, func() { p.killWatchers("a") }, option)
 			p.wantSerialOrder()
 			wantConflict(t, first, true)
@@ -169,7 +191,7 @@ func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
 		})
 	}
 	t.Run("within the function", func(t *testing.T) {
-		p := s.newPlay(t, client.Serializable)
+		p := s.newPlayWithWatchers(t)
 		wantConflict(t, p.try(p.read("a.x"), p.add("b.x"), meanwhile(func() {
 			p.commit(p.read("b.x"), p.add("a.x"))
 			p.killWatchers("a", "b")
@@ -181,7 +203,10 @@ func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
 // Without its watcher, a transaction at one database can commit after a writer of its data has
 // prepared. PostgreSQL itself must then refuse the third transaction of the cycle.
 func TestSerializableSurvivesLostWatcherAtOneDatabase(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testSurvivesLostWatcherAtOneDatabase)
+}
+
+func testSurvivesLostWatcherAtOneDatabase(t *testing.T, p *play) {
 	wantConflict(t, p.attempt(t.Context(), []client.Option{beforeVotes(func() {
 		p.killWatchers("a")
 		p.commit(p.add("a.x"), p.add("b.x"))
@@ -192,7 +217,10 @@ func TestSerializableSurvivesLostWatcherAtOneDatabase(t *testing.T) {
 
 // The database b applies an effect before its cause. Its own conflict detection sees no cycle.
 func TestSerializableOrdersReaderAtOneDatabase(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	forEachMethod(t, testOrdersReaderAtOneDatabase)
+}
+
+func testOrdersReaderAtOneDatabase(t *testing.T, p *play) {
 	p.commitHeld(txn.PlanClassic, p.add("a.x"), p.add("b.x"))
 	testmain.Await(t, "the cause is applied at a", func() bool {
 		return p.isTrue("a", `SELECT vals <> '{}' FROM list WHERE name = 'x'`)
@@ -213,7 +241,7 @@ func TestSerializableOrdersReaderAtOneDatabase(t *testing.T) {
 }
 
 func TestSerializableRollsBackUnknownVote(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t, 0).newPlayWithWatchers(t)
 	wire, err := proxy.ListenPostgres(address(servers[1]))
 	if err != nil {
 		t.Fatal(err)
@@ -237,7 +265,7 @@ func TestSerializableSurvivesRestartAtEachStep(t *testing.T) {
 	s := openStageAt(t, 0, createStageDatabases(t, srv, servers[1]))
 	for name, step := range commitSteps {
 		t.Run(name, func(t *testing.T) {
-			p := s.newPlay(t, client.Serializable)
+			p := s.newPlayWithWatchers(t)
 			first, _ := p.runWriteSkew(step, func() {
 				if err := srv.Restart(t.Context()); err != nil {
 					t.Error(err)
@@ -258,7 +286,7 @@ func TestSerializableSurvivesLiveOldPrimary(t *testing.T) {
 	a := newSide(t, "a", stageSchema())
 	dsns := createStageDatabases(t, servers[1], servers[2])
 	dsns["a"] = a.dsn()
-	p := openStageAt(t, 0, dsns).newPlay(t, client.Serializable)
+	p := openStageAt(t, 0, dsns).newPlayWithWatchers(t)
 	votesOfU := newCommitHold()
 	defer votesOfU.release()
 	var errU error
@@ -300,7 +328,7 @@ func TestSerializableSurvivesExhaustedMemory(t *testing.T) {
 	s.newPlay(t, "").exec("a", `INSERT INTO cell SELECT generate_series(1, 100000)`)
 	for name, isReadFirst := range map[string]bool{"after": true, "before": false} {
 		t.Run("summary "+name+" the read", func(t *testing.T) {
-			p := s.newPlay(t, client.Serializable)
+			p := s.newPlayWithWatchers(t)
 			actions := []action{p.read("a.y"), meanwhile(func() {
 				p.commit(p.read("b.x"), p.add("a.x"))
 				p.summarizeCommits()
@@ -314,7 +342,7 @@ func TestSerializableSurvivesExhaustedMemory(t *testing.T) {
 	}
 	for name, step := range commitSteps {
 		t.Run("no memory "+name, func(t *testing.T) {
-			p := s.newPlay(t, client.Serializable)
+			p := s.newPlayWithWatchers(t)
 			release := func() {}
 			// Either transaction may fail, for lack of memory or by a conflict.
 			_, _ = p.runWriteSkew(step, func() { release = p.exhaustPredicateLocks() })
@@ -323,7 +351,7 @@ func TestSerializableSurvivesExhaustedMemory(t *testing.T) {
 		})
 	}
 	t.Run("no memory for the watcher", func(t *testing.T) {
-		p := s.newPlay(t, client.Serializable)
+		p := s.newPlayWithWatchers(t)
 		p.killWatchers("a")
 		release := func() {}
 		err := p.try(p.read("a.x"), p.add("b.x"),

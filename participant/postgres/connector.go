@@ -26,6 +26,8 @@ type session struct {
 	workerOf *sqlresource.Right[*session]
 	// hasMarkers caches that the database has a usable marker table.
 	hasMarkers bool
+	// hasMarkSeed caches the result of createMarkSeed. A crash also ends the session.
+	hasMarkSeed bool
 	// identity and timeline describe the server, which is a primary, and do not change.
 	identity txn.Identity
 	timeline uint32
@@ -50,7 +52,7 @@ func (s *session) Lost(err error) bool {
 	if s.stopListening != nil {
 		return false
 	}
-	return s.IsClosed() || errors.Is(err, errLoginReplaced) ||
+	return s.IsClosed() || errors.Is(err, errLoginReplaced) || errors.Is(err, errOldPrimary) ||
 		pgbranch.SQLState(err) == codeUndefinedObject
 }
 

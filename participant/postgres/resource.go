@@ -33,7 +33,9 @@ type Resource struct {
 	config    Config
 	connector *connector
 	shared    *sqlresource.Resource[*session]
-	timelines timelineCache
+	// validators and exporters serve participant.Isolator.
+	validators, exporters sqlresource.SidePool[*session]
+	timelines             timelineCache
 	// manyPrepared is set if the last listing exceeded [manyPreparedThreshold].
 	manyPrepared atomic.Bool
 	outbox       outbox
@@ -104,6 +106,7 @@ func newResource(c Config, isReadOnly bool) (*Resource, error) {
 		Reset: resetRole,
 		Ping:  func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.limits())
 	k.past, k.spares = &r.shared.Past, r.shared.NewSpares(k.spareDialect())
+	r.validators, r.exporters = r.shared.NewSidePool(1), r.shared.NewSidePool(maxExporters)
 	r.shared.Expect(c.Expect, c.Seen)
 	return r, nil
 }

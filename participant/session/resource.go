@@ -332,6 +332,24 @@ func (k *Keeper) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]
 	return nil, errors.ErrUnsupported
 }
 
+// ValidateMarks implements participant.Isolator if the wrapped resource does.
+func (k *Keeper) ValidateMarks(ctx context.Context, marks []string) ([]bool, error) {
+	if isolator, ok := k.cfg.Resource.(participant.Isolator); ok {
+		return isolator.ValidateMarks(ctx, marks)
+	}
+	return nil, errors.ErrUnsupported
+}
+
+// OpenExporter implements participant.Isolator if the wrapped resource does.
+func (k *Keeper) OpenExporter(
+	ctx context.Context, level txn.SnapshotLevel,
+) (participant.Exporter, error) {
+	if isolator, ok := k.cfg.Resource.(participant.Isolator); ok {
+		return isolator.OpenExporter(ctx, level)
+	}
+	return nil, errors.ErrUnsupported
+}
+
 // ListLogs implements participant.LogLister if the wrapped resource does.
 func (k *Keeper) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
 	if l, ok := k.cfg.Resource.(participant.LogLister); ok {

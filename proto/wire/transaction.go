@@ -244,7 +244,7 @@ func EncodeBranchVotes(votes []txn.BranchVote) []*gavelv1.BranchVote {
 			Sqlstate: v.SQLState,
 
 			Working: duration(v.Working), Preparing: duration(v.Preparing),
-			Right: v.Right,
+			Right: v.Right, Mark: v.Mark,
 		}
 	}
 	return out
@@ -267,7 +267,7 @@ func DecodeBranchVotes(votes []*gavelv1.BranchVote) ([]txn.BranchVote, error) {
 			Reason:   Cut(v.GetReason(), txn.MaxReasonLen),
 			SQLState: v.GetSqlstate(),
 			Working:  v.GetWorking().AsDuration(), Preparing: v.GetPreparing().AsDuration(),
-			Right: v.GetRight(),
+			Right: v.GetRight(), Mark: v.GetMark(),
 		}
 	}
 	return out, nil

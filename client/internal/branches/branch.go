@@ -36,9 +36,9 @@ type Branch struct {
 	// registered is the resource's identity at the coordinator, or zero. It is set before Prepare.
 	registered        txn.Identity
 	isAtWrongDatabase bool
-	// watcher and protect are the arguments of SetWatcher.
-	watcher Watcher
-	protect func(context.Context) error
+	// watcher, protect and checkReads are the arguments of SetWatcher.
+	watcher             Watcher
+	protect, checkReads func(context.Context) error
 
 	mu struct {
 		sync.Mutex

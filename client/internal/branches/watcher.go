@@ -12,12 +12,32 @@ type Watcher interface {
 	Confirm(ctx context.Context) error
 	// Leave lets the watcher end. It may be called again.
 	Leave()
+	// SetValidation chooses between a watcher and a mark.
+	SetValidation(isLocal bool, validate func(ctx context.Context, mark string) error)
+	// Mark returns the mark, or "".
+	Mark() string
 }
 
 // SetWatcher is called when a branch with client.OpenOptions.Watched is opened. Review calls
-// protect, which may use the connection.
-func (b *Branch) SetWatcher(w Watcher, protect func(context.Context) error) {
-	b.watcher, b.protect = w, protect
+// protect, and CheckReads calls checkReads. Both functions may use the connection.
+func (b *Branch) SetWatcher(w Watcher, protect, checkReads func(context.Context) error) {
+	b.watcher, b.protect, b.checkReads = w, protect, checkReads
+}
+
+// SetValidation chooses between a watcher and a mark.
+func (b *Branch) SetValidation(isLocal bool, validate func(context.Context, string) error) {
+	b.watcher.SetValidation(isLocal, validate)
+}
+
+// Mark returns the mark after Review, or "".
+func (b *Branch) Mark() string { return b.watcher.Mark() }
+
+// CheckReads fails with SQLSTATE 40001 if the branch's reads are stale. Finish must follow.
+func (b *Branch) CheckReads(ctx context.Context) error {
+	if err := b.close(); err != nil && err != errOpenTx || b.Session.State().Transaction == Unsent {
+		return err
+	}
+	return b.checkReads(ctx)
 }
 
 // HasWatcher reports whether SetWatcher was called.

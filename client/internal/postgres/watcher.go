@@ -9,13 +9,17 @@ import (
 )
 
 // SetUpWatcher is called after SetUp and before BEGIN, if the transaction is serializable across
-// databases. Through a pooler, the branch joins its watcher now. Otherwise branches could hold all
-// backends while they wait for a watcher.
+// databases. Through a pooler, a branch without a mark joins its watcher now. Otherwise branches
+// could hold all backends while they wait for a watcher.
 func (s *Session) SetUpWatcher(
 	ctx context.Context, watchers *serializable.Watchers, configure serializable.Configure,
+	isMarked bool,
 ) error {
 	s.Serializable = &serializable.Branch{Watchers: watchers, Configure: configure,
 		Timeout: s.beginOpts.IdleTimeout}
+	if isMarked {
+		return nil
+	}
 	if pooled, err := isPooled(ctx, s.Pgx.PgConn()); err != nil || !pooled {
 		return err
 	}
@@ -27,4 +31,9 @@ func (s *Session) Protect(ctx context.Context) error {
 	s.Watch.Begin() // Deferred triggers may wait for locks.
 	defer s.Watch.End()
 	return s.Use(func(pg *pgconn.PgConn) error { return s.Serializable.Protect(ctx, pg) })
+}
+
+// CheckReads calls serializable.Branch.CheckReads with the branch's connection.
+func (s *Session) CheckReads(ctx context.Context) error {
+	return s.Use(func(pg *pgconn.PgConn) error { return s.Serializable.CheckReads(ctx, pg) })
 }

@@ -1,7 +1,11 @@
 // Package serializable makes transactions serializable across PostgreSQL databases.
 //
 // Write T → U if T has read data that U overwrites. At SERIALIZABLE, PostgreSQL rolls back T or U
-// if W → T → U, and U prepares while W and T have not committed. This package supplies W, the
+// if W → T → U, and U prepares while W and T have not committed. There are two ways to supply W.
+//
+// Usually each branch inserts a mark, and the coordinator reads the marks after the last PREPARE.
+//
+// If the coordinator or the database is not set up for marks, this package supplies W as a
 // watcher: an open transaction that has read the table gavel.watched. Each branch inserts into that
 // table. The branch's reads then act like read locks for as long as the watcher is open:
 //
@@ -28,7 +32,7 @@ import (
 // Configure returns the configuration of a new connection. The caller may modify the result.
 type Configure func(context.Context) (*pgx.ConnConfig, error)
 
-// Branch is one branch's use of a watcher. It is not safe for concurrent use.
+// Branch is one branch's use of a mark or a watcher. It is not safe for concurrent use.
 type Branch struct {
 	Watchers  *Watchers
 	Configure Configure
@@ -36,6 +40,10 @@ type Branch struct {
 	Timeout time.Duration
 
 	isReadOnly bool
+	// isLocal and validate are set by SetValidation.
+	isLocal  bool
+	validate func(ctx context.Context, mark string) error
+	mark     string
 	// watcher is nil before Join and after Leave.
 	watcher *watcher
 }
@@ -99,27 +107,48 @@ var errLevelChanged = errors.New("client: SQL has changed the isolation level of
 // or committed transaction has overwritten data that the branch has read. After any error the
 // branch must roll back.
 func (b *Branch) Protect(ctx context.Context, conn *pgconn.PgConn) error {
-	err := b.insertRow(ctx, conn)
+	return b.protect(ctx, conn, runTriggersSQL)
+}
+
+// protect runs the statements of prelude first.
+func (b *Branch) protect(ctx context.Context, conn *pgconn.PgConn, prelude string) error {
+	if b.usesMark() {
+		err := b.insertMark(ctx, conn, prelude)
+		if err != nil || !b.isLocal || b.validate(ctx, b.mark) == nil {
+			return err
+		}
+		b.validate = nil
+	}
+	if b.isLocal {
+		prelude += pgbranch.LocalCommitSQL() + "; "
+	}
+	err := b.insertRow(ctx, conn, prelude)
 	if errors.Is(err, errLost) {
 		// Nothing depends on the lost watcher yet, so another one can replace it.
-		err = b.insertRow(ctx, conn)
+		err = b.insertRow(ctx, conn, prelude)
 	}
 	return err
 }
 
-func (b *Branch) insertRow(ctx context.Context, conn *pgconn.PgConn) error {
-	if err := b.Join(ctx); err != nil {
-		return err
-	}
-	sql := runTriggersSQL + fmt.Sprintf(insertSQL, b.watcher.key)
+// write runs statements that write, and returns their only row with two columns.
+func (b *Branch) write(ctx context.Context, conn *pgconn.PgConn, sql string) ([][]byte, error) {
 	if b.isReadOnly {
 		sql, b.isReadOnly = "RELEASE gavel_read_only; "+sql, false
 	}
 	row, err := queryRow(ctx, conn, sql, 2)
-	switch {
-	case pgbranch.SQLState(err) == sqlStateReadOnly:
-		return fmt.Errorf("%w; GlobalIsolation(Serializable) needs client.ReadOnly instead of SET "+
+	if pgbranch.SQLState(err) == sqlStateReadOnly {
+		err = fmt.Errorf("%w; GlobalIsolation(Serializable) needs client.ReadOnly instead of SET "+
 			"TRANSACTION READ ONLY, and allows no writes in triggers that are deferred twice", err)
+	}
+	return row, err
+}
+
+func (b *Branch) insertRow(ctx context.Context, conn *pgconn.PgConn, prelude string) error {
+	if err := b.Join(ctx); err != nil {
+		return err
+	}
+	row, err := b.write(ctx, conn, prelude+fmt.Sprintf(insertSQL, b.watcher.key))
+	switch {
 	case err != nil:
 		return err
 	case string(row[1]) != "serializable":
@@ -133,8 +162,11 @@ func (b *Branch) insertRow(ctx context.Context, conn *pgconn.PgConn) error {
 }
 
 // Confirm returns nil if the watcher of Protect was still open at some moment during the call.
-// Otherwise the error has SQLSTATE 40001.
+// Otherwise the error has SQLSTATE 40001. A branch with a mark needs no confirmation.
 func (b *Branch) Confirm(ctx context.Context) error {
+	if b.usesMark() {
+		return nil
+	}
 	if err := b.watcher.confirm(ctx); err != nil {
 		b.Watchers.discard(b.watcher)
 		return fmt.Errorf("%w: %w", errLost, err)

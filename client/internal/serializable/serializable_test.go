@@ -125,6 +125,20 @@ func TestProtectReplacesLostWatcher(t *testing.T) {
 	f.wantLost(first.Confirm(t.Context()))
 }
 
+func TestProtectReplacesLostWatcherOfSlowBranches(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	for range 2 {
+		slow, _ := f.begin()
+		f.must(slow.Join(t.Context()))
+		f.watchers.expire(slow.watcher)
+	}
+	f.await("count(pg_terminate_backend(pid)) = 0" + sessions)
+	b, conn := f.begin()
+	f.must(b.Protect(t.Context(), conn))
+	f.must(b.Confirm(t.Context()))
+}
+
 func TestProtectRejectsLowerLevel(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
@@ -208,7 +222,8 @@ func TestWatchersUseTwoConnectionsAndLeaveNothing(t *testing.T) {
 	f.await("count(*) = 0" + sessions)
 	f.await("count(*) = 0 FROM gavel.watched")
 	f.await("count(*) = 0 FROM pg_publication_tables")
-	f.await("n_dead_tup = 5 FROM pg_stat_user_tables") // Autovacuum depends on this count.
+	// Autovacuum depends on this count.
+	f.await("n_dead_tup = 5 FROM pg_stat_user_tables WHERE relname = 'watched'")
 }
 
 func TestProtectNeedsNoGrantForSwitchedRole(t *testing.T) {

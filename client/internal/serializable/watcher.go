@@ -60,6 +60,7 @@ type watcher struct {
 	// Watchers.mu guards these fields.
 	branches  int
 	isExpired bool
+	isLost    bool
 	timer     *time.Timer
 }
 

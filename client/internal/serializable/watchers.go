@@ -34,6 +34,9 @@ func (ws *Watchers) join() *watcher {
 	case ws.current.hasEnded():
 		ws.current = ws.newWatcher(ws.current.session)
 	case !ws.current.isExpired:
+	case ws.current.isLost:
+		// The branches of both watchers may run for long, so this needs a third session.
+		ws.current = ws.newWatcher(newSession())
 	case ws.previous == nil:
 		ws.current, ws.previous = ws.newWatcher(newSession()), ws.current
 	case ws.previous.hasEnded():
@@ -66,7 +69,7 @@ func (ws *Watchers) expire(w *watcher) bool {
 func (ws *Watchers) discard(w *watcher) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	w.isExpired = true
+	w.isExpired, w.isLost = true, true
 	ws.current.session.isStale.Store(true)
 	if ws.previous != nil {
 		ws.previous.session.isStale.Store(true)

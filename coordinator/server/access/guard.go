@@ -222,6 +222,10 @@ func (r *Rule) checkRequest(principal string, request any) error {
 		names = q.GetResources()
 	case *gavelv1.StartReadRequest:
 		names, verb = q.GetResources(), "read"
+	case *gavelv1.OpenSnapshotsRequest:
+		names, verb = q.GetResources(), "read"
+	case *gavelv1.ValidateBranchRequest:
+		names = []string{q.GetResource()}
 	case *gavelv1.CheckReadRequest:
 		for _, s := range q.GetSnapshots() {
 			names = append(names, s.GetResource())
@@ -268,5 +272,5 @@ func (r *Rule) allowsAction(principal string, action coordinator.Act) bool {
 // transactions are exempt, because rejecting them would keep database locks held.
 func isRateLimited(name string) bool {
 	return name == "BeginTransaction" || name == "ExecuteTransaction" || name == "StartRead" ||
-		name == "AcquireLock" || isReadOnly(name)
+		name == "OpenSnapshots" || name == "AcquireLock" || isReadOnly(name)
 }

@@ -95,6 +95,9 @@ func Handler(s *server.Server, o Options) http.Handler {
 	mountMethod(mux, o, Path+"AwaitCommits", s.AwaitCommits)
 	mountMethod(mux, o, Path+"StartRead", s.StartRead)
 	mountMethod(mux, o, Path+"CheckRead", s.CheckRead)
+	mountMethod(mux, o, Path+"OpenSnapshots", s.OpenSnapshots)
+	mountMethod(mux, o, Path+"ReleaseSnapshots", s.ReleaseSnapshots)
+	mountMethod(mux, o, Path+"ValidateBranch", s.ValidateBranch)
 	mountMethod(mux, o, Path+"ReportFailures", s.ReportFailures)
 	mountMethod(mux, o, Path+"KeepAlive", calls.reportAbsent(s.KeepAlive))
 	if a := s.Admin(); a != nil {

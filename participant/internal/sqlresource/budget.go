@@ -40,6 +40,8 @@ type share struct {
 	// budget is the user's setting, or zero. The lowest setting at a server applies.
 	budget int
 	server Server
+	// isSide is true for a [SidePool], which gets only what the other pools leave unused.
+	isSide bool
 	// size counts the pool's sessions, including the sessions that are still connecting.
 	size int
 	// refusedAt is when the budget last denied this pool a connection.
@@ -92,7 +94,7 @@ func (s *share) canHaveLocked(size int) bool {
 	c := s.connectionsLocked()
 	total := c.Needed + size - 1
 	for _, o := range budgets.shares[s.server.ID] {
-		if o == s || o.size == 0 {
+		if o == s || o.size == 0 || o.isSide && !s.isSide {
 			continue
 		}
 		total += o.size - 1
@@ -109,7 +111,7 @@ func (s *share) canHaveLocked(size int) bool {
 func (s *share) connectionsLocked() participant.Connections {
 	c := participant.Connections{Server: s.server.ID, Limit: s.server.MaxConns}
 	for _, o := range budgets.shares[s.server.ID] {
-		if o.size > 0 {
+		if o.size > 0 && !o.isSide {
 			c.Needed += participant.IdleConnections
 		}
 		if o.budget > 0 && (c.Budget == 0 || o.budget < c.Budget) {

@@ -18,7 +18,7 @@ func (r *Resource[S]) Act(ctx context.Context, f txn.Fence, act func(S) error) e
 }
 
 func (r *Resource[S]) useAsWorker(ctx context.Context, t *Right[S], act func(S) error) error {
-	return r.useSession(ctx, growAtOnce, func(s S) error {
+	return r.pool.useSession(ctx, growAtOnce, func(s S) error {
 		if err := r.Dialect.Join(ctx, t, s); err != nil {
 			return err
 		}

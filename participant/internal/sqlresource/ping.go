@@ -7,7 +7,7 @@ import "context"
 // open and close a connection outside the pool.
 func (r *Resource[S]) Ping(ctx context.Context, dial func() error) error {
 	if r.isPinging.CompareAndSwap(false, true) {
-		err := r.useSession(ctx, growNever, func(s S) error { return r.Dialect.Ping(ctx, s) })
+		err := r.pool.useSession(ctx, growNever, func(s S) error { return r.Dialect.Ping(ctx, s) })
 		r.isPinging.Store(false)
 		if err == nil || ctx.Err() != nil {
 			return err

@@ -81,6 +81,7 @@ type Resource[S Session] struct {
 	Dialect       Dialect[S]
 	Past          Past
 	pool          *pool[S]
+	sidePools     []*pool[S]
 	resolverLocks resolverLocks[S]
 	conns         int
 	// isPinging is set while a Ping uses the pool.
@@ -109,6 +110,9 @@ func New[S Session](d Dialect[S], l Limits) *Resource[S] {
 func (r *Resource[S]) Expect(identity txn.Identity, position txn.Position) {
 	r.Past.reset(identity, position)
 	r.pool.recycleAll()
+	for _, p := range r.sidePools {
+		p.recycleAll()
+	}
 	r.resolverLocks.releaseAll()
 }
 
@@ -116,6 +120,9 @@ func (r *Resource[S]) Expect(identity txn.Identity, position txn.Position) {
 func (r *Resource[S]) Close() {
 	r.resolverLocks.close()
 	r.pool.close()
+	for _, p := range r.sidePools {
+		p.close()
+	}
 }
 
 // Admit checks a call's fence and batch size. It keeps fences only in memory: the database fences
@@ -224,18 +231,18 @@ func (r *Resource[S]) Holds(log txn.LogID) bool {
 // retried once on a new connection. An idle connection may have been dead since the last restart of
 // the database.
 func (r *Resource[S]) Use(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growAtOnce, r.withReset(ctx, query))
+	return r.pool.useSession(ctx, growAtOnce, r.withReset(ctx, query))
 }
 
 // Poll is [Resource.Use] for periodic queries. It waits briefly for a busy session before it opens
 // another connection.
 func (r *Resource[S]) Poll(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growLate, r.withReset(ctx, query))
+	return r.pool.useSession(ctx, growLate, r.withReset(ctx, query))
 }
 
 // Borrow is like [Resource.Poll], but returns [ErrNoSession] instead of opening a connection.
 func (r *Resource[S]) Borrow(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growNever, r.withReset(ctx, query))
+	return r.pool.useSession(ctx, growNever, r.withReset(ctx, query))
 }
 
 // withReset returns a function that calls Dialect.Reset and then query.
@@ -251,15 +258,15 @@ func (r *Resource[S]) withReset(ctx context.Context, query func(S) error) func(S
 	}
 }
 
-func (r *Resource[S]) useSession(ctx context.Context, g growth, query func(S) error) error {
+func (p *pool[S]) useSession(ctx context.Context, g growth, query func(S) error) error {
 	for isRetry := false; ; isRetry = true {
-		s, err := r.pool.acquire(ctx, g)
+		s, err := p.acquire(ctx, g)
 		if err != nil {
 			return err
 		}
 		err = query(s)
 		lost := s.Lost(err)
-		r.pool.release(s, lost)
+		p.release(s, lost)
 		if err == nil || !lost || isRetry || ctx.Err() != nil {
 			return err
 		}

@@ -37,6 +37,8 @@ type BeginOptions struct {
 	// Fence, if not nil, lists the named locks that protect the branch. The branch fails if a lock
 	// has a newer holder. Call [Raise] first.
 	Fence *Fence
+	// Snapshot, if not nil, is imported. Only [BeginSQL] and [Begin] support it.
+	Snapshot *txn.ExportedSnapshot
 }
 
 // Step is one of the statements that begin a branch.
@@ -127,6 +129,12 @@ func idleStatements(o BeginOptions) []statement {
 // trip.
 func BeginSQL(o BeginOptions) string {
 	sql := beginText(o)
+	if s := o.Snapshot; s != nil {
+		sql += "; " + statement{sql: branchsql.ImportSnapshot,
+			parameters: []string{s.Name}}.inlineSQL()
+		sql += "; " + statement{sql: branchsql.CheckSnapshot,
+			parameters: []string{s.Text}}.inlineSQL()
+	}
 	if o.IdleTimeout > 0 {
 		sql += "; SET LOCAL idle_in_transaction_session_timeout = " + o.idleMillis()
 	}

@@ -66,7 +66,7 @@ func ReadSight(row []string) (s Sight, err error) {
 		return s, fmt.Errorf("%w: a snapshot of %d columns", ErrProtocol, len(row))
 	}
 	s.Text, s.Standby = row[0], row[3] == "true"
-	if s.Snapshot, err = parseSnapshot(s.Text); err != nil {
+	if s.Snapshot, err = ParseSnapshot(s.Text); err != nil {
 		return s, err
 	}
 	if s.Snapshot.Identity, err = parseIdentity(row[1], row[2]); err != nil {
@@ -77,8 +77,8 @@ func ReadSight(row []string) (s Sight, err error) {
 	return s, err
 }
 
-// parseSnapshot reads MIN:MAX:RUNNING,….
-func parseSnapshot(text string) (s txn.Snapshot, err error) {
+// ParseSnapshot reads the text of a pg_snapshot, which is MIN:MAX:RUNNING,….
+func ParseSnapshot(text string) (s txn.Snapshot, err error) {
 	parts := strings.Split(text, ":")
 	if len(parts) != 3 {
 		return s, fmt.Errorf("%w: snapshot %.100q", ErrProtocol, text)
@@ -123,7 +123,7 @@ const committedSinceSQL = `WITH at AS (
 // server. Commits in all databases of the server count, because they share one XID space.
 // Transactions that end with [HousekeepingSQL] do not count.
 func CommittedSince(ctx context.Context, conn *pgconn.PgConn, s Sight) (bool, error) {
-	if _, err := parseSnapshot(s.Text); err != nil {
+	if _, err := ParseSnapshot(s.Text); err != nil {
 		return false, err
 	}
 	return queryBool(ctx, conn, fmt.Sprintf(committedSinceSQL, s.Text, s.Snapshot.Timeline))

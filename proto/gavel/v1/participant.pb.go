@@ -3032,6 +3032,286 @@ func (x *TopicBacklog) GetDeadFor() *durationpb.Duration {
 	return nil
 }
 
+// Request of ValidateMarks.
+type ValidateMarksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the resource.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// At most 256 results of gavel.insert_mark. Without marks, the call checks only the set-up.
+	// A single prepared name is valid if its branch is prepared and holds no predicate lock.
+	Marks         []string `protobuf:"bytes,2,rep,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateMarksRequest) Reset() {
+	*x = ValidateMarksRequest{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateMarksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateMarksRequest) ProtoMessage() {}
+
+func (x *ValidateMarksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateMarksRequest.ProtoReflect.Descriptor instead.
+func (*ValidateMarksRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ValidateMarksRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ValidateMarksRequest) GetMarks() []string {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+// Response of ValidateMarks.
+type ValidateMarksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result for each mark, in order. A branch must not commit if its result is false.
+	Valid         []bool `protobuf:"varint,1,rep,packed,name=valid,proto3" json:"valid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateMarksResponse) Reset() {
+	*x = ValidateMarksResponse{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateMarksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateMarksResponse) ProtoMessage() {}
+
+func (x *ValidateMarksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateMarksResponse.ProtoReflect.Descriptor instead.
+func (*ValidateMarksResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ValidateMarksResponse) GetValid() []bool {
+	if x != nil {
+		return x.Valid
+	}
+	return nil
+}
+
+// Request of ExportSnapshots.
+type ExportSnapshotsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the resource, in the first request.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// The level, in the first request.
+	Level SnapshotLevel `protobuf:"varint,2,opt,name=level,proto3,enum=gavel.v1.SnapshotLevel" json:"level,omitempty"`
+	// Keeps the snapshot, and asks for ExportSnapshotsResponse.changed.
+	CheckChanges  bool `protobuf:"varint,3,opt,name=check_changes,json=checkChanges,proto3" json:"check_changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportSnapshotsRequest) Reset() {
+	*x = ExportSnapshotsRequest{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportSnapshotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportSnapshotsRequest) ProtoMessage() {}
+
+func (x *ExportSnapshotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportSnapshotsRequest.ProtoReflect.Descriptor instead.
+func (*ExportSnapshotsRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ExportSnapshotsRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ExportSnapshotsRequest) GetLevel() SnapshotLevel {
+	if x != nil {
+		return x.Level
+	}
+	return SnapshotLevel_SNAPSHOT_LEVEL_UNSPECIFIED
+}
+
+func (x *ExportSnapshotsRequest) GetCheckChanges() bool {
+	if x != nil {
+		return x.CheckChanges
+	}
+	return false
+}
+
+// Response of ExportSnapshots.
+type ExportSnapshotsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See ExportedSnapshot.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// See Snapshot.
+	Identity *Identity `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`
+	Timeline uint32    `protobuf:"varint,4,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	Min      uint64    `protobuf:"varint,5,opt,name=min,proto3" json:"min,omitempty"`
+	Max      uint64    `protobuf:"varint,6,opt,name=max,proto3" json:"max,omitempty"`
+	Running  []uint64  `protobuf:"varint,7,rep,packed,name=running,proto3" json:"running,omitempty"`
+	// For SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY: the branches that were prepared after the snapshot
+	// had been taken.
+	PreparedNames []string `protobuf:"bytes,8,rep,name=prepared_names,json=preparedNames,proto3" json:"prepared_names,omitempty"`
+	// Whether a transaction may have committed since the snapshot was taken.
+	Changed       bool `protobuf:"varint,9,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportSnapshotsResponse) Reset() {
+	*x = ExportSnapshotsResponse{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportSnapshotsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportSnapshotsResponse) ProtoMessage() {}
+
+func (x *ExportSnapshotsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportSnapshotsResponse.ProtoReflect.Descriptor instead.
+func (*ExportSnapshotsResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ExportSnapshotsResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ExportSnapshotsResponse) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ExportSnapshotsResponse) GetIdentity() *Identity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *ExportSnapshotsResponse) GetTimeline() uint32 {
+	if x != nil {
+		return x.Timeline
+	}
+	return 0
+}
+
+func (x *ExportSnapshotsResponse) GetMin() uint64 {
+	if x != nil {
+		return x.Min
+	}
+	return 0
+}
+
+func (x *ExportSnapshotsResponse) GetMax() uint64 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
+func (x *ExportSnapshotsResponse) GetRunning() []uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
+func (x *ExportSnapshotsResponse) GetPreparedNames() []string {
+	if x != nil {
+		return x.PreparedNames
+	}
+	return nil
+}
+
+func (x *ExportSnapshotsResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
 var File_gavel_v1_participant_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_participant_proto_rawDesc = "" +
@@ -3213,7 +3493,26 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\awaiting\x18\x02 \x01(\rR\awaiting\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\rR\x04dead\x121\n" +
 	"\x06oldest\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06oldest\x124\n" +
-	"\bdead_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\adeadFor*\xbf\x01\n" +
+	"\bdead_for\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\adeadFor\"H\n" +
+	"\x14ValidateMarksRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x14\n" +
+	"\x05marks\x18\x02 \x03(\tR\x05marks\"-\n" +
+	"\x15ValidateMarksResponse\x12\x14\n" +
+	"\x05valid\x18\x01 \x03(\bR\x05valid\"\x88\x01\n" +
+	"\x16ExportSnapshotsRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12-\n" +
+	"\x05level\x18\x02 \x01(\x0e2\x17.gavel.v1.SnapshotLevelR\x05level\x12#\n" +
+	"\rcheck_changes\x18\x03 \x01(\bR\fcheckChanges\"\x8c\x02\n" +
+	"\x17ExportSnapshotsResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12.\n" +
+	"\bidentity\x18\x03 \x01(\v2\x12.gavel.v1.IdentityR\bidentity\x12\x1a\n" +
+	"\btimeline\x18\x04 \x01(\rR\btimeline\x12\x10\n" +
+	"\x03min\x18\x05 \x01(\x04R\x03min\x12\x10\n" +
+	"\x03max\x18\x06 \x01(\x04R\x03max\x12\x18\n" +
+	"\arunning\x18\a \x03(\x04R\arunning\x12%\n" +
+	"\x0eprepared_names\x18\b \x03(\tR\rpreparedNames\x12\x18\n" +
+	"\achanged\x18\t \x01(\bR\achanged*\xbf\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10STANDING_UNKNOWN\x10\x01\x12\x15\n" +
@@ -3228,7 +3527,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x17CHECK_LEVEL_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCHECK_LEVEL_OK\x10\x01\x12\x14\n" +
 	"\x10CHECK_LEVEL_WARN\x10\x02\x12\x14\n" +
-	"\x10CHECK_LEVEL_FAIL\x10\x032\xff\t\n" +
+	"\x10CHECK_LEVEL_FAIL\x10\x032\xb2\v\n" +
 	"\x12ParticipantService\x12=\n" +
 	"\x05Hello\x12\x16.gavel.v1.HelloRequest\x1a\x17.gavel.v1.HelloResponse\"\x03\x90\x02\x02\x12F\n" +
 	"\bDescribe\x12\x19.gavel.v1.DescribeRequest\x1a\x1a.gavel.v1.DescribeResponse\"\x03\x90\x02\x02\x12C\n" +
@@ -3240,7 +3539,9 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x06Forget\x12\x17.gavel.v1.ForgetRequest\x1a\x18.gavel.v1.ForgetResponse\"\x03\x90\x02\x02\x12@\n" +
 	"\x06Decide\x12\x17.gavel.v1.DecideRequest\x1a\x18.gavel.v1.DecideResponse\"\x03\x90\x02\x02\x12U\n" +
 	"\rRemoveMarkers\x12\x1e.gavel.v1.RemoveMarkersRequest\x1a\x1f.gavel.v1.RemoveMarkersResponse\"\x03\x90\x02\x02\x12O\n" +
-	"\vFindMarkers\x12\x1c.gavel.v1.FindMarkersRequest\x1a\x1d.gavel.v1.FindMarkersResponse\"\x03\x90\x02\x01\x12O\n" +
+	"\vFindMarkers\x12\x1c.gavel.v1.FindMarkersRequest\x1a\x1d.gavel.v1.FindMarkersResponse\"\x03\x90\x02\x01\x12U\n" +
+	"\rValidateMarks\x12\x1e.gavel.v1.ValidateMarksRequest\x1a\x1f.gavel.v1.ValidateMarksResponse\"\x03\x90\x02\x02\x12Z\n" +
+	"\x0fExportSnapshots\x12 .gavel.v1.ExportSnapshotsRequest\x1a!.gavel.v1.ExportSnapshotsResponse(\x010\x01\x12O\n" +
 	"\vListWaiting\x12\x1c.gavel.v1.ListWaitingRequest\x1a\x1d.gavel.v1.ListWaitingResponse\"\x03\x90\x02\x01\x12R\n" +
 	"\fListBlockers\x12\x1d.gavel.v1.ListBlockersRequest\x1a\x1e.gavel.v1.ListBlockersResponse\"\x03\x90\x02\x01\x12=\n" +
 	"\x05Prove\x12\x16.gavel.v1.ProveRequest\x1a\x17.gavel.v1.ProveResponse\"\x03\x90\x02\x01\x12R\n" +
@@ -3261,80 +3562,85 @@ func file_gavel_v1_participant_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_participant_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gavel_v1_participant_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_gavel_v1_participant_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_gavel_v1_participant_proto_goTypes = []any{
-	(Standing)(0),                 // 0: gavel.v1.Standing
-	(CheckLevel)(0),               // 1: gavel.v1.CheckLevel
-	(*Fence)(nil),                 // 2: gavel.v1.Fence
-	(*BranchRef)(nil),             // 3: gavel.v1.BranchRef
-	(*Finding)(nil),               // 4: gavel.v1.Finding
-	(*MarkerVote)(nil),            // 5: gavel.v1.MarkerVote
-	(*PreparedVote)(nil),          // 6: gavel.v1.PreparedVote
-	(*Check)(nil),                 // 7: gavel.v1.Check
-	(*HelloRequest)(nil),          // 8: gavel.v1.HelloRequest
-	(*HelloResponse)(nil),         // 9: gavel.v1.HelloResponse
-	(*DescribeRequest)(nil),       // 10: gavel.v1.DescribeRequest
-	(*DescribeResponse)(nil),      // 11: gavel.v1.DescribeResponse
-	(*PrepareRequest)(nil),        // 12: gavel.v1.PrepareRequest
-	(*PrepareResponse)(nil),       // 13: gavel.v1.PrepareResponse
-	(*CommitRequest)(nil),         // 14: gavel.v1.CommitRequest
-	(*CommitResponse)(nil),        // 15: gavel.v1.CommitResponse
-	(*RollbackRequest)(nil),       // 16: gavel.v1.RollbackRequest
-	(*RollbackResponse)(nil),      // 17: gavel.v1.RollbackResponse
-	(*InquireRequest)(nil),        // 18: gavel.v1.InquireRequest
-	(*InquireResponse)(nil),       // 19: gavel.v1.InquireResponse
-	(*ListInDoubtRequest)(nil),    // 20: gavel.v1.ListInDoubtRequest
-	(*ListingHeader)(nil),         // 21: gavel.v1.ListingHeader
-	(*WorkingCoordinator)(nil),    // 22: gavel.v1.WorkingCoordinator
-	(*ListedBranch)(nil),          // 23: gavel.v1.ListedBranch
-	(*ListInDoubtResponse)(nil),   // 24: gavel.v1.ListInDoubtResponse
-	(*ForgetRequest)(nil),         // 25: gavel.v1.ForgetRequest
-	(*ForgetResponse)(nil),        // 26: gavel.v1.ForgetResponse
-	(*DecideRequest)(nil),         // 27: gavel.v1.DecideRequest
-	(*DecideResponse)(nil),        // 28: gavel.v1.DecideResponse
-	(*RemoveMarkersRequest)(nil),  // 29: gavel.v1.RemoveMarkersRequest
-	(*RemoveMarkersResponse)(nil), // 30: gavel.v1.RemoveMarkersResponse
-	(*FindMarkersRequest)(nil),    // 31: gavel.v1.FindMarkersRequest
-	(*FindMarkersResponse)(nil),   // 32: gavel.v1.FindMarkersResponse
-	(*ListWaitingRequest)(nil),    // 33: gavel.v1.ListWaitingRequest
-	(*ListWaitingResponse)(nil),   // 34: gavel.v1.ListWaitingResponse
-	(*ListBlockersRequest)(nil),   // 35: gavel.v1.ListBlockersRequest
-	(*ListBlockersResponse)(nil),  // 36: gavel.v1.ListBlockersResponse
-	(*ProveRequest)(nil),          // 37: gavel.v1.ProveRequest
-	(*ProveResponse)(nil),         // 38: gavel.v1.ProveResponse
-	(*Proof)(nil),                 // 39: gavel.v1.Proof
-	(*ConfirmEpochRequest)(nil),   // 40: gavel.v1.ConfirmEpochRequest
-	(*ConfirmEpochResponse)(nil),  // 41: gavel.v1.ConfirmEpochResponse
-	(*ListLogsRequest)(nil),       // 42: gavel.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),      // 43: gavel.v1.ListLogsResponse
-	(*OtherLog)(nil),              // 44: gavel.v1.OtherLog
-	(*ListBacklogRequest)(nil),    // 45: gavel.v1.ListBacklogRequest
-	(*ListBacklogResponse)(nil),   // 46: gavel.v1.ListBacklogResponse
-	(*TopicBacklog)(nil),          // 47: gavel.v1.TopicBacklog
-	(*Evidence)(nil),              // 48: gavel.v1.Evidence
-	(Vote)(0),                     // 49: gavel.v1.Vote
-	(*Identity)(nil),              // 50: gavel.v1.Identity
-	(*Position)(nil),              // 51: gavel.v1.Position
-	(*Owner)(nil),                 // 52: gavel.v1.Owner
-	(*durationpb.Duration)(nil),   // 53: google.protobuf.Duration
-	(*Waiting)(nil),               // 54: gavel.v1.Waiting
-	(*LockWait)(nil),              // 55: gavel.v1.LockWait
+	(Standing)(0),                   // 0: gavel.v1.Standing
+	(CheckLevel)(0),                 // 1: gavel.v1.CheckLevel
+	(*Fence)(nil),                   // 2: gavel.v1.Fence
+	(*BranchRef)(nil),               // 3: gavel.v1.BranchRef
+	(*Finding)(nil),                 // 4: gavel.v1.Finding
+	(*MarkerVote)(nil),              // 5: gavel.v1.MarkerVote
+	(*PreparedVote)(nil),            // 6: gavel.v1.PreparedVote
+	(*Check)(nil),                   // 7: gavel.v1.Check
+	(*HelloRequest)(nil),            // 8: gavel.v1.HelloRequest
+	(*HelloResponse)(nil),           // 9: gavel.v1.HelloResponse
+	(*DescribeRequest)(nil),         // 10: gavel.v1.DescribeRequest
+	(*DescribeResponse)(nil),        // 11: gavel.v1.DescribeResponse
+	(*PrepareRequest)(nil),          // 12: gavel.v1.PrepareRequest
+	(*PrepareResponse)(nil),         // 13: gavel.v1.PrepareResponse
+	(*CommitRequest)(nil),           // 14: gavel.v1.CommitRequest
+	(*CommitResponse)(nil),          // 15: gavel.v1.CommitResponse
+	(*RollbackRequest)(nil),         // 16: gavel.v1.RollbackRequest
+	(*RollbackResponse)(nil),        // 17: gavel.v1.RollbackResponse
+	(*InquireRequest)(nil),          // 18: gavel.v1.InquireRequest
+	(*InquireResponse)(nil),         // 19: gavel.v1.InquireResponse
+	(*ListInDoubtRequest)(nil),      // 20: gavel.v1.ListInDoubtRequest
+	(*ListingHeader)(nil),           // 21: gavel.v1.ListingHeader
+	(*WorkingCoordinator)(nil),      // 22: gavel.v1.WorkingCoordinator
+	(*ListedBranch)(nil),            // 23: gavel.v1.ListedBranch
+	(*ListInDoubtResponse)(nil),     // 24: gavel.v1.ListInDoubtResponse
+	(*ForgetRequest)(nil),           // 25: gavel.v1.ForgetRequest
+	(*ForgetResponse)(nil),          // 26: gavel.v1.ForgetResponse
+	(*DecideRequest)(nil),           // 27: gavel.v1.DecideRequest
+	(*DecideResponse)(nil),          // 28: gavel.v1.DecideResponse
+	(*RemoveMarkersRequest)(nil),    // 29: gavel.v1.RemoveMarkersRequest
+	(*RemoveMarkersResponse)(nil),   // 30: gavel.v1.RemoveMarkersResponse
+	(*FindMarkersRequest)(nil),      // 31: gavel.v1.FindMarkersRequest
+	(*FindMarkersResponse)(nil),     // 32: gavel.v1.FindMarkersResponse
+	(*ListWaitingRequest)(nil),      // 33: gavel.v1.ListWaitingRequest
+	(*ListWaitingResponse)(nil),     // 34: gavel.v1.ListWaitingResponse
+	(*ListBlockersRequest)(nil),     // 35: gavel.v1.ListBlockersRequest
+	(*ListBlockersResponse)(nil),    // 36: gavel.v1.ListBlockersResponse
+	(*ProveRequest)(nil),            // 37: gavel.v1.ProveRequest
+	(*ProveResponse)(nil),           // 38: gavel.v1.ProveResponse
+	(*Proof)(nil),                   // 39: gavel.v1.Proof
+	(*ConfirmEpochRequest)(nil),     // 40: gavel.v1.ConfirmEpochRequest
+	(*ConfirmEpochResponse)(nil),    // 41: gavel.v1.ConfirmEpochResponse
+	(*ListLogsRequest)(nil),         // 42: gavel.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 43: gavel.v1.ListLogsResponse
+	(*OtherLog)(nil),                // 44: gavel.v1.OtherLog
+	(*ListBacklogRequest)(nil),      // 45: gavel.v1.ListBacklogRequest
+	(*ListBacklogResponse)(nil),     // 46: gavel.v1.ListBacklogResponse
+	(*TopicBacklog)(nil),            // 47: gavel.v1.TopicBacklog
+	(*ValidateMarksRequest)(nil),    // 48: gavel.v1.ValidateMarksRequest
+	(*ValidateMarksResponse)(nil),   // 49: gavel.v1.ValidateMarksResponse
+	(*ExportSnapshotsRequest)(nil),  // 50: gavel.v1.ExportSnapshotsRequest
+	(*ExportSnapshotsResponse)(nil), // 51: gavel.v1.ExportSnapshotsResponse
+	(*Evidence)(nil),                // 52: gavel.v1.Evidence
+	(Vote)(0),                       // 53: gavel.v1.Vote
+	(*Identity)(nil),                // 54: gavel.v1.Identity
+	(*Position)(nil),                // 55: gavel.v1.Position
+	(*Owner)(nil),                   // 56: gavel.v1.Owner
+	(*durationpb.Duration)(nil),     // 57: google.protobuf.Duration
+	(*Waiting)(nil),                 // 58: gavel.v1.Waiting
+	(*LockWait)(nil),                // 59: gavel.v1.LockWait
+	(SnapshotLevel)(0),              // 60: gavel.v1.SnapshotLevel
 }
 var file_gavel_v1_participant_proto_depIdxs = []int32{
-	48, // 0: gavel.v1.BranchRef.evidence:type_name -> gavel.v1.Evidence
+	52, // 0: gavel.v1.BranchRef.evidence:type_name -> gavel.v1.Evidence
 	0,  // 1: gavel.v1.Finding.standing:type_name -> gavel.v1.Standing
-	48, // 2: gavel.v1.Finding.evidence:type_name -> gavel.v1.Evidence
+	52, // 2: gavel.v1.Finding.evidence:type_name -> gavel.v1.Evidence
 	5,  // 3: gavel.v1.Finding.votes:type_name -> gavel.v1.MarkerVote
-	49, // 4: gavel.v1.MarkerVote.vote:type_name -> gavel.v1.Vote
-	48, // 5: gavel.v1.MarkerVote.evidence:type_name -> gavel.v1.Evidence
-	49, // 6: gavel.v1.PreparedVote.vote:type_name -> gavel.v1.Vote
-	48, // 7: gavel.v1.PreparedVote.evidence:type_name -> gavel.v1.Evidence
+	53, // 4: gavel.v1.MarkerVote.vote:type_name -> gavel.v1.Vote
+	52, // 5: gavel.v1.MarkerVote.evidence:type_name -> gavel.v1.Evidence
+	53, // 6: gavel.v1.PreparedVote.vote:type_name -> gavel.v1.Vote
+	52, // 7: gavel.v1.PreparedVote.evidence:type_name -> gavel.v1.Evidence
 	1,  // 8: gavel.v1.Check.level:type_name -> gavel.v1.CheckLevel
 	2,  // 9: gavel.v1.HelloRequest.fence:type_name -> gavel.v1.Fence
-	50, // 10: gavel.v1.DescribeResponse.identity:type_name -> gavel.v1.Identity
-	51, // 11: gavel.v1.DescribeResponse.position:type_name -> gavel.v1.Position
+	54, // 10: gavel.v1.DescribeResponse.identity:type_name -> gavel.v1.Identity
+	55, // 11: gavel.v1.DescribeResponse.position:type_name -> gavel.v1.Position
 	7,  // 12: gavel.v1.DescribeResponse.checks:type_name -> gavel.v1.Check
-	52, // 13: gavel.v1.DescribeResponse.owner:type_name -> gavel.v1.Owner
+	56, // 13: gavel.v1.DescribeResponse.owner:type_name -> gavel.v1.Owner
 	2,  // 14: gavel.v1.PrepareRequest.fence:type_name -> gavel.v1.Fence
 	3,  // 15: gavel.v1.PrepareRequest.branches:type_name -> gavel.v1.BranchRef
 	6,  // 16: gavel.v1.PrepareResponse.votes:type_name -> gavel.v1.PreparedVote
@@ -3348,13 +3654,13 @@ var file_gavel_v1_participant_proto_depIdxs = []int32{
 	3,  // 24: gavel.v1.InquireRequest.branches:type_name -> gavel.v1.BranchRef
 	4,  // 25: gavel.v1.InquireResponse.findings:type_name -> gavel.v1.Finding
 	2,  // 26: gavel.v1.ListInDoubtRequest.fence:type_name -> gavel.v1.Fence
-	50, // 27: gavel.v1.ListingHeader.identity:type_name -> gavel.v1.Identity
-	51, // 28: gavel.v1.ListingHeader.position:type_name -> gavel.v1.Position
+	54, // 27: gavel.v1.ListingHeader.identity:type_name -> gavel.v1.Identity
+	55, // 28: gavel.v1.ListingHeader.position:type_name -> gavel.v1.Position
 	22, // 29: gavel.v1.ListingHeader.coordinators:type_name -> gavel.v1.WorkingCoordinator
-	51, // 30: gavel.v1.ListingHeader.forks:type_name -> gavel.v1.Position
-	53, // 31: gavel.v1.WorkingCoordinator.idle:type_name -> google.protobuf.Duration
-	53, // 32: gavel.v1.ListedBranch.age:type_name -> google.protobuf.Duration
-	48, // 33: gavel.v1.ListedBranch.evidence:type_name -> gavel.v1.Evidence
+	55, // 30: gavel.v1.ListingHeader.forks:type_name -> gavel.v1.Position
+	57, // 31: gavel.v1.WorkingCoordinator.idle:type_name -> google.protobuf.Duration
+	57, // 32: gavel.v1.ListedBranch.age:type_name -> google.protobuf.Duration
+	52, // 33: gavel.v1.ListedBranch.evidence:type_name -> gavel.v1.Evidence
 	21, // 34: gavel.v1.ListInDoubtResponse.header:type_name -> gavel.v1.ListingHeader
 	23, // 35: gavel.v1.ListInDoubtResponse.branches:type_name -> gavel.v1.ListedBranch
 	2,  // 36: gavel.v1.ForgetRequest.fence:type_name -> gavel.v1.Fence
@@ -3364,55 +3670,61 @@ var file_gavel_v1_participant_proto_depIdxs = []int32{
 	4,  // 40: gavel.v1.DecideResponse.findings:type_name -> gavel.v1.Finding
 	2,  // 41: gavel.v1.RemoveMarkersRequest.fence:type_name -> gavel.v1.Fence
 	2,  // 42: gavel.v1.FindMarkersRequest.fence:type_name -> gavel.v1.Fence
-	54, // 43: gavel.v1.ListWaitingResponse.waiting:type_name -> gavel.v1.Waiting
-	55, // 44: gavel.v1.ListBlockersRequest.waits:type_name -> gavel.v1.LockWait
-	55, // 45: gavel.v1.ListBlockersResponse.waits:type_name -> gavel.v1.LockWait
+	58, // 43: gavel.v1.ListWaitingResponse.waiting:type_name -> gavel.v1.Waiting
+	59, // 44: gavel.v1.ListBlockersRequest.waits:type_name -> gavel.v1.LockWait
+	59, // 45: gavel.v1.ListBlockersResponse.waits:type_name -> gavel.v1.LockWait
 	39, // 46: gavel.v1.ProveResponse.proofs:type_name -> gavel.v1.Proof
 	2,  // 47: gavel.v1.ConfirmEpochRequest.fence:type_name -> gavel.v1.Fence
 	2,  // 48: gavel.v1.ListLogsRequest.fence:type_name -> gavel.v1.Fence
 	44, // 49: gavel.v1.ListLogsResponse.others:type_name -> gavel.v1.OtherLog
 	47, // 50: gavel.v1.ListBacklogResponse.topics:type_name -> gavel.v1.TopicBacklog
-	53, // 51: gavel.v1.TopicBacklog.oldest:type_name -> google.protobuf.Duration
-	53, // 52: gavel.v1.TopicBacklog.dead_for:type_name -> google.protobuf.Duration
-	8,  // 53: gavel.v1.ParticipantService.Hello:input_type -> gavel.v1.HelloRequest
-	10, // 54: gavel.v1.ParticipantService.Describe:input_type -> gavel.v1.DescribeRequest
-	12, // 55: gavel.v1.ParticipantService.Prepare:input_type -> gavel.v1.PrepareRequest
-	14, // 56: gavel.v1.ParticipantService.Commit:input_type -> gavel.v1.CommitRequest
-	16, // 57: gavel.v1.ParticipantService.Rollback:input_type -> gavel.v1.RollbackRequest
-	18, // 58: gavel.v1.ParticipantService.Inquire:input_type -> gavel.v1.InquireRequest
-	20, // 59: gavel.v1.ParticipantService.ListInDoubt:input_type -> gavel.v1.ListInDoubtRequest
-	25, // 60: gavel.v1.ParticipantService.Forget:input_type -> gavel.v1.ForgetRequest
-	27, // 61: gavel.v1.ParticipantService.Decide:input_type -> gavel.v1.DecideRequest
-	29, // 62: gavel.v1.ParticipantService.RemoveMarkers:input_type -> gavel.v1.RemoveMarkersRequest
-	31, // 63: gavel.v1.ParticipantService.FindMarkers:input_type -> gavel.v1.FindMarkersRequest
-	33, // 64: gavel.v1.ParticipantService.ListWaiting:input_type -> gavel.v1.ListWaitingRequest
-	35, // 65: gavel.v1.ParticipantService.ListBlockers:input_type -> gavel.v1.ListBlockersRequest
-	37, // 66: gavel.v1.ParticipantService.Prove:input_type -> gavel.v1.ProveRequest
-	40, // 67: gavel.v1.ParticipantService.ConfirmEpoch:input_type -> gavel.v1.ConfirmEpochRequest
-	42, // 68: gavel.v1.ParticipantService.ListLogs:input_type -> gavel.v1.ListLogsRequest
-	45, // 69: gavel.v1.ParticipantService.ListBacklog:input_type -> gavel.v1.ListBacklogRequest
-	9,  // 70: gavel.v1.ParticipantService.Hello:output_type -> gavel.v1.HelloResponse
-	11, // 71: gavel.v1.ParticipantService.Describe:output_type -> gavel.v1.DescribeResponse
-	13, // 72: gavel.v1.ParticipantService.Prepare:output_type -> gavel.v1.PrepareResponse
-	15, // 73: gavel.v1.ParticipantService.Commit:output_type -> gavel.v1.CommitResponse
-	17, // 74: gavel.v1.ParticipantService.Rollback:output_type -> gavel.v1.RollbackResponse
-	19, // 75: gavel.v1.ParticipantService.Inquire:output_type -> gavel.v1.InquireResponse
-	24, // 76: gavel.v1.ParticipantService.ListInDoubt:output_type -> gavel.v1.ListInDoubtResponse
-	26, // 77: gavel.v1.ParticipantService.Forget:output_type -> gavel.v1.ForgetResponse
-	28, // 78: gavel.v1.ParticipantService.Decide:output_type -> gavel.v1.DecideResponse
-	30, // 79: gavel.v1.ParticipantService.RemoveMarkers:output_type -> gavel.v1.RemoveMarkersResponse
-	32, // 80: gavel.v1.ParticipantService.FindMarkers:output_type -> gavel.v1.FindMarkersResponse
-	34, // 81: gavel.v1.ParticipantService.ListWaiting:output_type -> gavel.v1.ListWaitingResponse
-	36, // 82: gavel.v1.ParticipantService.ListBlockers:output_type -> gavel.v1.ListBlockersResponse
-	38, // 83: gavel.v1.ParticipantService.Prove:output_type -> gavel.v1.ProveResponse
-	41, // 84: gavel.v1.ParticipantService.ConfirmEpoch:output_type -> gavel.v1.ConfirmEpochResponse
-	43, // 85: gavel.v1.ParticipantService.ListLogs:output_type -> gavel.v1.ListLogsResponse
-	46, // 86: gavel.v1.ParticipantService.ListBacklog:output_type -> gavel.v1.ListBacklogResponse
-	70, // [70:87] is the sub-list for method output_type
-	53, // [53:70] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	57, // 51: gavel.v1.TopicBacklog.oldest:type_name -> google.protobuf.Duration
+	57, // 52: gavel.v1.TopicBacklog.dead_for:type_name -> google.protobuf.Duration
+	60, // 53: gavel.v1.ExportSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
+	54, // 54: gavel.v1.ExportSnapshotsResponse.identity:type_name -> gavel.v1.Identity
+	8,  // 55: gavel.v1.ParticipantService.Hello:input_type -> gavel.v1.HelloRequest
+	10, // 56: gavel.v1.ParticipantService.Describe:input_type -> gavel.v1.DescribeRequest
+	12, // 57: gavel.v1.ParticipantService.Prepare:input_type -> gavel.v1.PrepareRequest
+	14, // 58: gavel.v1.ParticipantService.Commit:input_type -> gavel.v1.CommitRequest
+	16, // 59: gavel.v1.ParticipantService.Rollback:input_type -> gavel.v1.RollbackRequest
+	18, // 60: gavel.v1.ParticipantService.Inquire:input_type -> gavel.v1.InquireRequest
+	20, // 61: gavel.v1.ParticipantService.ListInDoubt:input_type -> gavel.v1.ListInDoubtRequest
+	25, // 62: gavel.v1.ParticipantService.Forget:input_type -> gavel.v1.ForgetRequest
+	27, // 63: gavel.v1.ParticipantService.Decide:input_type -> gavel.v1.DecideRequest
+	29, // 64: gavel.v1.ParticipantService.RemoveMarkers:input_type -> gavel.v1.RemoveMarkersRequest
+	31, // 65: gavel.v1.ParticipantService.FindMarkers:input_type -> gavel.v1.FindMarkersRequest
+	48, // 66: gavel.v1.ParticipantService.ValidateMarks:input_type -> gavel.v1.ValidateMarksRequest
+	50, // 67: gavel.v1.ParticipantService.ExportSnapshots:input_type -> gavel.v1.ExportSnapshotsRequest
+	33, // 68: gavel.v1.ParticipantService.ListWaiting:input_type -> gavel.v1.ListWaitingRequest
+	35, // 69: gavel.v1.ParticipantService.ListBlockers:input_type -> gavel.v1.ListBlockersRequest
+	37, // 70: gavel.v1.ParticipantService.Prove:input_type -> gavel.v1.ProveRequest
+	40, // 71: gavel.v1.ParticipantService.ConfirmEpoch:input_type -> gavel.v1.ConfirmEpochRequest
+	42, // 72: gavel.v1.ParticipantService.ListLogs:input_type -> gavel.v1.ListLogsRequest
+	45, // 73: gavel.v1.ParticipantService.ListBacklog:input_type -> gavel.v1.ListBacklogRequest
+	9,  // 74: gavel.v1.ParticipantService.Hello:output_type -> gavel.v1.HelloResponse
+	11, // 75: gavel.v1.ParticipantService.Describe:output_type -> gavel.v1.DescribeResponse
+	13, // 76: gavel.v1.ParticipantService.Prepare:output_type -> gavel.v1.PrepareResponse
+	15, // 77: gavel.v1.ParticipantService.Commit:output_type -> gavel.v1.CommitResponse
+	17, // 78: gavel.v1.ParticipantService.Rollback:output_type -> gavel.v1.RollbackResponse
+	19, // 79: gavel.v1.ParticipantService.Inquire:output_type -> gavel.v1.InquireResponse
+	24, // 80: gavel.v1.ParticipantService.ListInDoubt:output_type -> gavel.v1.ListInDoubtResponse
+	26, // 81: gavel.v1.ParticipantService.Forget:output_type -> gavel.v1.ForgetResponse
+	28, // 82: gavel.v1.ParticipantService.Decide:output_type -> gavel.v1.DecideResponse
+	30, // 83: gavel.v1.ParticipantService.RemoveMarkers:output_type -> gavel.v1.RemoveMarkersResponse
+	32, // 84: gavel.v1.ParticipantService.FindMarkers:output_type -> gavel.v1.FindMarkersResponse
+	49, // 85: gavel.v1.ParticipantService.ValidateMarks:output_type -> gavel.v1.ValidateMarksResponse
+	51, // 86: gavel.v1.ParticipantService.ExportSnapshots:output_type -> gavel.v1.ExportSnapshotsResponse
+	34, // 87: gavel.v1.ParticipantService.ListWaiting:output_type -> gavel.v1.ListWaitingResponse
+	36, // 88: gavel.v1.ParticipantService.ListBlockers:output_type -> gavel.v1.ListBlockersResponse
+	38, // 89: gavel.v1.ParticipantService.Prove:output_type -> gavel.v1.ProveResponse
+	41, // 90: gavel.v1.ParticipantService.ConfirmEpoch:output_type -> gavel.v1.ConfirmEpochResponse
+	43, // 91: gavel.v1.ParticipantService.ListLogs:output_type -> gavel.v1.ListLogsResponse
+	46, // 92: gavel.v1.ParticipantService.ListBacklog:output_type -> gavel.v1.ListBacklogResponse
+	74, // [74:93] is the sub-list for method output_type
+	55, // [55:74] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_participant_proto_init() }
@@ -3427,7 +3739,7 @@ func file_gavel_v1_participant_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_participant_proto_rawDesc), len(file_gavel_v1_participant_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   46,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,23 +19,25 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ParticipantService_Hello_FullMethodName         = "/gavel.v1.ParticipantService/Hello"
-	ParticipantService_Describe_FullMethodName      = "/gavel.v1.ParticipantService/Describe"
-	ParticipantService_Prepare_FullMethodName       = "/gavel.v1.ParticipantService/Prepare"
-	ParticipantService_Commit_FullMethodName        = "/gavel.v1.ParticipantService/Commit"
-	ParticipantService_Rollback_FullMethodName      = "/gavel.v1.ParticipantService/Rollback"
-	ParticipantService_Inquire_FullMethodName       = "/gavel.v1.ParticipantService/Inquire"
-	ParticipantService_ListInDoubt_FullMethodName   = "/gavel.v1.ParticipantService/ListInDoubt"
-	ParticipantService_Forget_FullMethodName        = "/gavel.v1.ParticipantService/Forget"
-	ParticipantService_Decide_FullMethodName        = "/gavel.v1.ParticipantService/Decide"
-	ParticipantService_RemoveMarkers_FullMethodName = "/gavel.v1.ParticipantService/RemoveMarkers"
-	ParticipantService_FindMarkers_FullMethodName   = "/gavel.v1.ParticipantService/FindMarkers"
-	ParticipantService_ListWaiting_FullMethodName   = "/gavel.v1.ParticipantService/ListWaiting"
-	ParticipantService_ListBlockers_FullMethodName  = "/gavel.v1.ParticipantService/ListBlockers"
-	ParticipantService_Prove_FullMethodName         = "/gavel.v1.ParticipantService/Prove"
-	ParticipantService_ConfirmEpoch_FullMethodName  = "/gavel.v1.ParticipantService/ConfirmEpoch"
-	ParticipantService_ListLogs_FullMethodName      = "/gavel.v1.ParticipantService/ListLogs"
-	ParticipantService_ListBacklog_FullMethodName   = "/gavel.v1.ParticipantService/ListBacklog"
+	ParticipantService_Hello_FullMethodName           = "/gavel.v1.ParticipantService/Hello"
+	ParticipantService_Describe_FullMethodName        = "/gavel.v1.ParticipantService/Describe"
+	ParticipantService_Prepare_FullMethodName         = "/gavel.v1.ParticipantService/Prepare"
+	ParticipantService_Commit_FullMethodName          = "/gavel.v1.ParticipantService/Commit"
+	ParticipantService_Rollback_FullMethodName        = "/gavel.v1.ParticipantService/Rollback"
+	ParticipantService_Inquire_FullMethodName         = "/gavel.v1.ParticipantService/Inquire"
+	ParticipantService_ListInDoubt_FullMethodName     = "/gavel.v1.ParticipantService/ListInDoubt"
+	ParticipantService_Forget_FullMethodName          = "/gavel.v1.ParticipantService/Forget"
+	ParticipantService_Decide_FullMethodName          = "/gavel.v1.ParticipantService/Decide"
+	ParticipantService_RemoveMarkers_FullMethodName   = "/gavel.v1.ParticipantService/RemoveMarkers"
+	ParticipantService_FindMarkers_FullMethodName     = "/gavel.v1.ParticipantService/FindMarkers"
+	ParticipantService_ValidateMarks_FullMethodName   = "/gavel.v1.ParticipantService/ValidateMarks"
+	ParticipantService_ExportSnapshots_FullMethodName = "/gavel.v1.ParticipantService/ExportSnapshots"
+	ParticipantService_ListWaiting_FullMethodName     = "/gavel.v1.ParticipantService/ListWaiting"
+	ParticipantService_ListBlockers_FullMethodName    = "/gavel.v1.ParticipantService/ListBlockers"
+	ParticipantService_Prove_FullMethodName           = "/gavel.v1.ParticipantService/Prove"
+	ParticipantService_ConfirmEpoch_FullMethodName    = "/gavel.v1.ParticipantService/ConfirmEpoch"
+	ParticipantService_ListLogs_FullMethodName        = "/gavel.v1.ParticipantService/ListLogs"
+	ParticipantService_ListBacklog_FullMethodName     = "/gavel.v1.ParticipantService/ListBacklog"
 )
 
 // ParticipantServiceClient is the client API for ParticipantService service.
@@ -94,6 +96,13 @@ type ParticipantServiceClient interface {
 	// It changes nothing, and waits for no transaction. A participant that cannot tell answers
 	// UNIMPLEMENTED.
 	FindMarkers(ctx context.Context, in *FindMarkersRequest, opts ...grpc.CallOption) (*FindMarkersResponse, error)
+	// ValidateMarks checks serializable branches for conflicts. Optional: the answer is UNIMPLEMENTED
+	// unless the resource is a PostgreSQL database that is set up for marks.
+	ValidateMarks(ctx context.Context, in *ValidateMarksRequest, opts ...grpc.CallOption) (*ValidateMarksResponse, error)
+	// ExportSnapshots keeps one snapshot importable until the stream ends. Each request has one
+	// response. The first request waits for a database connection, and its response is empty. Each
+	// later request replaces the snapshot, or checks for changes. Optional, like ValidateMarks.
+	ExportSnapshots(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExportSnapshotsRequest, ExportSnapshotsResponse], error)
 	// ListWaiting returns the sessions that wait for prepared branches. It is for operators, and
 	// changes nothing. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
 	ListWaiting(ctx context.Context, in *ListWaitingRequest, opts ...grpc.CallOption) (*ListWaitingResponse, error)
@@ -244,6 +253,29 @@ func (c *participantServiceClient) FindMarkers(ctx context.Context, in *FindMark
 	return out, nil
 }
 
+func (c *participantServiceClient) ValidateMarks(ctx context.Context, in *ValidateMarksRequest, opts ...grpc.CallOption) (*ValidateMarksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ValidateMarksResponse)
+	err := c.cc.Invoke(ctx, ParticipantService_ValidateMarks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *participantServiceClient) ExportSnapshots(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExportSnapshotsRequest, ExportSnapshotsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &ParticipantService_ServiceDesc.Streams[1], ParticipantService_ExportSnapshots_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExportSnapshotsRequest, ExportSnapshotsResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ParticipantService_ExportSnapshotsClient = grpc.BidiStreamingClient[ExportSnapshotsRequest, ExportSnapshotsResponse]
+
 func (c *participantServiceClient) ListWaiting(ctx context.Context, in *ListWaitingRequest, opts ...grpc.CallOption) (*ListWaitingResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListWaitingResponse)
@@ -360,6 +392,13 @@ type ParticipantServiceServer interface {
 	// It changes nothing, and waits for no transaction. A participant that cannot tell answers
 	// UNIMPLEMENTED.
 	FindMarkers(context.Context, *FindMarkersRequest) (*FindMarkersResponse, error)
+	// ValidateMarks checks serializable branches for conflicts. Optional: the answer is UNIMPLEMENTED
+	// unless the resource is a PostgreSQL database that is set up for marks.
+	ValidateMarks(context.Context, *ValidateMarksRequest) (*ValidateMarksResponse, error)
+	// ExportSnapshots keeps one snapshot importable until the stream ends. Each request has one
+	// response. The first request waits for a database connection, and its response is empty. Each
+	// later request replaces the snapshot, or checks for changes. Optional, like ValidateMarks.
+	ExportSnapshots(grpc.BidiStreamingServer[ExportSnapshotsRequest, ExportSnapshotsResponse]) error
 	// ListWaiting returns the sessions that wait for prepared branches. It is for operators, and
 	// changes nothing. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
 	ListWaiting(context.Context, *ListWaitingRequest) (*ListWaitingResponse, error)
@@ -423,6 +462,12 @@ func (UnimplementedParticipantServiceServer) RemoveMarkers(context.Context, *Rem
 }
 func (UnimplementedParticipantServiceServer) FindMarkers(context.Context, *FindMarkersRequest) (*FindMarkersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FindMarkers not implemented")
+}
+func (UnimplementedParticipantServiceServer) ValidateMarks(context.Context, *ValidateMarksRequest) (*ValidateMarksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ValidateMarks not implemented")
+}
+func (UnimplementedParticipantServiceServer) ExportSnapshots(grpc.BidiStreamingServer[ExportSnapshotsRequest, ExportSnapshotsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ExportSnapshots not implemented")
 }
 func (UnimplementedParticipantServiceServer) ListWaiting(context.Context, *ListWaitingRequest) (*ListWaitingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListWaiting not implemented")
@@ -654,6 +699,31 @@ func _ParticipantService_FindMarkers_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ParticipantService_ValidateMarks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ValidateMarksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ParticipantServiceServer).ValidateMarks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ParticipantService_ValidateMarks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ParticipantServiceServer).ValidateMarks(ctx, req.(*ValidateMarksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ParticipantService_ExportSnapshots_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ParticipantServiceServer).ExportSnapshots(&grpc.GenericServerStream[ExportSnapshotsRequest, ExportSnapshotsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type ParticipantService_ExportSnapshotsServer = grpc.BidiStreamingServer[ExportSnapshotsRequest, ExportSnapshotsResponse]
+
 func _ParticipantService_ListWaiting_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListWaitingRequest)
 	if err := dec(in); err != nil {
@@ -810,6 +880,10 @@ var ParticipantService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _ParticipantService_FindMarkers_Handler,
 		},
 		{
+			MethodName: "ValidateMarks",
+			Handler:    _ParticipantService_ValidateMarks_Handler,
+		},
+		{
 			MethodName: "ListWaiting",
 			Handler:    _ParticipantService_ListWaiting_Handler,
 		},
@@ -839,6 +913,12 @@ var ParticipantService_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ListInDoubt",
 			Handler:       _ParticipantService_ListInDoubt_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "ExportSnapshots",
+			Handler:       _ParticipantService_ExportSnapshots_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "gavel/v1/participant.proto",

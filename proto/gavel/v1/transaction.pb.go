@@ -633,7 +633,12 @@ type BranchVote struct {
 	Preparing *durationpb.Duration `protobuf:"bytes,7,opt,name=preparing,proto3" json:"preparing,omitempty"`
 	// Owner.right, if the coordinator still had that right after the branch was prepared, or 0.
 	// Optional: where several coordinators share a log, it saves a question to the log.
-	Right         uint64 `protobuf:"fixed64,8,opt,name=right,proto3" json:"right,omitempty"`
+	Right uint64 `protobuf:"fixed64,8,opt,name=right,proto3" json:"right,omitempty"`
+	// The result of gavel.insert_mark(false) in a serializable branch. If any vote has a mark, each
+	// branch must vote VOTE_YES with a mark, or VOTE_READ_ONLY if it was not used. The coordinator
+	// then validates the branches, and a conflict rolls the transaction back with SQLSTATE 40001.
+	// Check BeginTransactionResponse.validates first, and use neither an intent nor a delegate.
+	Mark          string `protobuf:"bytes,9,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -722,6 +727,13 @@ func (x *BranchVote) GetRight() uint64 {
 		return x.Right
 	}
 	return 0
+}
+
+func (x *BranchVote) GetMark() string {
+	if x != nil {
+		return x.Mark
+	}
+	return ""
 }
 
 // Transaction is what is known about a global transaction.
@@ -1083,7 +1095,9 @@ type BeginTransactionResponse struct {
 	// because the server is full. For ExecuteTransaction the coordinator waits itself.
 	Ask bool `protobuf:"varint,6,opt,name=ask,proto3" json:"ask,omitempty"`
 	// The coordinator knows BeginTransactionRequest.ahead.
-	Ahead         bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// The coordinator obeys BranchVote.mark. Older coordinators ignore that field.
+	Validates     bool `protobuf:"varint,8,opt,name=validates,proto3" json:"validates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1163,6 +1177,13 @@ func (x *BeginTransactionResponse) GetAsk() bool {
 func (x *BeginTransactionResponse) GetAhead() bool {
 	if x != nil {
 		return x.Ahead
+	}
+	return false
+}
+
+func (x *BeginTransactionResponse) GetValidates() bool {
+	if x != nil {
+		return x.Validates
 	}
 	return false
 }
@@ -1264,7 +1285,9 @@ type EnlistBranchResponse struct {
 	// See BeginTransactionResponse.delegate.
 	Delegate uint32 `protobuf:"varint,3,opt,name=delegate,proto3" json:"delegate,omitempty"`
 	// See BeginTransactionResponse.ask.
-	Ask           bool `protobuf:"varint,4,opt,name=ask,proto3" json:"ask,omitempty"`
+	Ask bool `protobuf:"varint,4,opt,name=ask,proto3" json:"ask,omitempty"`
+	// See BeginTransactionResponse.validates.
+	Validates     bool `protobuf:"varint,5,opt,name=validates,proto3" json:"validates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1346,13 @@ func (x *EnlistBranchResponse) GetDelegate() uint32 {
 func (x *EnlistBranchResponse) GetAsk() bool {
 	if x != nil {
 		return x.Ask
+	}
+	return false
+}
+
+func (x *EnlistBranchResponse) GetValidates() bool {
+	if x != nil {
+		return x.Validates
 	}
 	return false
 }
@@ -3817,6 +3847,358 @@ func (x *Snapshot) GetRunning() []uint64 {
 	return nil
 }
 
+// Request of OpenSnapshots.
+type OpenSnapshotsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The databases, 1 to 64.
+	Resources []string `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
+	// Required.
+	Level SnapshotLevel `protobuf:"varint,2,opt,name=level,proto3,enum=gavel.v1.SnapshotLevel" json:"level,omitempty"`
+	// Limits the lease. The default is 30 s, which is also the longest lease.
+	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenSnapshotsRequest) Reset() {
+	*x = OpenSnapshotsRequest{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenSnapshotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenSnapshotsRequest) ProtoMessage() {}
+
+func (x *OpenSnapshotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenSnapshotsRequest.ProtoReflect.Descriptor instead.
+func (*OpenSnapshotsRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *OpenSnapshotsRequest) GetResources() []string {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+func (x *OpenSnapshotsRequest) GetLevel() SnapshotLevel {
+	if x != nil {
+		return x.Level
+	}
+	return SnapshotLevel_SNAPSHOT_LEVEL_UNSPECIFIED
+}
+
+func (x *OpenSnapshotsRequest) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+// Response of OpenSnapshots.
+type OpenSnapshotsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Keeps the snapshots importable until it is released or expires. The coordinator can revoke the
+	// lease after one second if other callers need its connections.
+	Lease string `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// One snapshot for each resource, in the order of the request.
+	Snapshots     []*ExportedSnapshot `protobuf:"bytes,2,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenSnapshotsResponse) Reset() {
+	*x = OpenSnapshotsResponse{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenSnapshotsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenSnapshotsResponse) ProtoMessage() {}
+
+func (x *OpenSnapshotsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenSnapshotsResponse.ProtoReflect.Descriptor instead.
+func (*OpenSnapshotsResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *OpenSnapshotsResponse) GetLease() string {
+	if x != nil {
+		return x.Lease
+	}
+	return ""
+}
+
+func (x *OpenSnapshotsResponse) GetSnapshots() []*ExportedSnapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+// ExportedSnapshot is a snapshot that other sessions of its database can import.
+type ExportedSnapshot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The argument of SET TRANSACTION SNAPSHOT.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The result of pg_current_snapshot(). Compare it after the import, because another server can
+	// have a snapshot with the same name.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportedSnapshot) Reset() {
+	*x = ExportedSnapshot{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportedSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportedSnapshot) ProtoMessage() {}
+
+func (x *ExportedSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportedSnapshot.ProtoReflect.Descriptor instead.
+func (*ExportedSnapshot) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ExportedSnapshot) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ExportedSnapshot) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// Request of ReleaseSnapshots.
+type ReleaseSnapshotsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lease that OpenSnapshots has returned.
+	Lease         string `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseSnapshotsRequest) Reset() {
+	*x = ReleaseSnapshotsRequest{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseSnapshotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseSnapshotsRequest) ProtoMessage() {}
+
+func (x *ReleaseSnapshotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseSnapshotsRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseSnapshotsRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ReleaseSnapshotsRequest) GetLease() string {
+	if x != nil {
+		return x.Lease
+	}
+	return ""
+}
+
+// Response of ReleaseSnapshots.
+type ReleaseSnapshotsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseSnapshotsResponse) Reset() {
+	*x = ReleaseSnapshotsResponse{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseSnapshotsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseSnapshotsResponse) ProtoMessage() {}
+
+func (x *ReleaseSnapshotsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseSnapshotsResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseSnapshotsResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{44}
+}
+
+// Request of ValidateBranch.
+type ValidateBranchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The database.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// The result of gavel.insert_mark(true). If it is empty, the call checks only that the
+	// coordinator can validate branches at the database.
+	Mark          string `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateBranchRequest) Reset() {
+	*x = ValidateBranchRequest{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateBranchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateBranchRequest) ProtoMessage() {}
+
+func (x *ValidateBranchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateBranchRequest.ProtoReflect.Descriptor instead.
+func (*ValidateBranchRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ValidateBranchRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ValidateBranchRequest) GetMark() string {
+	if x != nil {
+		return x.Mark
+	}
+	return ""
+}
+
+// Response of ValidateBranch.
+type ValidateBranchResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateBranchResponse) Reset() {
+	*x = ValidateBranchResponse{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateBranchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateBranchResponse) ProtoMessage() {}
+
+func (x *ValidateBranchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateBranchResponse.ProtoReflect.Descriptor instead.
+func (*ValidateBranchResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{46}
+}
+
 // ReportFailuresRequest has the counts since the client's last report.
 type ReportFailuresRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3832,7 +4214,7 @@ type ReportFailuresRequest struct {
 
 func (x *ReportFailuresRequest) Reset() {
 	*x = ReportFailuresRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +4226,7 @@ func (x *ReportFailuresRequest) String() string {
 func (*ReportFailuresRequest) ProtoMessage() {}
 
 func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +4239,7 @@ func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportFailuresRequest.ProtoReflect.Descriptor instead.
 func (*ReportFailuresRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{40}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportFailuresRequest) GetFailures() []*Failure {
@@ -3883,7 +4265,7 @@ type ReportFailuresResponse struct {
 
 func (x *ReportFailuresResponse) Reset() {
 	*x = ReportFailuresResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +4277,7 @@ func (x *ReportFailuresResponse) String() string {
 func (*ReportFailuresResponse) ProtoMessage() {}
 
 func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +4290,7 @@ func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportFailuresResponse.ProtoReflect.Descriptor instead.
 func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{48}
 }
 
 // KeepAliveRequest names a living client.
@@ -3926,7 +4308,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4320,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4333,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *KeepAliveRequest) GetClient() string {
@@ -3987,7 +4369,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4381,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4394,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{43}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KeepAliveResponse) GetAbsentCalls() []string {
@@ -4039,7 +4421,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4433,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4446,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{44}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Failure) GetResource() string {
@@ -4114,7 +4496,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\tread_only\x18\n" +
 	" \x01(\bR\breadOnly\x123\n" +
 	"\afailing\x18\v \x01(\v2\x19.google.protobuf.DurationR\afailing\x12<\n" +
-	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\"\xb0\x02\n" +
+	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\"\xc4\x02\n" +
 	"\n" +
 	"BranchVote\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\"\n" +
@@ -4124,7 +4506,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bsqlstate\x18\x05 \x01(\tR\bsqlstate\x123\n" +
 	"\aworking\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aworking\x127\n" +
 	"\tpreparing\x18\a \x01(\v2\x19.google.protobuf.DurationR\tpreparing\x12\x14\n" +
-	"\x05right\x18\b \x01(\x06R\x05right\"\xd9\x03\n" +
+	"\x05right\x18\b \x01(\x06R\x05right\x12\x12\n" +
+	"\x04mark\x18\t \x01(\tR\x04mark\"\xd9\x03\n" +
 	"\vTransaction\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x120\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1a.gavel.v1.TransactionStateR\x05state\x12+\n" +
@@ -4152,7 +4535,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x04body\x18\x05 \x01(\fR\x04body\x12\x1a\n" +
 	"\bdelegate\x18\x06 \x01(\tR\bdelegate\x12\x14\n" +
 	"\x05ahead\x18\a \x01(\bR\x05ahead\x12\x16\n" +
-	"\x06client\x18\b \x01(\tR\x06client\"\x9b\x02\n" +
+	"\x06client\x18\b \x01(\tR\x06client\"\xb9\x02\n" +
 	"\x18BeginTransactionResponse\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12,\n" +
 	"\bbranches\x18\x02 \x03(\v2\x10.gavel.v1.BranchR\bbranches\x123\n" +
@@ -4160,18 +4543,20 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bexisting\x18\x04 \x01(\v2\x15.gavel.v1.TransactionR\bexisting\x12\x1a\n" +
 	"\bdelegate\x18\x05 \x01(\rR\bdelegate\x12\x10\n" +
 	"\x03ask\x18\x06 \x01(\bR\x03ask\x12\x14\n" +
-	"\x05ahead\x18\a \x01(\bR\x05ahead\"\xa8\x01\n" +
+	"\x05ahead\x18\a \x01(\bR\x05ahead\x12\x1c\n" +
+	"\tvalidates\x18\b \x01(\bR\tvalidates\"\xa8\x01\n" +
 	"\x13EnlistBranchRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x1c\n" +
 	"\tresources\x18\x02 \x03(\tR\tresources\x12\x1a\n" +
 	"\bdelegate\x18\x03 \x01(\tR\bdelegate\x12\x12\n" +
 	"\x04part\x18\x04 \x01(\tR\x04part\x12\x1c\n" +
-	"\tpreparing\x18\x05 \x01(\bR\tpreparing\"\xa7\x01\n" +
+	"\tpreparing\x18\x05 \x01(\bR\tpreparing\"\xc5\x01\n" +
 	"\x14EnlistBranchResponse\x12,\n" +
 	"\bbranches\x18\x01 \x03(\v2\x10.gavel.v1.BranchR\bbranches\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1a\n" +
 	"\bdelegate\x18\x03 \x01(\rR\bdelegate\x12\x10\n" +
-	"\x03ask\x18\x04 \x01(\bR\x03ask\"\xc4\x02\n" +
+	"\x03ask\x18\x04 \x01(\bR\x03ask\x12\x1c\n" +
+	"\tvalidates\x18\x05 \x01(\bR\tvalidates\"\xc4\x02\n" +
 	"\x18CommitTransactionRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12*\n" +
 	"\x05votes\x18\x02 \x03(\v2\x14.gavel.v1.BranchVoteR\x05votes\x12/\n" +
@@ -4340,7 +4725,24 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\btimeline\x18\x03 \x01(\rR\btimeline\x12\x10\n" +
 	"\x03min\x18\x04 \x01(\x04R\x03min\x12\x10\n" +
 	"\x03max\x18\x05 \x01(\x04R\x03max\x12\x18\n" +
-	"\arunning\x18\x06 \x03(\x04R\arunning\"k\n" +
+	"\arunning\x18\x06 \x03(\x04R\arunning\"\x98\x01\n" +
+	"\x14OpenSnapshotsRequest\x12\x1c\n" +
+	"\tresources\x18\x01 \x03(\tR\tresources\x12-\n" +
+	"\x05level\x18\x02 \x01(\x0e2\x17.gavel.v1.SnapshotLevelR\x05level\x123\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"g\n" +
+	"\x15OpenSnapshotsResponse\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\tR\x05lease\x128\n" +
+	"\tsnapshots\x18\x02 \x03(\v2\x1a.gavel.v1.ExportedSnapshotR\tsnapshots\":\n" +
+	"\x10ExportedSnapshot\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"/\n" +
+	"\x17ReleaseSnapshotsRequest\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\tR\x05lease\"\x1a\n" +
+	"\x18ReleaseSnapshotsResponse\"G\n" +
+	"\x15ValidateBranchRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
+	"\x04mark\x18\x02 \x01(\tR\x04mark\"\x18\n" +
+	"\x16ValidateBranchResponse\"k\n" +
 	"\x15ReportFailuresRequest\x12-\n" +
 	"\bfailures\x18\x01 \x03(\v2\x11.gavel.v1.FailureR\bfailures\x12#\n" +
 	"\rlocal_commits\x18\x02 \x01(\rR\flocalCommits\"\x18\n" +
@@ -4408,8 +4810,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x12STEP_KIND_DECISION\x10\x04\x12\x14\n" +
 	"\x10STEP_KIND_COMMIT\x10\x05\x12\x16\n" +
 	"\x12STEP_KIND_ROLLBACK\x10\x06\x12\x15\n" +
-	"\x11STEP_KIND_INQUIRE\x10\a2\xb4\n" +
-	"\n" +
+	"\x11STEP_KIND_INQUIRE\x10\a2\xc5\f\n" +
 	"\x12TransactionService\x12^\n" +
 	"\x10BeginTransaction\x12!.gavel.v1.BeginTransactionRequest\x1a\".gavel.v1.BeginTransactionResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fEnlistBranch\x12\x1d.gavel.v1.EnlistBranchRequest\x1a\x1e.gavel.v1.EnlistBranchResponse\"\x03\x90\x02\x02\x12a\n" +
@@ -4422,7 +4823,10 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\rAwaitDeadlock\x12\x1e.gavel.v1.AwaitDeadlockRequest\x1a\x1f.gavel.v1.AwaitDeadlockResponse\x12R\n" +
 	"\fAwaitCommits\x12\x1d.gavel.v1.AwaitCommitsRequest\x1a\x1e.gavel.v1.AwaitCommitsResponse\"\x03\x90\x02\x02\x12I\n" +
 	"\tStartRead\x12\x1a.gavel.v1.StartReadRequest\x1a\x1b.gavel.v1.StartReadResponse\"\x03\x90\x02\x02\x12I\n" +
-	"\tCheckRead\x12\x1a.gavel.v1.CheckReadRequest\x1a\x1b.gavel.v1.CheckReadResponse\"\x03\x90\x02\x02\x12S\n" +
+	"\tCheckRead\x12\x1a.gavel.v1.CheckReadRequest\x1a\x1b.gavel.v1.CheckReadResponse\"\x03\x90\x02\x02\x12U\n" +
+	"\rOpenSnapshots\x12\x1e.gavel.v1.OpenSnapshotsRequest\x1a\x1f.gavel.v1.OpenSnapshotsResponse\"\x03\x90\x02\x02\x12^\n" +
+	"\x10ReleaseSnapshots\x12!.gavel.v1.ReleaseSnapshotsRequest\x1a\".gavel.v1.ReleaseSnapshotsResponse\"\x03\x90\x02\x02\x12X\n" +
+	"\x0eValidateBranch\x12\x1f.gavel.v1.ValidateBranchRequest\x1a .gavel.v1.ValidateBranchResponse\"\x03\x90\x02\x02\x12S\n" +
 	"\x0eReportFailures\x12\x1f.gavel.v1.ReportFailuresRequest\x1a .gavel.v1.ReportFailuresResponse\x12I\n" +
 	"\tKeepAlive\x12\x1a.gavel.v1.KeepAliveRequest\x1a\x1b.gavel.v1.KeepAliveResponse\"\x03\x90\x02\x02\x12B\n" +
 	"\aSession\x12\x18.gavel.v1.SessionRequest\x1a\x19.gavel.v1.SessionResponse(\x010\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
@@ -4440,7 +4844,7 @@ func file_gavel_v1_transaction_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_transaction_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_gavel_v1_transaction_proto_goTypes = []any{
 	(TransactionState)(0),               // 0: gavel.v1.TransactionState
 	(Outcome)(0),                        // 1: gavel.v1.Outcome
@@ -4488,139 +4892,156 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 	(*CheckReadRequest)(nil),            // 43: gavel.v1.CheckReadRequest
 	(*CheckReadResponse)(nil),           // 44: gavel.v1.CheckReadResponse
 	(*Snapshot)(nil),                    // 45: gavel.v1.Snapshot
-	(*ReportFailuresRequest)(nil),       // 46: gavel.v1.ReportFailuresRequest
-	(*ReportFailuresResponse)(nil),      // 47: gavel.v1.ReportFailuresResponse
-	(*KeepAliveRequest)(nil),            // 48: gavel.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),           // 49: gavel.v1.KeepAliveResponse
-	(*Failure)(nil),                     // 50: gavel.v1.Failure
-	(*Owner)(nil),                       // 51: gavel.v1.Owner
-	(*Evidence)(nil),                    // 52: gavel.v1.Evidence
-	(*durationpb.Duration)(nil),         // 53: google.protobuf.Duration
-	(Vote)(0),                           // 54: gavel.v1.Vote
-	(*timestamppb.Timestamp)(nil),       // 55: google.protobuf.Timestamp
-	(Isolation)(0),                      // 56: gavel.v1.Isolation
-	(*SqlValue)(nil),                    // 57: gavel.v1.SqlValue
-	(*SqlRow)(nil),                      // 58: gavel.v1.SqlRow
-	(*Waiting)(nil),                     // 59: gavel.v1.Waiting
-	(*anypb.Any)(nil),                   // 60: google.protobuf.Any
-	(*LockWait)(nil),                    // 61: gavel.v1.LockWait
-	(*Identity)(nil),                    // 62: gavel.v1.Identity
+	(*OpenSnapshotsRequest)(nil),        // 46: gavel.v1.OpenSnapshotsRequest
+	(*OpenSnapshotsResponse)(nil),       // 47: gavel.v1.OpenSnapshotsResponse
+	(*ExportedSnapshot)(nil),            // 48: gavel.v1.ExportedSnapshot
+	(*ReleaseSnapshotsRequest)(nil),     // 49: gavel.v1.ReleaseSnapshotsRequest
+	(*ReleaseSnapshotsResponse)(nil),    // 50: gavel.v1.ReleaseSnapshotsResponse
+	(*ValidateBranchRequest)(nil),       // 51: gavel.v1.ValidateBranchRequest
+	(*ValidateBranchResponse)(nil),      // 52: gavel.v1.ValidateBranchResponse
+	(*ReportFailuresRequest)(nil),       // 53: gavel.v1.ReportFailuresRequest
+	(*ReportFailuresResponse)(nil),      // 54: gavel.v1.ReportFailuresResponse
+	(*KeepAliveRequest)(nil),            // 55: gavel.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),           // 56: gavel.v1.KeepAliveResponse
+	(*Failure)(nil),                     // 57: gavel.v1.Failure
+	(*Owner)(nil),                       // 58: gavel.v1.Owner
+	(*Evidence)(nil),                    // 59: gavel.v1.Evidence
+	(*durationpb.Duration)(nil),         // 60: google.protobuf.Duration
+	(Vote)(0),                           // 61: gavel.v1.Vote
+	(*timestamppb.Timestamp)(nil),       // 62: google.protobuf.Timestamp
+	(Isolation)(0),                      // 63: gavel.v1.Isolation
+	(*SqlValue)(nil),                    // 64: gavel.v1.SqlValue
+	(*SqlRow)(nil),                      // 65: gavel.v1.SqlRow
+	(*Waiting)(nil),                     // 66: gavel.v1.Waiting
+	(*anypb.Any)(nil),                   // 67: google.protobuf.Any
+	(*LockWait)(nil),                    // 68: gavel.v1.LockWait
+	(*Identity)(nil),                    // 69: gavel.v1.Identity
+	(SnapshotLevel)(0),                  // 70: gavel.v1.SnapshotLevel
 }
 var file_gavel_v1_transaction_proto_depIdxs = []int32{
-	2,  // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
-	51, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
-	52, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
-	53, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
-	53, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
-	54, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
-	52, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
-	53, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
-	53, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
-	0,  // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
-	1,  // 10: gavel.v1.Transaction.outcome:type_name -> gavel.v1.Outcome
-	3,  // 11: gavel.v1.Transaction.plan:type_name -> gavel.v1.Plan
-	53, // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
-	6,  // 13: gavel.v1.Transaction.branches:type_name -> gavel.v1.Branch
-	9,  // 14: gavel.v1.Transaction.closing:type_name -> gavel.v1.Closing
-	55, // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
-	53, // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	6,  // 17: gavel.v1.BeginTransactionResponse.branches:type_name -> gavel.v1.Branch
-	53, // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
-	8,  // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
-	6,  // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
-	53, // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
-	7,  // 22: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
-	4,  // 23: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	53, // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
-	3,  // 25: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
-	8,  // 26: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	8,  // 27: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	19, // 28: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
-	4,  // 29: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	53, // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	56, // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
-	57, // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
-	8,  // 33: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	21, // 34: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
-	58, // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
-	8,  // 36: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	26, // 37: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
-	24, // 38: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
-	55, // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
-	25, // 40: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
-	55, // 41: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
-	5,  // 42: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
-	53, // 43: gavel.v1.Step.start:type_name -> google.protobuf.Duration
-	53, // 44: gavel.v1.Step.took:type_name -> google.protobuf.Duration
-	59, // 45: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
-	27, // 46: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	52, // 47: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
-	55, // 48: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
-	55, // 49: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
-	0,  // 50: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	53, // 51: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,  // 52: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	0,  // 53: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	53, // 54: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,  // 55: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	33, // 56: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
-	53, // 57: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
-	10, // 58: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
-	12, // 59: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
-	14, // 60: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
-	16, // 61: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
-	22, // 62: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
-	39, // 63: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
-	35, // 64: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
-	11, // 65: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
-	13, // 66: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
-	15, // 67: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
-	17, // 68: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
-	23, // 69: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
-	36, // 70: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
-	40, // 71: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	60, // 72: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	61, // 73: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	61, // 74: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
-	45, // 75: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	62, // 76: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	50, // 77: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
-	53, // 78: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
-	10, // 79: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12, // 80: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14, // 81: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16, // 82: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18, // 83: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22, // 84: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28, // 85: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30, // 86: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37, // 87: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39, // 88: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41, // 89: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43, // 90: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	46, // 91: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
-	48, // 92: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
-	32, // 93: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11, // 94: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13, // 95: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15, // 96: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17, // 97: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20, // 98: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23, // 99: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29, // 100: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31, // 101: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38, // 102: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40, // 103: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42, // 104: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44, // 105: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	47, // 106: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
-	49, // 107: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
-	34, // 108: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	94, // [94:109] is the sub-list for method output_type
-	79, // [79:94] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	2,   // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
+	58,  // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	59,  // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
+	60,  // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
+	60,  // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
+	61,  // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
+	59,  // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
+	60,  // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
+	60,  // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
+	0,   // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
+	1,   // 10: gavel.v1.Transaction.outcome:type_name -> gavel.v1.Outcome
+	3,   // 11: gavel.v1.Transaction.plan:type_name -> gavel.v1.Plan
+	60,  // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
+	6,   // 13: gavel.v1.Transaction.branches:type_name -> gavel.v1.Branch
+	9,   // 14: gavel.v1.Transaction.closing:type_name -> gavel.v1.Closing
+	62,  // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
+	60,  // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	6,   // 17: gavel.v1.BeginTransactionResponse.branches:type_name -> gavel.v1.Branch
+	60,  // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
+	8,   // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
+	6,   // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
+	60,  // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
+	7,   // 22: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
+	4,   // 23: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
+	60,  // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
+	3,   // 25: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
+	8,   // 26: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	8,   // 27: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	19,  // 28: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
+	4,   // 29: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
+	60,  // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	63,  // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
+	64,  // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
+	8,   // 33: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	21,  // 34: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
+	65,  // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
+	8,   // 36: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	26,  // 37: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
+	24,  // 38: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
+	62,  // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
+	25,  // 40: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
+	62,  // 41: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
+	5,   // 42: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
+	60,  // 43: gavel.v1.Step.start:type_name -> google.protobuf.Duration
+	60,  // 44: gavel.v1.Step.took:type_name -> google.protobuf.Duration
+	66,  // 45: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
+	27,  // 46: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
+	59,  // 47: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	62,  // 48: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
+	62,  // 49: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
+	0,   // 50: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	60,  // 51: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 52: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	0,   // 53: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	60,  // 54: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 55: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	33,  // 56: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
+	60,  // 57: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
+	10,  // 58: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
+	12,  // 59: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
+	14,  // 60: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
+	16,  // 61: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
+	22,  // 62: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
+	39,  // 63: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
+	35,  // 64: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
+	11,  // 65: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
+	13,  // 66: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
+	15,  // 67: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
+	17,  // 68: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
+	23,  // 69: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
+	36,  // 70: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
+	40,  // 71: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
+	67,  // 72: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	68,  // 73: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	68,  // 74: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	45,  // 75: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
+	69,  // 76: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	70,  // 77: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
+	60,  // 78: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
+	48,  // 79: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
+	57,  // 80: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	60,  // 81: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
+	10,  // 82: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12,  // 83: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14,  // 84: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	16,  // 85: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	18,  // 86: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	22,  // 87: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	28,  // 88: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	30,  // 89: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	37,  // 90: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	39,  // 91: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	41,  // 92: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	43,  // 93: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	46,  // 94: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
+	49,  // 95: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
+	51,  // 96: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
+	53,  // 97: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	55,  // 98: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
+	32,  // 99: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11,  // 100: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13,  // 101: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	15,  // 102: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	17,  // 103: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	20,  // 104: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	23,  // 105: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	29,  // 106: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	31,  // 107: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	38,  // 108: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	40,  // 109: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	42,  // 110: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	44,  // 111: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	47,  // 112: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
+	50,  // 113: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
+	52,  // 114: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
+	54,  // 115: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	56,  // 116: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
+	34,  // 117: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	100, // [100:118] is the sub-list for method output_type
+	82,  // [82:100] is the sub-list for method input_type
+	82,  // [82:82] is the sub-list for extension type_name
+	82,  // [82:82] is the sub-list for extension extendee
+	0,   // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
@@ -4654,7 +5075,7 @@ func file_gavel_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_transaction_proto_rawDesc), len(file_gavel_v1_transaction_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   45,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

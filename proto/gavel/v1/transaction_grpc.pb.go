@@ -31,6 +31,9 @@ const (
 	TransactionService_AwaitCommits_FullMethodName        = "/gavel.v1.TransactionService/AwaitCommits"
 	TransactionService_StartRead_FullMethodName           = "/gavel.v1.TransactionService/StartRead"
 	TransactionService_CheckRead_FullMethodName           = "/gavel.v1.TransactionService/CheckRead"
+	TransactionService_OpenSnapshots_FullMethodName       = "/gavel.v1.TransactionService/OpenSnapshots"
+	TransactionService_ReleaseSnapshots_FullMethodName    = "/gavel.v1.TransactionService/ReleaseSnapshots"
+	TransactionService_ValidateBranch_FullMethodName      = "/gavel.v1.TransactionService/ValidateBranch"
 	TransactionService_ReportFailures_FullMethodName      = "/gavel.v1.TransactionService/ReportFailures"
 	TransactionService_KeepAlive_FullMethodName           = "/gavel.v1.TransactionService/KeepAlive"
 	TransactionService_Session_FullMethodName             = "/gavel.v1.TransactionService/Session"
@@ -101,6 +104,18 @@ type TransactionServiceClient interface {
 	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
 	// and repeat the call with all of them. Read nothing before the snapshots have passed.
 	CheckRead(ctx context.Context, in *CheckReadRequest, opts ...grpc.CallOption) (*CheckReadResponse, error)
+	// OpenSnapshots opens consistent snapshots of PostgreSQL databases, for the client to import.
+	// Concurrent callers share the snapshots. Get the connections first, import at once, and then
+	// call ReleaseSnapshots. Nothing is durable. Retry after READ_EXPIRED or RESOURCE_UNAVAILABLE, or
+	// if an import fails.
+	OpenSnapshots(ctx context.Context, in *OpenSnapshotsRequest, opts ...grpc.CallOption) (*OpenSnapshotsResponse, error)
+	// ReleaseSnapshots ends a lease. Sessions that have imported its snapshots keep them. An unknown
+	// lease is no error.
+	ReleaseSnapshots(ctx context.Context, in *ReleaseSnapshotsRequest, opts ...grpc.CallOption) (*ReleaseSnapshotsResponse, error)
+	// ValidateBranch lets a serializable transaction at one database commit without PREPARE. Call it
+	// after the transaction's last read, including the reads of deferred triggers. After OK, send
+	// COMMIT, which fails with SQLSTATE 40001 if there was a conflict. After an error, do not commit.
+	ValidateBranch(ctx context.Context, in *ValidateBranchRequest, opts ...grpc.CallOption) (*ValidateBranchResponse, error)
 	// ReportFailures counts transactions that a database error has ended before their client sent
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
@@ -258,6 +273,36 @@ func (c *transactionServiceClient) CheckRead(ctx context.Context, in *CheckReadR
 	return out, nil
 }
 
+func (c *transactionServiceClient) OpenSnapshots(ctx context.Context, in *OpenSnapshotsRequest, opts ...grpc.CallOption) (*OpenSnapshotsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OpenSnapshotsResponse)
+	err := c.cc.Invoke(ctx, TransactionService_OpenSnapshots_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transactionServiceClient) ReleaseSnapshots(ctx context.Context, in *ReleaseSnapshotsRequest, opts ...grpc.CallOption) (*ReleaseSnapshotsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseSnapshotsResponse)
+	err := c.cc.Invoke(ctx, TransactionService_ReleaseSnapshots_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transactionServiceClient) ValidateBranch(ctx context.Context, in *ValidateBranchRequest, opts ...grpc.CallOption) (*ValidateBranchResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ValidateBranchResponse)
+	err := c.cc.Invoke(ctx, TransactionService_ValidateBranch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *transactionServiceClient) ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportFailuresResponse)
@@ -356,6 +401,18 @@ type TransactionServiceServer interface {
 	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
 	// and repeat the call with all of them. Read nothing before the snapshots have passed.
 	CheckRead(context.Context, *CheckReadRequest) (*CheckReadResponse, error)
+	// OpenSnapshots opens consistent snapshots of PostgreSQL databases, for the client to import.
+	// Concurrent callers share the snapshots. Get the connections first, import at once, and then
+	// call ReleaseSnapshots. Nothing is durable. Retry after READ_EXPIRED or RESOURCE_UNAVAILABLE, or
+	// if an import fails.
+	OpenSnapshots(context.Context, *OpenSnapshotsRequest) (*OpenSnapshotsResponse, error)
+	// ReleaseSnapshots ends a lease. Sessions that have imported its snapshots keep them. An unknown
+	// lease is no error.
+	ReleaseSnapshots(context.Context, *ReleaseSnapshotsRequest) (*ReleaseSnapshotsResponse, error)
+	// ValidateBranch lets a serializable transaction at one database commit without PREPARE. Call it
+	// after the transaction's last read, including the reads of deferred triggers. After OK, send
+	// COMMIT, which fails with SQLSTATE 40001 if there was a conflict. After an error, do not commit.
+	ValidateBranch(context.Context, *ValidateBranchRequest) (*ValidateBranchResponse, error)
 	// ReportFailures counts transactions that a database error has ended before their client sent
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
@@ -419,6 +476,15 @@ func (UnimplementedTransactionServiceServer) StartRead(context.Context, *StartRe
 }
 func (UnimplementedTransactionServiceServer) CheckRead(context.Context, *CheckReadRequest) (*CheckReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckRead not implemented")
+}
+func (UnimplementedTransactionServiceServer) OpenSnapshots(context.Context, *OpenSnapshotsRequest) (*OpenSnapshotsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OpenSnapshots not implemented")
+}
+func (UnimplementedTransactionServiceServer) ReleaseSnapshots(context.Context, *ReleaseSnapshotsRequest) (*ReleaseSnapshotsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseSnapshots not implemented")
+}
+func (UnimplementedTransactionServiceServer) ValidateBranch(context.Context, *ValidateBranchRequest) (*ValidateBranchResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ValidateBranch not implemented")
 }
 func (UnimplementedTransactionServiceServer) ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportFailures not implemented")
@@ -659,6 +725,60 @@ func _TransactionService_CheckRead_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TransactionService_OpenSnapshots_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OpenSnapshotsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionServiceServer).OpenSnapshots(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TransactionService_OpenSnapshots_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionServiceServer).OpenSnapshots(ctx, req.(*OpenSnapshotsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TransactionService_ReleaseSnapshots_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseSnapshotsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionServiceServer).ReleaseSnapshots(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TransactionService_ReleaseSnapshots_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionServiceServer).ReleaseSnapshots(ctx, req.(*ReleaseSnapshotsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TransactionService_ValidateBranch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ValidateBranchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionServiceServer).ValidateBranch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TransactionService_ValidateBranch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionServiceServer).ValidateBranch(ctx, req.(*ValidateBranchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TransactionService_ReportFailures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReportFailuresRequest)
 	if err := dec(in); err != nil {
@@ -752,6 +872,18 @@ var TransactionService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckRead",
 			Handler:    _TransactionService_CheckRead_Handler,
+		},
+		{
+			MethodName: "OpenSnapshots",
+			Handler:    _TransactionService_OpenSnapshots_Handler,
+		},
+		{
+			MethodName: "ReleaseSnapshots",
+			Handler:    _TransactionService_ReleaseSnapshots_Handler,
+		},
+		{
+			MethodName: "ValidateBranch",
+			Handler:    _TransactionService_ValidateBranch_Handler,
 		},
 		{
 			MethodName: "ReportFailures",

@@ -93,6 +93,69 @@ func (Vote) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_words_proto_rawDescGZIP(), []int{0}
 }
 
+// SnapshotLevel selects the guarantees of snapshots that the coordinator opens. Import
+// SNAPSHOT_LEVEL_SERIALIZABLE at SERIALIZABLE, and the other levels at REPEATABLE READ.
+type SnapshotLevel int32
+
+const (
+	// Not allowed.
+	SnapshotLevel_SNAPSHOT_LEVEL_UNSPECIFIED SnapshotLevel = 0
+	// The snapshots show each global transaction completely or not at all.
+	SnapshotLevel_SNAPSHOT_LEVEL_REPEATABLE_READ SnapshotLevel = 1
+	// The snapshots show all databases at one moment after the request.
+	SnapshotLevel_SNAPSHOT_LEVEL_STRICT SnapshotLevel = 2
+	// For a serializable transaction that may write. Its votes need marks: see BranchVote.mark.
+	SnapshotLevel_SNAPSHOT_LEVEL_SERIALIZABLE SnapshotLevel = 3
+	// The snapshots show a prefix of the serial order of serializable transactions. A transaction
+	// that only reads them needs neither marks nor CommitTransaction.
+	SnapshotLevel_SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY SnapshotLevel = 4
+)
+
+// Enum value maps for SnapshotLevel.
+var (
+	SnapshotLevel_name = map[int32]string{
+		0: "SNAPSHOT_LEVEL_UNSPECIFIED",
+		1: "SNAPSHOT_LEVEL_REPEATABLE_READ",
+		2: "SNAPSHOT_LEVEL_STRICT",
+		3: "SNAPSHOT_LEVEL_SERIALIZABLE",
+		4: "SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY",
+	}
+	SnapshotLevel_value = map[string]int32{
+		"SNAPSHOT_LEVEL_UNSPECIFIED":            0,
+		"SNAPSHOT_LEVEL_REPEATABLE_READ":        1,
+		"SNAPSHOT_LEVEL_STRICT":                 2,
+		"SNAPSHOT_LEVEL_SERIALIZABLE":           3,
+		"SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY": 4,
+	}
+)
+
+func (x SnapshotLevel) Enum() *SnapshotLevel {
+	p := new(SnapshotLevel)
+	*p = x
+	return p
+}
+
+func (x SnapshotLevel) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SnapshotLevel) Descriptor() protoreflect.EnumDescriptor {
+	return file_gavel_v1_words_proto_enumTypes[1].Descriptor()
+}
+
+func (SnapshotLevel) Type() protoreflect.EnumType {
+	return &file_gavel_v1_words_proto_enumTypes[1]
+}
+
+func (x SnapshotLevel) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SnapshotLevel.Descriptor instead.
+func (SnapshotLevel) EnumDescriptor() ([]byte, []int) {
+	return file_gavel_v1_words_proto_rawDescGZIP(), []int{1}
+}
+
 // Identity identifies a database, whatever its address.
 type Identity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -752,7 +815,13 @@ const file_gavel_v1_words_proto_rawDesc = "" +
 	"\bVOTE_YES\x10\x02\x12\v\n" +
 	"\aVOTE_NO\x10\x03\x12\x12\n" +
 	"\x0eVOTE_READ_ONLY\x10\x04\x12\x12\n" +
-	"\x0eVOTE_COMMITTED\x10\x05B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
+	"\x0eVOTE_COMMITTED\x10\x05*\xba\x01\n" +
+	"\rSnapshotLevel\x12\x1e\n" +
+	"\x1aSNAPSHOT_LEVEL_UNSPECIFIED\x10\x00\x12\"\n" +
+	"\x1eSNAPSHOT_LEVEL_REPEATABLE_READ\x10\x01\x12\x19\n" +
+	"\x15SNAPSHOT_LEVEL_STRICT\x10\x02\x12\x1f\n" +
+	"\x1bSNAPSHOT_LEVEL_SERIALIZABLE\x10\x03\x12)\n" +
+	"%SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY\x10\x04B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
 	file_gavel_v1_words_proto_rawDescOnce sync.Once
@@ -766,29 +835,30 @@ func file_gavel_v1_words_proto_rawDescGZIP() []byte {
 	return file_gavel_v1_words_proto_rawDescData
 }
 
-var file_gavel_v1_words_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_gavel_v1_words_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_gavel_v1_words_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_gavel_v1_words_proto_goTypes = []any{
 	(Vote)(0),                   // 0: gavel.v1.Vote
-	(*Identity)(nil),            // 1: gavel.v1.Identity
-	(*Position)(nil),            // 2: gavel.v1.Position
-	(*Owner)(nil),               // 3: gavel.v1.Owner
-	(*Evidence)(nil),            // 4: gavel.v1.Evidence
-	(*Waiting)(nil),             // 5: gavel.v1.Waiting
-	(*WaitingSession)(nil),      // 6: gavel.v1.WaitingSession
-	(*LockWait)(nil),            // 7: gavel.v1.LockWait
-	(*LockSession)(nil),         // 8: gavel.v1.LockSession
-	(*LockHolder)(nil),          // 9: gavel.v1.LockHolder
-	(*durationpb.Duration)(nil), // 10: google.protobuf.Duration
+	(SnapshotLevel)(0),          // 1: gavel.v1.SnapshotLevel
+	(*Identity)(nil),            // 2: gavel.v1.Identity
+	(*Position)(nil),            // 3: gavel.v1.Position
+	(*Owner)(nil),               // 4: gavel.v1.Owner
+	(*Evidence)(nil),            // 5: gavel.v1.Evidence
+	(*Waiting)(nil),             // 6: gavel.v1.Waiting
+	(*WaitingSession)(nil),      // 7: gavel.v1.WaitingSession
+	(*LockWait)(nil),            // 8: gavel.v1.LockWait
+	(*LockSession)(nil),         // 9: gavel.v1.LockSession
+	(*LockHolder)(nil),          // 10: gavel.v1.LockHolder
+	(*durationpb.Duration)(nil), // 11: google.protobuf.Duration
 }
 var file_gavel_v1_words_proto_depIdxs = []int32{
-	1,  // 0: gavel.v1.Evidence.identity:type_name -> gavel.v1.Identity
-	2,  // 1: gavel.v1.Evidence.position:type_name -> gavel.v1.Position
-	6,  // 2: gavel.v1.Waiting.sessions:type_name -> gavel.v1.WaitingSession
-	10, // 3: gavel.v1.WaitingSession.since:type_name -> google.protobuf.Duration
-	8,  // 4: gavel.v1.LockWait.sessions:type_name -> gavel.v1.LockSession
-	9,  // 5: gavel.v1.LockWait.holders:type_name -> gavel.v1.LockHolder
-	10, // 6: gavel.v1.LockSession.age:type_name -> google.protobuf.Duration
+	2,  // 0: gavel.v1.Evidence.identity:type_name -> gavel.v1.Identity
+	3,  // 1: gavel.v1.Evidence.position:type_name -> gavel.v1.Position
+	7,  // 2: gavel.v1.Waiting.sessions:type_name -> gavel.v1.WaitingSession
+	11, // 3: gavel.v1.WaitingSession.since:type_name -> google.protobuf.Duration
+	9,  // 4: gavel.v1.LockWait.sessions:type_name -> gavel.v1.LockSession
+	10, // 5: gavel.v1.LockWait.holders:type_name -> gavel.v1.LockHolder
+	11, // 6: gavel.v1.LockSession.age:type_name -> google.protobuf.Duration
 	7,  // [7:7] is the sub-list for method output_type
 	7,  // [7:7] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
@@ -806,7 +876,7 @@ func file_gavel_v1_words_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_words_proto_rawDesc), len(file_gavel_v1_words_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -287,6 +287,22 @@ AWAIT_WRITERS = (
     "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''; END$$"
 )
 
+#: Takes the name of a snapshot. It must precede the transaction's first query.
+IMPORT_SNAPSHOT = (
+    "SET TRANSACTION SNAPSHOT $1"
+)
+
+#: Takes the text of the imported snapshot, and fails if the snapshot differs.
+CHECK_SNAPSHOT = (
+    "SELECT pg_catalog.current_setting('gavel.snapshot_is_from_another_server') WHERE "
+    "pg_catalog.pg_current_snapshot()::text <> $1"
+)
+
+#: Returns the mark for a serializable branch's vote. It precedes SET_OWNER.
+INSERT_MARK = (
+    "SELECT gavel.insert_mark(false)"
+)
+
 #: The guard has failed a COMMIT.
 STATE_STRAY_COMMIT = (
     "42704"

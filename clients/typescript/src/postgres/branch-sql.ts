@@ -249,6 +249,19 @@ export const AWAIT_WRITERS =
   "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', " +
   "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''; END$$";
 
+/** Takes the name of a snapshot. It must precede the transaction's first query. */
+export const IMPORT_SNAPSHOT =
+  "SET TRANSACTION SNAPSHOT $1";
+
+/** Takes the text of the imported snapshot, and fails if the snapshot differs. */
+export const CHECK_SNAPSHOT =
+  "SELECT pg_catalog.current_setting('gavel.snapshot_is_from_another_server') WHERE " +
+  "pg_catalog.pg_current_snapshot()::text <> $1";
+
+/** Returns the mark for a serializable branch's vote. It precedes SET_OWNER. */
+export const INSERT_MARK =
+  "SELECT gavel.insert_mark(false)";
+
 /** The guard has failed a COMMIT. */
 export const STATE_STRAY_COMMIT =
   "42704";

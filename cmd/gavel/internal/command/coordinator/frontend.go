@@ -146,6 +146,30 @@ func (f *frontend) CheckRead(ctx context.Context, r txn.ReadCheck) ([]string, er
 	})
 }
 
+// OpenSnapshots lets a server export snapshots.
+func (f *frontend) OpenSnapshots(
+	ctx context.Context, r txn.SnapshotRequest,
+) (txn.SnapshotLease, error) {
+	return callActive(f, func(c *node.Owner) (txn.SnapshotLease, error) {
+		return c.OpenSnapshots(ctx, r)
+	})
+}
+
+// ReleaseSnapshots lets a server end a lease. A standby has no leases.
+func (f *frontend) ReleaseSnapshots(ctx context.Context, lease string) {
+	if c := f.active.Load(); c != nil {
+		c.ReleaseSnapshots(ctx, lease)
+	}
+}
+
+// ValidateBranch lets a server validate serializable transactions at one database.
+func (f *frontend) ValidateBranch(ctx context.Context, resource, mark string) error {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
+		return struct{}{}, c.ValidateBranch(ctx, resource, mark)
+	})
+	return err
+}
+
 // Details tells a server what operators want to know about a transaction.
 func (f *frontend) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 	return callActive(f, func(c *node.Owner) (txn.Details, error) {

@@ -60,6 +60,9 @@ func checkApplication(ctx context.Context, o resource.Opened) ([]Finding, error)
 	}
 	// The level is optional, so this is no warning.
 	f := OK(o.Name, "serializable transactions across databases are not set up for role %s", row[0])
+	if state == dbsetup.Outdated {
+		f = OK(o.Name, "the set-up for serializable transactions across databases is outdated")
+	}
 	f.Fix = strings.Join(pgbranch.WatchSchema(row...), ";\n") + ";"
 	return []Finding{f}, nil
 }

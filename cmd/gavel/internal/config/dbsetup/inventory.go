@@ -123,7 +123,8 @@ func (v *Inventory) addObjects(c catalog, t Table) {
 	d := t.parseDefinitions()
 	isProven := c.hasSignature(d) || c.isComplete()
 	// A table that needs no functions also works if the user has written its definition.
-	isInUse := isProven || len(d.functions) == 0 && c[t.Name].canServeAs(d.tables[t.Name])
+	needsFunctions := len(d.functions) > 0 && t.Name != Watched().Name
+	isInUse := isProven || !needsFunctions && c[t.Name].canServeAs(d.tables[t.Name])
 	for _, name := range slices.Sorted(maps.Keys(c)) {
 		e := c[name]
 		shape, isTable := d.tables[name]
