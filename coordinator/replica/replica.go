@@ -14,7 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/internal/replicatls"
+	"github.com/gavel-tx/gavel/internal/node/replicatls"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/proto/wire"

@@ -239,7 +239,7 @@ var pglogMutants = []mutant{{
 		"the tables have grown"}},
 }, {
 	name: "ANY_KEY_IS_A_REPLICA", fault: "accepts every certificate as that of a replica",
-	edits: []edit{{"internal/replicatls/replicatls.go", `if len(s.PeerCertificates) == 0 ||`,
+	edits: []edit{{"internal/node/replicatls/replicatls.go", `if len(s.PeerCertificates) == 0 ||`,
 		`if mutant.On() {
 				return nil
 			}
@@ -248,7 +248,7 @@ var pglogMutants = []mutant{{
 		"another log's certificate is let in"}},
 }, {
 	name: "COPY_SHARES_REPLICA_KEY", fault: "derives the key of replicas without the id of the log",
-	edits: []edit{{"internal/replicatls/replicatls.go", `seed, err := hkdf.Key(`,
+	edits: []edit{{"internal/node/replicatls/replicatls.go", `seed, err := hkdf.Key(`,
 		`if mutant.On() {
 		log = 0
 	}

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/replicatls"
+	"github.com/gavel-tx/gavel/internal/node/replicatls"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/pglog"

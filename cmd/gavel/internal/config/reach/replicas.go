@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/internal/replicatls"
+	"github.com/gavel-tx/gavel/internal/node/replicatls"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
