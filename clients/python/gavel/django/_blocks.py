@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import sys
 import time
 from collections.abc import Iterator
+from types import FrameType
 from typing import Any
 
 from django.conf import settings
@@ -45,7 +47,8 @@ def patch_atomic() -> None:
             enter_original(block)
         elif can_manage(database) and (get_adapter(database) or not block._from_testcase):
             _check_durable(block, database)
-            manager = open_block([database.alias], set(), savepoint=block.savepoint)
+            exempt = find_view_exemptions(database, sys._getframe(1))
+            manager = open_block([database.alias], exempt, savepoint=block.savepoint)
             manager.__enter__()
             database.atomic_blocks[-1]._from_testcase = block._from_testcase
             database.gavel_adapter.blocks.append(manager)
@@ -79,6 +82,21 @@ def can_manage(database: Any) -> bool:
     if scope and scope.owner.options.registry is not get_client()._registry:
         return False  # The database's statements are refused unless it joins that transaction.
     return is_free(database) and not (scope and database.alias in exempt_aliases.get(scope, ()))
+
+
+def find_view_exemptions(database: Any, caller: FrameType | None) -> set[str]:
+    """Returns the exempt aliases of the view that a block decorates. `caller` is at or within its `with` statement.
+
+    Django wraps the views of the first requests itself if it has not loaded the engine yet. Its blocks do not know
+    their view, so only the decorator's frame has it.
+    """
+    if get_adapter(database) or not database.settings_dict["ATOMIC_REQUESTS"]:
+        return set()
+    while caller and caller.f_code.co_name in ("__enter__", "set_autocommit"):
+        caller = caller.f_back
+    view = caller.f_locals.get("func") if caller and caller.f_globals is vars(contextlib) else None
+    exempt: set[str] = getattr(view, "_non_atomic_requests", set())
+    return set() if database.alias in exempt else exempt
 
 
 def _check_durable(block: Any, database: Any) -> None:

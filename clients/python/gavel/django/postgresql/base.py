@@ -17,7 +17,7 @@ from ..._libraries.django import exempt_aliases
 from ..._libraries.django_engine import BACKEND, BACKEND_CLASS, EngineAdapter, cover_databases, is_free
 from ..._scope import current_scope, detached
 from ...testing import local_commits
-from .._blocks import can_manage, open_block, patch_atomic
+from .._blocks import can_manage, find_view_exemptions, open_block, patch_atomic
 from .._middleware import patch_handler
 from .._registration import get_client
 
@@ -130,7 +130,7 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
         if self.gavel_is_local and self.connection is None:
             self.autocommit = autocommit
         elif is_from_atomic and not self.gavel_is_local and can_manage(self):
-            block = open_block([self.alias], set())
+            block = open_block([self.alias], find_view_exemptions(self, sys._getframe()))
             block.__enter__()
             self._first_block = block
         else:

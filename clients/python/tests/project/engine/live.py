@@ -143,6 +143,10 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             subprocess.run([sys.executable, "-m", "project.engine.first_block", ending], check=True)
         self.assertEqual(count_both(), (1, 1))
 
+    def test_request_that_loads_the_backend_keeps_its_exemptions(self) -> None:
+        subprocess.run([sys.executable, "-m", "project.engine.first_request"], check=True)
+        self.assertEqual(count_both(), (0, 2))
+
     def test_view_can_set_its_isolation_level(self) -> None:
         def view() -> None:
             for alias in self.databases:
