@@ -19,6 +19,8 @@ func runSessionTests(t *testing.T, seeds string) {
 		c.exec(bank, `CREATE TABLE IF NOT EXISTS session_order
 				(id int PRIMARY KEY, code int CHECK (code >= 0) UNIQUE INITIALLY DEFERRED);
 			CREATE TABLE IF NOT EXISTS session_invoice (LIKE session_order INCLUDING ALL);
+			CREATE OR REPLACE FUNCTION add_order(id int) RETURNS int LANGUAGE sql AS
+				'INSERT INTO session_order VALUES (id) RETURNING id';
 			GRANT ALL ON session_order, session_invoice TO app`)
 	}
 	if err := c.failure(); err != nil {

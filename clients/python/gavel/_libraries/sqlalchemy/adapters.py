@@ -390,6 +390,12 @@ def _needs_savepoint(session: Any, connection: Any) -> bool:
     return is_nested or getattr(session, "join_transaction_mode", "") == "create_savepoint"
 
 
+def find_branch(connection: Connection) -> Branch | None:
+    """Returns the branch of a connection that has joined without a session."""
+    claim = find_claim(connection)
+    return next((link.branch for link in claim.adapter._links), None) if isinstance(claim, _Claim) else None
+
+
 def has_changes(session: Session) -> bool:
     """Reports whether a session has changes that it has not sent."""
     return bool(session.identity_map.check_modified() or session.new or session.deleted)

@@ -14,13 +14,14 @@ from ..compatibility import PrivateNames
 _CONNECTION = PrivateNames("SQLAlchemy", "_commit_impl", "_rollback_impl", "_trans_context_manager")
 _SESSION = PrivateNames("SQLAlchemy", "_delete_impl", "_trans_context_manager")
 _SESSION_MODULE = PrivateNames("SQLAlchemy", "PREPARED")
-_OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event")
+_OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event", "_expire")
 _BLOCK = PrivateNames("SQLAlchemy", "_transaction_is_closed", "__exit__(value)")
 
 # These are checked on the objects that gavel meets.
 SESSION_TRANSACTION = PrivateNames(
-    "SQLAlchemy", "_connections", "_state", "_connection_for_bind", "_new", "_prepare_impl", "_remove_snapshot"
-)
+    "SQLAlchemy", "_connections", "_state", "_connection_for_bind", "_new", "_prepare_impl", "_remove_snapshot",
+    "_dirty", "_deleted",
+)  # fmt: skip
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 import weakref
-from typing import Any
+from typing import Any, cast
 
 import sqlalchemy
 from sqlalchemy import event, orm
@@ -23,7 +23,8 @@ from ..compatibility import require_version
 from . import private_names
 from .pools import run_from_library
 from .session_binds import begin_implicit, find_engine_source, join_bind
-from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession, is_read
+from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
+from .session_writes import StatementWatch
 from .sources import BEGUN_OUTSIDE, EngineSource
 
 
@@ -45,6 +46,8 @@ class Session(orm.Session):
     """
 
     _gavel_joins_itself = True
+    #: The running statement, within a block.
+    _gavel_watch: StatementWatch | None = None
 
     def __init__(self, *args: Any, timeout: float = 30.0, **kwargs: Any) -> None:
         require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
@@ -71,10 +74,17 @@ class Session(orm.Session):
 
     def _execute_internal(self, statement: Any, *args: Any, **kwargs: Any) -> Any:
         """In version 2.0, any listener for do_orm_execute would break yield_per with selectinload."""
-        try:
+        if not (current_scope() or _get_block(self)):
             return super()._execute_internal(statement, *args, **kwargs)
+        outer = self._gavel_watch
+        watch = self._gavel_watch = StatementWatch(statement)
+        try:
+            result = super()._execute_internal(statement, *args, **kwargs)
+            watch.poll()
+            return result
         finally:
-            if (block := _get_block(self)) and not is_read(statement):
+            self._gavel_watch = outer
+            if (block := _get_block(self)) and watch.has_written:
                 block.record_write()
 
 
@@ -150,9 +160,12 @@ class _Transaction(orm.SessionTransaction):
             return super()._connection_for_bind(bind, execution_options)
         self.shared.check()
         if self.parent or bind in self._connections:
-            return super()._connection_for_bind(bind, execution_options)
-        connection = self._connect(bind, execution_options)
-        self.shared.check()
+            connection = super()._connection_for_bind(bind, execution_options)
+        else:
+            connection = self._connect(bind, execution_options)
+            self.shared.check()
+        if self.shared.block and (watch := cast(Session, self.session)._gavel_watch):
+            watch.add_connection(connection, self.shared.block.scope)
         return connection
 
     def _connect(self, bind: Any, given: Any) -> Connection:
@@ -185,7 +198,7 @@ class _Transaction(orm.SessionTransaction):
             shared.check()
             if shared.block:
                 self._prepare_impl()
-                shared.block.record_commit(list(self._new))
+                shared.block.record_commit(list(self._new), list(self._dirty), list(self._deleted))
                 self._remove_snapshot()
                 self.close()
                 return

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
+import weakref
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from sqlalchemy import util
 from sqlalchemy.orm import Session, make_transient
-from sqlalchemy.sql import visitors
 
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
@@ -19,18 +18,6 @@ from .adapters import ConnectionAdapter, has_changes
 ROLLED_BACK = "a session has rolled back within the block: use begin_nested() to undo only a part of the work"
 SHARED_SAVEPOINT = "a rollback to a savepoint would undo the work of another session: use one session in a savepoint"
 _CLOSED = "a session was closed within the block after it had sent changes: call its commit() first"
-
-_READ = re.compile(r"\s*(?:SELECT|SHOW|SET)\b[^;]*;?\s*", re.I)
-
-
-def is_read(statement: Any) -> bool:
-    """Reports whether a statement has the form of a query. The functions that it calls are unknown."""
-    while getattr(statement, "element", None) is not None:  # from_statement() and columns() wrap a statement.
-        statement = statement.element
-    if getattr(statement, "is_text", False):
-        return _READ.fullmatch(statement.text) is not None
-    is_select = getattr(statement, "is_select", False)
-    return is_select and not any(getattr(e, "is_dml", False) for e in visitors.iterate(statement))
 
 
 class BlockSession(Adapter):
@@ -47,6 +34,9 @@ class BlockSession(Adapter):
         self._claim: Claim | None = None
         # The objects that earlier commits have inserted, with the attributes that those commits have expired.
         self._inserted: list[tuple[object, dict[str, Any]]] = []
+        # The states of the objects that earlier commits have updated or deleted.
+        self._updated: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._deleted: weakref.WeakSet[Any] = weakref.WeakSet()
 
     @classmethod
     def begin(cls, session: Session, scope: Scope) -> BlockSession:
@@ -65,9 +55,11 @@ class BlockSession(Adapter):
     def count_other_writes(self) -> int:
         return sum(a._writes for a in self.scope.owner.adapters if isinstance(a, BlockSession) and a is not self)
 
-    def record_commit(self, inserted: Iterable[Any]) -> None:
+    def record_commit(self, inserted: Iterable[Any], updated: Iterable[Any], deleted: Iterable[Any]) -> None:
         self.has_written, self.awaits_outcome = False, True
         self._inserted += [(state.object, dict(state.dict)) for state in inserted if state.object is not None]
+        self._updated.update(updated)
+        self._deleted.update(deleted)
 
     def record_end(self) -> None:
         if self.has_written:
@@ -100,6 +92,14 @@ class BlockSession(Adapter):
 
     def _roll_back(self) -> None:
         """A retry must insert the same objects again, and must not see the values of the failed attempt."""
+        for state in list(self._deleted):
+            if (instance := state.object) is not None:
+                key = state.key
+                make_transient(instance)  # No other public function clears the mark of the deletion.
+                state.key = key
+        for state in list(self._updated):
+            if state.detached:  # Its session is closed, so expire_all() would miss it.
+                state._expire(state.dict, set())
         for instance, attributes in self._inserted:
             make_transient(instance)
             vars(instance).update(attributes)
