@@ -224,9 +224,6 @@ func barrierByDefault(c *trial) {
 func barrierRefuses(c *trial) {
 	const otherLevel = "runs each branch at READ COMMITTED"
 	transfer := isolated(c.update(bankA, -30), c.update(bankB, 30))
-	for _, level := range []string{"repeatable read", "serializable"} {
-		c.expectAdvice(c.attempt(transfer.withLevel(level)), "need the SDK for Go")
-	}
 	for _, tx := range []step{repeatableRead(transfer.Steps...).withLevel(readCommitted),
 		isolated(sql(bankA, setRepeatableRead), c.debit, c.credit)} {
 		c.expectAdvice(c.attempt(tx), otherLevel)

@@ -210,7 +210,7 @@ var pythonMutants = []mutant{
 		old: "Timeouts(_ATTEMPT, limit, limit, scope.deadline)", new: "Timeouts(600, 0, 0)",
 		says: "waited in vain for the timeout"},
 	{behaviour: "barrier-by-default", library: "django", file: "gavel/_client.py",
-		old: "self._is_isolated if level", new: "False if level", says: `were at "", want "2"`},
+		old: "self._global_isolation if", new: "'none' if", says: `were at "", want "2"`},
 	{behaviour: "barrier-refuses", library: "psycopg", file: "gavel/_postgres/branch.py",
 		old: "self.keeps_snapshot and self.barrier", new: "False",
 		says: "the balances changed by -30 and +30"},

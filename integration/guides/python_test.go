@@ -48,6 +48,7 @@ func TestPython(t *testing.T) {
 	r.expect("python steps.py publish", `alice -30, message transfers alice {"amount": 30}`)
 	r.expectRowLock("python steps.py isolate")
 	r.expect("python steps.py execute; python steps.py execute", transferred, "940")
+	r.expect("python steps.py serialize", "alice -30")
 	r.expect(offline+"python -m pytest test_rollback.py", "", "2 passed")
 	r.expectAtomic("python services.py wsgi", transferred)
 	r.expectAtomic("python services.py asgi", transferred)

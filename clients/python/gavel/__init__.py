@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ._client import Client, default_client
 from ._core.lock import Lock
+from ._core.options import GlobalIsolation
 from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import (
     Aborted,
@@ -35,7 +36,6 @@ from ._errors import (
     retryable,
 )
 from ._execute import Executed, Result, Statement, Value
-from ._postgres.barrier import GlobalIsolation
 from ._postgres.statements import Isolation
 from ._scope import detached
 from ._transport.credentials import TLS
@@ -64,6 +64,7 @@ def transaction(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    read_only: bool = False,
     separate: bool = False,
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
@@ -71,7 +72,7 @@ def transaction(
     """Is `Client.transaction` of a client with the settings of the environment: GAVEL_URL, GAVEL_TLS, GAVEL_TOKEN."""
     return default_client().transaction(
         *resources, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, separate=separate,
+        global_isolation=global_isolation, read_only=read_only, separate=separate,
         idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 
@@ -84,6 +85,7 @@ def run(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    read_only: bool = False,
     separate: bool = False,
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
@@ -91,7 +93,7 @@ def run(
     """Is `Client.run` of that client."""
     return default_client().run(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, separate=separate,
+        global_isolation=global_isolation, read_only=read_only, separate=separate,
         idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 
@@ -104,6 +106,7 @@ async def run_async(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    read_only: bool = False,
     separate: bool = False,
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
@@ -111,7 +114,7 @@ async def run_async(
     """Is `Client.run_async` of that client."""
     return await default_client().run_async(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, separate=separate,
+        global_isolation=global_isolation, read_only=read_only, separate=separate,
         idempotency_key=idempotency_key, idempotency_body=idempotency_body,
     )  # fmt: skip
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 from ._core.lock import LocalLock, Lock
-from ._core.options import Options
+from ._core.options import SNAPSHOT_LEVELS, GlobalIsolation, Options, validate_level
 from ._core.retries import retry, retry_async
 from ._core.source import Registry
 from ._core.transaction import AsyncTransaction, Transaction
@@ -20,7 +20,6 @@ from ._legacy import LegacyPolicy
 from ._libraries.find_adapter import find_adapter
 from ._libraries.pools import find_source
 from ._policy import Policy
-from ._postgres.barrier import GlobalIsolation, needs_barriers
 from ._postgres.statements import Isolation
 from ._scope import current_scope
 from ._tasks import run_blocking
@@ -63,7 +62,7 @@ class Client:
         global_isolation: GlobalIsolation = "none",
         plain_commit: bool = False,
     ) -> None:
-        self._is_isolated = needs_barriers(global_isolation)
+        self._global_isolation = validate_level(global_isolation)
         url = url or os.environ.get("GAVEL_URL") or "http://127.0.0.1:7441"
         urls = [u.strip() for u in url.split(",")] if isinstance(url, str) else list(url)
         self._coordinators = Coordinators(
@@ -117,6 +116,7 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        read_only: bool = False,
         separate: bool = False,
         idempotency_key: str | None = None,
         idempotency_body: bytes | str = b"",
@@ -125,11 +125,17 @@ class Client:
         `async with` block.
 
         If it is not committed within the timeout, in seconds, its statements are cancelled and it ends as Aborted. The
-        label is for operators. The isolation level defaults to that of each connection.
+        label is for operators. `isolation` applies to each database alone, and defaults to each connection's level.
 
         With `global_isolation="read committed"`, a lock at one database guards data at the others: after a statement
         has seen a transaction's changes, or has got its lock, later statements see all of that transaction. A database
         that does not catch up ends the transaction with SQLSTATE 40001. "none" turns the client's default off.
+
+        With "repeatable read", "strict" or "serializable", the block starts on consistent snapshots of the named
+        databases, and takes a connection from each of their registered pools. It cannot use other databases or call
+        services. "strict" snapshots show one moment. Committed "serializable" transactions behave as if they had run
+        one after the other. A conflict has SQLSTATE 40001, so use `run`. With `read_only`, which needs one of these
+        levels, the transaction cannot write and has no conflicts. See docs/guides/isolation.md.
 
         After `register`, a block within another one joins that transaction, unless it is `separate`. The outermost
         block's timeout, label and retries apply. An error that leaves the inner block makes the transaction fail.
@@ -141,9 +147,8 @@ class Client:
         """
         if global_isolation is None and self._joins_outer(separate):
             global_isolation = "none"  # The outermost block may have turned the client's default off.
-        options = Options(
-            isolation, self._needs_barriers(global_isolation), self._plain_commit, self._registry, separate
-        )
+        level = self._choose_level(global_isolation)
+        options = Options(isolation, level, self._plain_commit, self._registry, separate, read_only)
         request = BeginRequest(resources, timeout, label, create_key(idempotency_key, idempotency_body))
         return Transaction(self._service, request, options)
 
@@ -156,6 +161,7 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        read_only: bool = False,
         separate: bool = False,
         idempotency_key: str | None = None,
         idempotency_body: bytes | str = b"",
@@ -173,7 +179,8 @@ class Client:
         def attempt() -> T:
             with self.transaction(
                 *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
-                separate=separate, idempotency_key=idempotency_key, idempotency_body=idempotency_body,
+                read_only=read_only, separate=separate, idempotency_key=idempotency_key,
+                idempotency_body=idempotency_body,
             ) as tx:  # fmt: skip
                 with tx._require_blocking().attempt(has_retries=retries > 0):
                     result = work(tx)
@@ -193,6 +200,7 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        read_only: bool = False,
         separate: bool = False,
         idempotency_key: str | None = None,
         idempotency_body: bytes | str = b"",
@@ -203,7 +211,8 @@ class Client:
         async def attempt() -> T:
             async with self.transaction(
                 *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
-                separate=separate, idempotency_key=idempotency_key, idempotency_body=idempotency_body,
+                read_only=read_only, separate=separate, idempotency_key=idempotency_key,
+                idempotency_body=idempotency_body,
             ) as tx:  # fmt: skip
                 with tx._committer.attempt(has_retries=retries > 0):
                     return await work(tx)
@@ -241,7 +250,8 @@ class Client:
         With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements
         may then run several times, and a repetition of its key needs `group` too. See docs/guides/groups.md.
 
-        It has no global isolation. If that is the client's default, several databases need `global_isolation="none"`.
+        It has no global isolation. If the client has a default level, pass `global_isolation="none"`. "read committed"
+        needs that only for several databases.
 
         Raises Refused if the call has changed nothing, Aborted, InDoubt or Heuristic.
         """
@@ -249,7 +259,8 @@ class Client:
             raise Refused("execute would change the coordinator's databases, so the test mode refuses it")
         if self._joins_outer(separate=False):
             raise Refused("execute cannot join a transaction: call it within gavel.detached()", reason="NOT_JOINED")
-        if self._needs_barriers(global_isolation) and len({s.resource for s in statements}) > 1:
+        level = self._choose_level(global_isolation)
+        if level in SNAPSHOT_LEVELS or (level != "none" and len({s.resource for s in statements}) > 1):
             raise ValueError('execute has no global_isolation: use transaction, or pass global_isolation="none"')
         return self._service.execute(statements, key, timeout, label, group)
 
@@ -264,8 +275,8 @@ class Client:
         scope = current_scope()
         return not separate and scope is not None and scope.policy.is_ambient
 
-    def _needs_barriers(self, level: GlobalIsolation | None) -> bool:
-        return self._is_isolated if level is None else needs_barriers(level)
+    def _choose_level(self, level: GlobalIsolation | None) -> GlobalIsolation:
+        return self._global_isolation if level is None else validate_level(level)
 
 
 @functools.cache

@@ -128,6 +128,12 @@ def is_from_function(error: BaseException) -> bool:
     return bool(getattr(getattr(error, "diag", error), "context", None))
 
 
+def is_from_parser(error: BaseException) -> bool:
+    """Reports whether a driver's error points into the statement's text, as for an unknown name."""
+    details = getattr(error, "diag", error)
+    return bool(getattr(details, "statement_position", None) or getattr(details, "position", None))
+
+
 def is_from_close(error: BaseException) -> bool:
     """Reports whether a driver's error comes from a CLOSE statement."""
     details = getattr(error, "diag", error)

@@ -32,6 +32,7 @@ CANCELLED = "57014"
 # In seconds.
 _POLL_INTERVAL, _MAX_POLL_INTERVAL = 0.001, 0.02
 
+NOT_OPEN = "the transaction is not open: it has ended, or its block has not begun"
 EARLIER_CHANGES = "a retry would lose the changes that were made before the join: make them after it, or pass retries=0"
 OUTER_BLOCK = (
     "the connection's transaction belongs to an outer block, which gavel must not commit: join it first, and open that "

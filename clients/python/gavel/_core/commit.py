@@ -14,7 +14,7 @@ from .._postgres.barrier import Barrier
 from .._postgres.branch import Branch
 from .._postgres.branch_sql import AWAIT_WRITERS
 from .._postgres.statements import Statements
-from .._scope import Scope, detached
+from .._scope import NOT_OPEN, Scope, detached
 from .._tasks import run_interleaved
 from .._transport.prefetch import TTL, BeginRequest
 from .._transport.responses import parse_seconds, seconds
@@ -27,7 +27,6 @@ from .pool_gate import PoolUser
 from .retries import will_retry
 from .source import Source, session_sources
 
-NOT_OPEN = "the transaction is not open: it has ended, or its block has not begun"
 _WAIT_ADVICE = "; it may still wait for a standby and appear later, so run error.wait_sql before you check the data"
 
 # A hook of a flush may change objects again. SQLAlchemy has the same limit.
@@ -306,6 +305,7 @@ class Committer:
         if not self.active:
             raise RuntimeError(NOT_OPEN)
         self.active = False
+        self.options.note_branches(len(self._joined) + len(self._manual) + len(self.remote_votes))
         # With asyncio, the rest of the commit runs in another task, which has other scoped sessions.
         self._check_sessions_joined()
 

@@ -13,6 +13,7 @@ from .._tasks import run_blocking, run_in_thread
 from .commit import MAX_TIMEOUT, Committer
 from .lock import held_locks
 from .pool_gate import PoolLimit
+from .snapshots import SnapshotCommitter
 from .transaction import AsyncTransaction, Transaction
 
 
@@ -79,3 +80,7 @@ class ImplicitCommitter(Committer):
             await self.end(commits=False)
         except Exception:
             log.exception("%s was abandoned, and its rollback has failed", self.scope)
+
+
+class ImplicitSnapshotCommitter(ImplicitCommitter, SnapshotCommitter):
+    """It needs the coordinator from its start."""

@@ -27,10 +27,11 @@ def find_outer(options: Options) -> Committer | None:
     outer: Committer = scope.owner
     if outer.options.registry is not options.registry:
         raise ValueError("the enclosing transaction belongs to another client: use that client, or pass separate=True")
+    if scope.is_part and options.has_snapshots:
+        raise ValueError(f"a called service cannot have global_isolation={options.global_isolation!r}")
+    outer.options.check_inner(options.global_isolation, options.read_only)
     if _rank_isolation(options) > _rank_isolation(outer.options):
         raise ValueError(f"the enclosing block is not {options.isolation}: give the option to the outermost block")
-    if options.is_isolated and not outer.options.is_isolated:
-        raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
     return outer
 
 

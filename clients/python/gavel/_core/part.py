@@ -20,7 +20,7 @@ from .._transport.service import TransactionService, Vote
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, MAX_BRANCHES, encode_votes
 from .adapter import Adapter
 from .commit import MAX_TIMEOUT, Committer
-from .options import Options
+from .options import SNAPSHOT_LEVELS, GlobalIsolation, Options
 from .source import Registry
 
 # The votes go into a header, so the whole response is buffered.
@@ -39,7 +39,7 @@ class _Client(Protocol):
 
     _service: TransactionService
     _registry: Registry
-    _is_isolated: bool
+    _global_isolation: GlobalIsolation
 
 
 class Rejected(Exception):
@@ -72,6 +72,8 @@ def read_part(
         timeout = min(int(_read_header(DEADLINE_HEADER, deadline_header, "[1-9][0-9]{0,18}")) / 1000, timeout)
     if client._registry.is_test_mode:
         raise Rejected(503, "the service is in test mode, so it cannot take part in a transaction")
+    if client._global_isolation in SNAPSHOT_LEVELS:
+        raise Rejected(500, f"a called service cannot have global_isolation={client._global_isolation!r}")
     outer = current_scope()
     if outer is not None and outer.is_part and outer.open and outer.id == id and not outer.pending_calls:
         return None
@@ -92,7 +94,7 @@ def check_response_size(size: int) -> None:
 
 class Part(Committer):
     def __init__(self, client: _Client, id: str, timeout: float, isolation: Isolation | None) -> None:
-        options = Options(isolation, client._is_isolated, False, client._registry).validate()
+        options = Options(isolation, client._global_isolation, False, client._registry).validate()
         super().__init__(client._service, BeginRequest((), timeout, ""), options, asynchronous=False)
         scope = self.scope
         scope.id, scope.deadline = id, time.monotonic() + timeout

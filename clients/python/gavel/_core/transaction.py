@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
-from collections.abc import Coroutine, Mapping
+from collections.abc import Coroutine, Iterable, Mapping
 from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
@@ -13,13 +13,14 @@ from .._errors import Aborted, log
 from .._postgres.guard import STRAY_COMMIT, is_stray_commit
 from .._postgres.message import insert_message
 from .._postgres.statements import Isolation, Statements
-from .._scope import current_scope
+from .._scope import NOT_OPEN, current_scope
 from .._tasks import run_blocking, run_to_end
 from .._transport.prefetch import BeginRequest
 from .._transport.service import TransactionService
-from .commit import NOT_OPEN, Committer
+from .commit import Committer
 from .nesting import InnerBlock, find_outer, refuse_discarded_context
 from .options import Options
+from .snapshots import SnapshotCommitter
 
 C = TypeVar("C")
 
@@ -207,6 +208,12 @@ class Transaction:
         if self._awaits_exit:
             committer.scope.refuse_rest_of_block()
 
+    def _name_candidates(self, resources: Iterable[str]) -> Transaction:
+        """Names the databases that a framework's transaction may use, if its level must know them in advance."""
+        if self._options.has_snapshots:
+            self._request = self._request._replace(resources=tuple(dict.fromkeys(resources)))
+        return self
+
     async def _enter_block(self, *, asynchronous: bool) -> Committer:
         if self._committer:
             raise RuntimeError("a transaction can be used once: call transaction() for each")
@@ -217,7 +224,10 @@ class Transaction:
             self._committer, self._inner = outer, InnerBlock(outer)
             return outer
         refuse_discarded_context(self._options)
-        committer = Committer(self._service, self._request, self._options, asynchronous)
+        if self._options.read_only and not self._options.has_snapshots:
+            raise ValueError('read_only needs global_isolation "repeatable read", "strict" or "serializable"')
+        create = SnapshotCommitter if self._options.has_snapshots else Committer
+        committer = create(self._service, self._request, self._options, asynchronous)
         try:
             await committer.begin()
             self._committer = committer

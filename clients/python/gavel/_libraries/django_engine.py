@@ -66,11 +66,17 @@ def is_free(database: Any) -> bool:
 def cover_databases(scope: Scope, exempt: set[str]) -> None:
     """Lets the remaining databases with gavel's ENGINE enter a transaction."""
     exempt_aliases[scope] = exempt
+    for database in find_uncovered(exempt):
+        with _hide_queries(database):
+            enter_database(database, scope)
+        database.gavel_adapter.is_hidden = True
+
+
+def find_uncovered(exempt: set[str]) -> Iterator[Any]:
+    """Yields the databases with gavel's ENGINE that can still enter a transaction."""
     for alias in list_engine_aliases():
         if alias not in exempt and is_free(database := connections[alias]):
-            with _hide_queries(database):
-                enter_database(database, scope)
-            database.gavel_adapter.is_hidden = True
+            yield database
 
 
 @contextlib.contextmanager

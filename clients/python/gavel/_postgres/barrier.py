@@ -6,7 +6,6 @@ import contextlib
 import threading
 import time
 from collections.abc import Iterator
-from typing import Literal, get_args
 
 from .._errors import Error
 from .._scope import Scope
@@ -15,9 +14,7 @@ from .._transport.responses import LAG_REASONS, CallError
 from .driver import Driver, Status
 from .statements import Statements
 
-#: The isolation of a transaction over all of its databases.
-GlobalIsolation = Literal["read committed", "none"]
-
+TOO_OLD = "the coordinator is too old for global_isolation: update it"
 HIDDEN_CALLS = (
     "global_isolation must see every statement, and a plain connection of psycopg2 hides some: connect with "
     "connection_factory=gavel.psycopg2.Connection, which goes into connect_args of SQLAlchemy and OPTIONS of Django"
@@ -31,14 +28,16 @@ OTHER_LEVEL = (
 _ATTEMPT = 10.0
 
 
-def needs_barriers(level: GlobalIsolation) -> bool:
-    """Reports whether a level has barriers. Raises ValueError for one that cannot be given."""
-    if level not in get_args(GlobalIsolation):
-        raise ValueError(
-            f'global_isolation must be one of "read committed" and "none" (got {level!r}); '
-            "snapshots and serializable transactions across databases need the SDK for Go"
-        )
-    return level != "none"
+def fail_isolation(scope: Scope, failure: CallError, effect: str, resource: str = "") -> Error:
+    """Fails a transaction whose barrier or snapshots the coordinator has not provided."""
+    if scope.has_failed():
+        return scope.error()
+    why = TOO_OLD if failure.code == "unimplemented" else str(failure).rstrip(".")
+    is_lag = failure.reason in LAG_REASONS
+    return scope.fail(
+        f"{effect}: {why}", resource=failure.metadata.get("resource") or resource, reason=failure.reason,
+        sqlstate="40001" if is_lag else "", retryable=is_lag or not failure.is_final,
+    )  # fmt: skip
 
 
 class Barrier:
@@ -89,7 +88,8 @@ class Barrier:
         try:
             await self._scope.call(self._await_commits)
         except CallError as failure:
-            raise self._fail_transaction(failure) from failure.__cause__
+            effect = f"a statement at {self._resource} was not sent"
+            raise fail_isolation(self._scope, failure, effect, self._resource) from failure.__cause__
         self._scope.check()
         with self._mutex:
             self._passed_at = max(self._passed_at, progress)
@@ -105,15 +105,3 @@ class Barrier:
         limit = min(scope.deadline - time.monotonic(), scope.connect_timeout)
         request = {"transactionId": scope.id, "branch": self._statements.number}
         scope.coordinators.call("AwaitCommits", request, Timeouts(_ATTEMPT, limit, limit, scope.deadline))
-
-    def _fail_transaction(self, failure: CallError) -> Error:
-        if self._scope.has_failed():
-            return self._scope.error()
-        why = str(failure).rstrip(".")
-        if failure.code == "unimplemented":
-            why = "the coordinator is too old for global_isolation: update it"
-        return self._scope.fail(
-            f"a statement at {self._resource} was not sent: {why}",
-            resource=failure.metadata.get("resource") or self._resource, reason=failure.reason,
-            sqlstate="40001" if failure.reason in LAG_REASONS else "", retryable=not failure.is_final,
-        )  # fmt: skip

@@ -6,14 +6,14 @@ import contextlib
 import functools
 import threading
 import weakref
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from typing import Any
 
-from .._errors import is_from_close, is_from_function, log, sqlstate
+from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate
 from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
 from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
-from .driver import Driver, PrepareResult, Row, Status
+from .driver import ENDED, Driver, PrepareResult, Row, Status
 from .guard import Guard
 from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
 from .quoting import fill
@@ -23,6 +23,10 @@ from .watchdog import watchdog
 # The error of a SET TRANSACTION that comes too late.
 _SNAPSHOT_TAKEN = "25001"
 _IN_FAILED_TRANSACTION = "25P02"
+# The snapshot is unknown, is from another server, or has lost its exporter.
+_IMPORT_STATES = ("22023", "42704", "55000")
+# A function or its schema is missing, or the role may not use the schema.
+_LOOKUP_STATES = ("42883", "3F000", "42501")
 # PREPARE TRANSACTION uses this code for everything that it rejects, so the advice lists all cures.
 _NOT_SUPPORTED = "0A000"
 _PREPARE_CURES = (
@@ -92,8 +96,7 @@ class Branch(Guard):
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
-            await self.run_internal(lambda: self._begin_with(statements.raise_fences()))
-            await self.run_internal(driver.reset)
+            await self._raise_fences()
         # The check for earlier changes has taken the snapshot.
         if fresh or driver.allows_hidden_calls or must_be_unchanged:
             await self.run_internal(lambda: self._declare_cursor(statements.modes(), begins=True))
@@ -105,6 +108,40 @@ class Branch(Guard):
         driver.watch_hidden_calls()
         self.opening = Opening(can_restart=fresh, has_only_leads=fresh)
         self.is_open = True
+
+    async def before_snapshot(self, statements: Statements) -> None:
+        """Together with `import_snapshot`, it replaces `begin`."""
+        self.statements, self.is_enclosed = statements, self.driver.is_enclosed
+        if self.is_enclosed:
+            raise ValueError(OUTER_BLOCK)
+        if self.driver.status() not in ENDED:
+            raise ValueError("to import a snapshot, a connection must join before its first statement: commit before")
+        if self.scope.locks:
+            await self._raise_fences()
+
+    async def import_snapshot(self, snapshot: Mapping[str, str]) -> None:
+        """Begins the branch. It has no opening, because a restart would lose the snapshot."""
+        imports = [fill(sql.IMPORT_SNAPSHOT, snapshot["name"]), fill(sql.CHECK_SNAPSHOT, snapshot["text"])]
+
+        async def send() -> None:
+            try:
+                await self._declare_cursor([*self.statements.modes(), *imports], begins=True)
+            except Exception as error:
+                if sqlstate(error) not in _IMPORT_STATES:
+                    raise
+                # The error is not the cause, because the library's class must match SQLSTATE 40001.
+                raise self.scope.fail(
+                    f"the snapshot was not imported ({str(error).strip()}): join a connection to the primary at the "
+                    "start of the block",
+                    resource=self.resource, sqlstate="40001", retryable=True,
+                ) from None  # fmt: skip
+
+        await self.run_internal(send)
+        self.is_open = True
+
+    async def _raise_fences(self) -> None:
+        await self.run_internal(lambda: self._begin_with(self.statements.raise_fences()))
+        await self.run_internal(self.driver.reset)
 
     async def _begin_with(self, statements: list[str]) -> None:
         await self.driver.execute([*await self.driver.begin(), *statements])
@@ -320,7 +357,8 @@ class Branch(Guard):
         """Prepares the branch and returns its vote. See `Driver.prepare` for `should_pause`."""
         scope, statements = self.scope, self.statements
         # A part returns its connections before the commit, so only PREPARE can keep a reader's locks.
-        if not (statements.read_only or self.has_written or scope.locks or scope.is_isolated or scope.is_part):
+        must_prepare = self.has_written or statements.needs_mark or scope.locks or scope.is_isolated or scope.is_part
+        if not (statements.read_only or must_prepare):
             self._is_reader = await self.run_internal(self._seal_if_reader)
         if statements.read_only or self._is_reader:
             self.is_open = False
@@ -331,7 +369,7 @@ class Branch(Guard):
             return self.driver.prepare(statements.prepare(needs_tag=self.needs_tag), should_pause=should_pause)
 
         try:
-            check, position, warnings = await self.run_internal(send)
+            check, position, warnings, mark = await self.run_internal(send)
         except Exception as error:
             self._translate_check_error(error)
             raise
@@ -340,7 +378,8 @@ class Branch(Guard):
                 f"PostgreSQL prepared the branch with a warning, so a failover may lose it: {warnings[0].strip()}",
                 resource=self.resource, reason="VOTE_UNKNOWN", retryable=True,
             )  # fmt: skip
-        return {"branch": statements.number, "vote": "VOTE_YES", "evidence": encode_evidence(check, position)}
+        vote = {"branch": statements.number, "vote": "VOTE_YES", "evidence": encode_evidence(check, position)}
+        return {**vote, "mark": mark} if statements.needs_mark else vote
 
     async def commit(self) -> None:
         """Commits the only branch of a transaction without the coordinator."""
@@ -372,6 +411,9 @@ class Branch(Guard):
         if code == sql.STATE_ENDED and not (self.scope.id and is_from_close(error)):
             self.note_end(proven=False)
             raise self.scope.error() from error
+        if statements.needs_mark and code in _LOOKUP_STATES and is_from_parser(error):
+            why = "the role cannot call gavel.insert_mark: run `gavel init` again, with --application for this role"
+            raise self.scope.fail(why, resource=self.resource, cause=error) from error
         if code == _NOT_SUPPORTED and self.scope.id:
             why = f"{str(error).strip()}. {_PREPARE_CURES}"
             raise self.scope.fail(why, resource=self.resource, cause=error) from error

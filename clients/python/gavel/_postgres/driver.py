@@ -35,6 +35,8 @@ class PrepareRequest(NamedTuple):
     setup: list[str]
     check_arguments: tuple[str, str, str]
     statement: str
+    #: The index of the statement in `setup` that returns the mark, if there is one.
+    mark_index: int | None
 
 
 class PrepareResult(NamedTuple):
@@ -42,6 +44,7 @@ class PrepareResult(NamedTuple):
     position: str
     #: The warnings of PREPARE TRANSACTION.
     warnings: list[str]
+    mark: str
 
 
 class NotReplicatedError(Exception):

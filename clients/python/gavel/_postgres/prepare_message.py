@@ -6,12 +6,19 @@ pooler never lends the session with it. A rollback discards the setting too.
 
 from __future__ import annotations
 
-from .branch_sql import CHECK, POSITION
+from .branch_sql import CHECK, INSERT_MARK, POSITION
 from .driver import PrepareRequest, PrepareResult, Row
 from .quoting import fill
 
 # The reference to the whole row makes the server evaluate all columns, including the checks.
 _SAVE_CHECK = f"SELECT pg_catalog.set_config('gavel.check', checked::text, false) FROM ({CHECK}) AS checked"
+_SAVE_CHECK_AND_MARK = (
+    "SELECT pg_catalog.set_config('gavel.check', checked::text || ' ' || pg_catalog.current_setting('gavel.mark'), "
+    f"false) FROM ({CHECK}) AS checked"
+)
+
+#: Is INSERT_MARK, and also keeps the result for `save_check`.
+SAVE_MARK = f"SELECT pg_catalog.set_config('gavel.mark', ({INSERT_MARK}), true)"
 
 #: The last statement of the message.
 READ_RESULT = (
@@ -22,9 +29,10 @@ READ_RESULT = (
 
 def save_check(request: PrepareRequest) -> str:
     """Returns the statement that replaces CHECK."""
-    return fill(_SAVE_CHECK, *request.check_arguments)
+    return fill(_SAVE_CHECK if request.mark_index is None else _SAVE_CHECK_AND_MARK, *request.check_arguments)
 
 
 def parse_result(row: Row, warnings: list[str]) -> PrepareResult:
     """Takes the row of READ_RESULT. No column of CHECK needs quotes in the text of a row."""
-    return PrepareResult(row[0].strip("()").split(","), row[1], warnings)
+    check, _, mark = row[0].partition(" ")
+    return PrepareResult(check.strip("()").split(","), row[1], warnings, mark)

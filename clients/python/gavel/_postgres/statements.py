@@ -10,6 +10,7 @@ from typing import Any, Literal
 from .._scope import Scope
 from . import branch_sql as sql
 from .driver import PrepareRequest
+from .prepare_message import SAVE_MARK
 from .quoting import expression, fill, substitute
 
 #: An isolation level of PostgreSQL.
@@ -65,6 +66,8 @@ class Statements:
     def __init__(self, scope: Scope, branch: Mapping[str, Any], isolation: Isolation | None) -> None:
         self._scope = scope
         self._isolation = isolation
+        #: The coordinator validates the branch, so the vote needs a mark.
+        self.needs_mark = False
         self.assign(branch)
         #: The value of gavel.branch. It identifies the database transaction, and never changes.
         self.marker = self.name or f"local.{next(_local_markers)}"
@@ -77,6 +80,10 @@ class Statements:
         owner = branch.get("owner") or {}
         self.finisher: str = owner.get("finisher", "")
         self._owner: str = owner.get("role", "")
+
+    def restrict_to_reads(self) -> None:
+        """Makes the branch a reader of an imported snapshot. It takes no predicate lock, and always rolls back."""
+        self.read_only, self._isolation = True, "repeatable read"
 
     @property
     def tag(self) -> str:
@@ -133,9 +140,13 @@ class Statements:
 
     def prepare(self, *, needs_tag: bool = False) -> PrepareRequest:
         setup = [self.set_tag(), sql.RUN_TRIGGERS] if needs_tag else [sql.RUN_TRIGGERS]
+        mark_index = len(setup) if self.needs_mark else None
+        if self.needs_mark:
+            setup.append(SAVE_MARK)
         if self._owner:
             setup.append(fill(sql.SET_OWNER, self._owner))
-        return PrepareRequest(setup, (self.marker, self.registered, self.finisher), fill(sql.PREPARE, self.name))
+        arguments = (self.marker, self.registered, self.finisher)
+        return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.name), mark_index)
 
     def prepare_manually(self) -> list[str]:
         """Returns statements for the program to run. They work after `set_guard` and after `mark`."""

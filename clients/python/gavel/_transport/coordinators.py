@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from .credentials import TLS, TokenSource
 from .http import Attempt, Cancellation, Endpoint
 from .keepalive import KeepAlive
-from .responses import LAG_REASONS, CallError, decode_response
+from .responses import ISOLATION_METHODS, LAG_REASONS, CallError, decode_response
 
 #: The header line of a transaction that may hold rows already.
 HAS_WORK = "Gavel-Has-Work: 1\r\n"
@@ -87,7 +87,7 @@ class Coordinators:
             except CallError as failure:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
                 is_refused = failure.is_final and not (once and is_uncertain)
-                is_refused |= method == "AwaitCommits" and failure.reason in LAG_REASONS
+                is_refused |= method in ISOLATION_METHODS and failure.reason in LAG_REASONS
                 is_refused |= failure.is_outage_of(unused)
                 is_refused |= failure.is_outage and HAS_WORK in headers  # A retry would keep the rows locked.
                 if failure.is_outcome or is_refused or (cancellation and cancellation.is_cancelled()):

@@ -14,8 +14,10 @@ _FINAL_CODES = (
 )  # fmt: skip
 # Reasons that leave the effect of this call, or of an earlier call, unknown.
 _UNCERTAIN_REASONS = ("OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY")
-#: Reasons for which a barrier ends the transaction. They come from the active coordinator, which has already waited.
-LAG_REASONS = ("RESOURCE_UNAVAILABLE", "OVERLOADED")
+#: The calls that global isolation adds.
+ISOLATION_METHODS = ("AwaitCommits", "OpenSnapshots")
+#: Reasons for which those calls end the transaction. They come from the active coordinator, which has already waited.
+LAG_REASONS = ("RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED")
 
 TRANSACTION_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -60,7 +62,7 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
         response = None
     if status == 413:
         raise CallError("the request is too large; nothing was changed", code="invalid_argument")
-    if method == "AwaitCommits" and status == 404 and response is None:
+    if method in ISOLATION_METHODS and status == 404 and response is None:
         raise CallError(f"{url} does not have {method}", code="unimplemented")
     if not isinstance(response, dict) or (status == 200 and not is_valid(method, response)):
         raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does")
@@ -125,6 +127,7 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "ExecuteTransaction": _is_committed,
     "GetTransaction": _has_outcome,
     "AwaitCommits": lambda response: response == {},
+    "OpenSnapshots": lambda response: response["lease"] and all(s["name"] and s["text"] for s in response["snapshots"]),
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),
     "KeepAlive": lambda response: isinstance(response.get("absentCalls", []), list),
     "AcquireLock": _has_lease,
@@ -132,5 +135,6 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     # The client concludes nothing from these responses.
     "RollbackTransaction": lambda _: True,
     "ReportFailures": lambda _: True,
+    "ReleaseSnapshots": lambda _: True,
     "ReleaseLock": lambda _: True,
 }

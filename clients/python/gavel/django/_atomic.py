@@ -15,6 +15,7 @@ from django.db import connections, transaction
 
 from .._client import Client
 from .._core.native_errors import combine_errors
+from .._core.options import GlobalIsolation
 from .._core.retries import retry, will_retry
 from .._core.transaction import Transaction
 from .._errors import Committed, Error, sqlstate
@@ -29,7 +30,6 @@ from .._libraries.django import (
     list_adapters,
     list_aliases,
 )
-from .._postgres.barrier import GlobalIsolation, needs_barriers
 from .._postgres.statements import Isolation
 from .._scope import Scope
 from .._transport.failures import Failure
@@ -54,7 +54,7 @@ def atomic(function: F, /) -> F: ...
 def atomic(
     *aliases: str | bool | None, using: str | None = ..., savepoint: bool = ..., durable: bool = ...,
     timeout: float = ..., label: str = ..., isolation: Isolation | None = ...,
-    global_isolation: GlobalIsolation | None = ..., retries: int = ..., separate: bool = ...,
+    global_isolation: GlobalIsolation | None = ..., read_only: bool = ..., retries: int = ..., separate: bool = ...,
     client: Client | None = ..., idempotency_key: str | None = ..., idempotency_body: bytes | str = ...,
 ) -> Atomic: ...  # fmt: skip
 
@@ -68,6 +68,7 @@ def atomic(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    read_only: bool = False,
     retries: int = 0,
     separate: bool = False,
     client: Client | None = None,
@@ -93,7 +94,7 @@ def atomic(
         raise TypeError(_NO_ALIASES)
     options = {
         "timeout": timeout, "label": label, "isolation": isolation, "global_isolation": global_isolation,
-        "idempotency_key": idempotency_key, "idempotency_body": idempotency_body,
+        "read_only": read_only, "idempotency_key": idempotency_key, "idempotency_body": idempotency_body,
     }  # fmt: skip
     block = Atomic(
         cast("list[str]", names), client, options, is_lazy=not names, savepoint=savepoint, durable=durable,
@@ -171,7 +172,7 @@ class Atomic:
             connect_in_order(client, databases)
             resources = [] if self._is_lazy else [get_resource(database) for database in databases]
             tx = client.transaction(*resources, separate=self._separate, **self._options)
-            with run_outermost(tx) as scope:
+            with run_outermost(tx._name_candidates(map(get_resource, databases))) as scope:
                 for database in databases:
                     adapter = enter_database(database, scope)
                     adapter.transaction = None if scope.policy.is_ambient else tx
@@ -195,8 +196,7 @@ class Atomic:
 
     @contextlib.contextmanager
     def _open_unregistered_inner(self, outer: Transaction) -> Iterator[Transaction]:
-        if needs_barriers(self._options["global_isolation"] or "none") and not outer._options.is_isolated:
-            raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
+        outer._options.check_inner(self._options["global_isolation"] or "none", self._options["read_only"])
         key = create_key(self._options.get("idempotency_key"), self._options.get("idempotency_body", b""))
         if key not in (None, outer._request.key):
             raise ValueError("the enclosing block lacks this idempotency key: give the key to the outermost block")

@@ -25,11 +25,12 @@ from .._libraries.django import (
     enter_database,
     exempt_aliases,
     get_adapter,
+    get_resource,
     has_engine,
     is_in_test_case,
     list_adapters,
 )
-from .._libraries.django_engine import TRANSACTION_MODULE, cover_databases, is_free
+from .._libraries.django_engine import TRANSACTION_MODULE, cover_databases, find_uncovered, is_free
 from .._scope import Scope, current_scope
 from ._atomic import NESTED_DURABLE, adapt_to_test_case, connect_in_order, run_outermost
 from ._registration import get_client
@@ -120,8 +121,11 @@ def open_block(
 def _open_outermost(databases: list[Any], exempt: set[str], savepoint: bool) -> Iterator[None]:
     client = get_client()
     with adapt_to_test_case(client, databases):
-        connect_in_order(client, databases)
-        with run_outermost(client.transaction(timeout=_read_timeout())) as scope:
+        tx, needed = client.transaction(timeout=_read_timeout()), databases
+        if tx._options.has_snapshots:  # All databases join at the start.
+            needed = [*databases, *find_uncovered(exempt)]
+        connect_in_order(client, databases if client._registry.is_test_mode else needed)
+        with run_outermost(tx._name_candidates(map(get_resource, needed))) as scope:
             if not scope.id:  # Django has no timeout, so gavel's timeout starts when the block needs the coordinator.
                 scope.deadline = time.monotonic() + MAX_TIMEOUT
             for database in databases:

@@ -35,7 +35,6 @@ def use_tls() -> None:
     def move(tx: gavel.Transaction) -> None:
         tx.join("bank_a", a).execute(DEBIT)
         tx.join("bank_b", b).execute(CREDIT)
-        assert a.execute("SHOW transaction_isolation").fetchone() == ("serializable",)
 
     # {{python.md: tls=}}
 
@@ -94,7 +93,12 @@ def commit_once() -> None:
 
 def isolate() -> None:
     client = create_client()
-    # {{python.md: global_isolation}}
+    # {{python-isolation.md: FOR UPDATE}}
+
+
+def serialize() -> None:
+    client = create_client()
+    # {{python-isolation.md: def withdraw}}
 
 
 def execute() -> None:

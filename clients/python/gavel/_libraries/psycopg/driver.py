@@ -169,7 +169,8 @@ class PsycopgDriver(Driver):
             results = await self._send_query(statements, should_pause=should_pause)
         finally:
             self._connection.remove_notice_handler(collect)
-        return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings)
+        mark = "" if request.mark_index is None else _read_row(results[request.mark_index])[0]
+        return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings, mark)
 
     def is_clean(self) -> bool:
         return self.status() is Status.IDLE and not (self._connection._num_transactions or self._connection._pipeline)

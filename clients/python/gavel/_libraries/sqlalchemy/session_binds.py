@@ -9,7 +9,7 @@ from sqlalchemy import event, util
 from sqlalchemy.engine import Connection, Engine, ExceptionContext
 
 from ..._core.commit import Committer
-from ..._core.implicit import ImplicitCommitter
+from ..._core.implicit import ImplicitCommitter, ImplicitSnapshotCommitter
 from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
 from ..._errors import Aborted
@@ -26,13 +26,15 @@ def find_engine_source(bind: Any, committer: Committer | None) -> EngineSource |
 
 
 def begin_implicit(source: EngineSource, session: Any, timeout: float) -> ImplicitCommitter:
-    committer = ImplicitCommitter(source.client.transaction(timeout=timeout, separate=True), source.asynchronous)
+    settings = source.client.transaction(timeout=timeout, separate=True)
     # A session without binds chooses its engines in get_bind, as in Flask-SQLAlchemy.
     candidates = [
         name
-        for name, other in list(committer.options.registry.sources.items())
+        for name, other in list(settings._options.registry.sources.items())
         if type(other) is EngineSource and (other.is_used_by(session) or not list_binds(session))
     ]
+    create = ImplicitSnapshotCommitter if settings._options.has_snapshots else ImplicitCommitter
+    committer = create(settings._name_candidates([source.resource, *candidates]), source.asynchronous)
     run_from_library(committer.start(candidates), source.asynchronous)
     return committer
 
