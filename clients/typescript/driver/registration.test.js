@@ -105,6 +105,42 @@ test("an awaited executionPromise of Knex waits only for its inner transaction",
   assert.deepEqual(await readBalances(), [0, 0]);
 });
 
+test("Knex's executionPromise can be awaited through then, catch, finally and Promise.all", async (t) => {
+  const [{ db }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
+  const forms = [(p) => p.then(() => 1), (p) => p.catch(fail), (p) => p.finally(() => 1), (p) => Promise.all([p]), async (p) => p];
+  await new Gavel().register({ bank_a: db }).transaction(banks, async () => {
+    for (const form of forms) {
+      const trx = await db.transaction();
+      trx.raw(increment).then(trx.commit);
+      await form(trx.executionPromise);
+    }
+  });
+  assert.deepEqual(await readBalances(), [forms.length, 0]);
+});
+
+test("a hook of Knex can query although the program awaits it after the commit", async (t) => {
+  const [{ db, run }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
+  const { hook } = await new Gavel().register({ bank_a: db }).transaction(banks, () => db.transaction(async (trx) =>
+    ({ hook: trx.executionPromise.then(() => run(increment)).then(() => run(increment)) })));
+  await hook;
+  assert.deepEqual(await readBalances(), [2, 0]);
+});
+
+test("a transaction that waits for a hook of Knex gets advice at its timeout", async (t) => {
+  const [{ db }, warnings] = [await openLibrary(t, "knex"), recordWarnings(t)];
+  const gavel = new Gavel({ plainCommit: true }).register({ bank_a: db });
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  await assert.rejects(gavel.transaction([], async () => {
+    const trx = await db.transaction();
+    const ended = new Promise((resolve, reject) => trx.executionPromise.then(() => resolve(1), reject));
+    await trx.commit();
+    t.mock.timers.tick(30_000);
+    t.mock.timers.reset();
+    await ended;
+  }), { reason: "TRANSACTION_EXPIRED" });
+  assert.match(warnings.join(), /not its hook/);
+});
+
 test("Sequelize's null joins with a warning without useCLS", async (t) => {
   const [{ db }, { increment, readBalances }] = [await openLibrary(t, "sequelize"), await createAccount()];
   const [gavel, warnings] = [new Gavel().register({ bank_a: db }), recordWarnings(t)];

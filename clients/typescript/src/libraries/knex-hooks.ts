@@ -1,6 +1,6 @@
 // Programs use Knex's `executionPromise` in two ways. A callback on an open transaction is a hook, and must wait for the
 // outcome. An `await` waits for the end of the inner transaction, and would deadlock if it waited for the outcome.
-import { emitWarning } from "../base/errors.js";
+import { AbortedError, emitWarning } from "../base/errors.js";
 import { markHandled } from "../base/time.js";
 import { runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
@@ -24,11 +24,12 @@ export function deferExecutionPromise(trx: InnerTransaction, route: Route): void
 
 function createHookPromise(trx: InnerTransaction, ended: Promise<unknown>, route: Route): Promise<unknown> {
   let release = (): void => undefined;
-  let [isAwaited, hasRunEarly] = [false, false];
+  let [isAwaited, hasRunEarly, hasOutcome] = [false, false, false];
   const chain: Promise<unknown>[] = [];
   const released = markHandled(new Promise<Outcome | undefined>((resolve) => {
     release = () => resolve(undefined);
     const isDeferred = route.deferHook((outcome) => {
+      hasOutcome = true;
       resolve(outcome);
       if (outcome.kind === "committed" || !hasRunEarly) return;
       emitWarning("an awaited executionPromise has resolved, but its work was not committed", "for a hook, use its then() without await");
@@ -45,7 +46,8 @@ function createHookPromise(trx: InnerTransaction, ended: Promise<unknown>, route
       // Without its constructor, `await` also calls `then`.
       constructor: undefined,
       then(onCommit: Callback, onRollback: Callback) {
-        isAwaited ||= isResolver(onCommit) || trx.isCompleted();
+        // After the outcome, the remaining callbacks of a hook must still run outside the transaction.
+        isAwaited ||= !hasOutcome && (isResolver(onCommit) || trx.isCompleted());
         if (isAwaited) release();
         return watch(then(bind(onCommit), bind(onRollback)));
       },
@@ -56,6 +58,9 @@ function createHookPromise(trx: InnerTransaction, ended: Promise<unknown>, route
     await route.race(released).catch((error: unknown) => {
       // The outer transaction throws this error, so a hook without `catch` must not end the process.
       for (const promise of chain) void Promise.prototype.then.call(promise, undefined, () => undefined);
+      if (!isAwaited && error instanceof AbortedError && error.reason === "TRANSACTION_EXPIRED") {
+        emitWarning("a hook on executionPromise has waited until the timeout", "inside the transaction, await that promise and not its hook");
+      }
       throw error;
     });
     hasRunEarly = isAwaited;
