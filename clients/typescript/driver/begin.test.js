@@ -7,7 +7,7 @@ import { test } from "node:test";
 
 import { Gavel, InDoubtError } from "@gavel-tx/client";
 
-import { banks, createAccount, fail, openLibrary, urls } from "./bank.js";
+import { banks, createAccount, fail, openLibrary, recordWarnings, urls } from "./bank.js";
 
 process.env.NODE_ENV = "test";
 
@@ -66,6 +66,13 @@ test("an invalid key or body is refused before the work", async () => {
   for (const options of [...keys, { idempotencyBody: "x" }, { idempotencyKey: "k", idempotencyBody: {} }]) {
     await assert.rejects(new Gavel().transaction(banks, fail, /** @type {object} */ (options)), /TypeError: idempotency/);
   }
+});
+
+test("the key option of the other method causes a warning", async (t) => {
+  const [gavel, warnings] = [new Gavel(), recordWarnings(t)];
+  await gavel.transaction([], async () => undefined, /** @type {object} */ ({ key: "k" }));
+  await assert.rejects(gavel.execute([], /** @type {object} */ ({ idempotencyKey: "k" })));
+  assert.match(warnings.join(), /pass idempotencyKey.*pass key/);
 });
 
 test("a repeated key resolves a transaction in doubt", async (t) => {

@@ -236,6 +236,7 @@ export class Gavel {
     }
     checkOptions(options);
     const claim = encodeClaim(options);
+    if (!claim && "key" in options) emitWarning("transaction ignores key, so it may run twice", "pass idempotencyKey");
     const outer = this.#findOuter(options);
     if (outer) return await outer.runInner(() => work(findHandle(outer)), isolation);
     // If each transaction schedules the next one, their contexts would keep all of them in memory.
@@ -300,6 +301,7 @@ export class Gavel {
   async execute(statements: Statement[], options: TransactionOptions & { key?: string; group?: boolean } = {}): Promise<Executed> {
     const { key, timeout = defaultTimeout, label = "", isolation, retries } = options;
     checkOptions(options);
+    if (key === undefined && "idempotencyKey" in options) emitWarning("execute ignores idempotencyKey, so it may run twice", "pass key");
     if (this.#test.isOn) throw new TypeError("execute needs a coordinator, and the client is in test mode; mock it, or use transaction");
     if (!options.separate && this.#findOuter({})) {
       throw new TypeError("execute cannot join the transaction around it; use the registered pools, or pass separate: true");
