@@ -1,4 +1,4 @@
-// Idempotency keys, and names of unavailable databases. TestTypeScriptBegin runs this file with real servers.
+// Idempotency keys, names of unavailable databases, and late table locks. TestTypeScriptBegin runs this file with real servers.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -100,4 +100,15 @@ test("an outage refuses only the transactions that use the database", async (t) 
   refusalsLeft = 3;
   await gavel.transaction(banks, () => addB().then(addA));
   assert.deepEqual(await readBalances(), [2, 1]);
+});
+
+test("a LOCK TABLE after NOTIFY precedes the snapshot, or causes a warning", async (t) => {
+  const [{ gavel, a }, warnings] = [await openBank(t), recordWarnings(t)];
+  const lock = (isolation, mode = "") =>
+    gavel.transaction([], () => a.run("NOTIFY late_lock").then(() => a.run(`LOCK TABLE seat ${mode}`)), { isolation });
+  await lock("repeatable read");
+  await lock("serializable", "IN EXCLUSIVE MODE");
+  assert.equal(warnings.length, 0);
+  await lock("serializable");
+  assert.match(warnings.join(), /LOCK TABLE at bank_a follows the snapshot/);
 });

@@ -7,6 +7,7 @@ import type { Context, Owner } from "../core/context.js";
 import type { Lease, Outcome, PgClient } from "../core/lease.js";
 import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence } from "../transport/api.js";
+import { findAdvice, otherLevel, tooLate, warnOfLateLock } from "./advice.js";
 import * as text from "./branch-sql.js";
 import { Guard } from "./guard.js";
 import { locateClient } from "./locate.js";
@@ -18,27 +19,12 @@ import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
 import * as sql from "./statements.js";
 
-// The SQLSTATE of a SET TRANSACTION that comes too late.
-const snapshotTaken = "25001";
 // A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
 const unknownOutcome = /^(?:08|57P0|40003)/;
 // How much longer than the timeout a plain COMMIT may take, in milliseconds. The server's statement timeout is shorter.
 const commitMargin = 3000;
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
-const tooLate =
-  "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
-  "or before join";
-const otherLevel =
-  'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
-
-/** Explains an error that the server has raised because of the guard. */
-function findAdvice(error: Error, isLateMode: boolean): string | undefined {
-  if (sqlstate(error) === text.STATE_STRAY_COMMIT && error.message.includes("gavel.only_gavel_may_commit")) {
-    return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
-  }
-  return isLateMode && sqlstate(error) === snapshotTaken ? tooLate : undefined;
-}
 
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is checked before
@@ -473,8 +459,11 @@ export class Branch implements Owner {
       lead = new Lead(statement);
       const strict = lead.cutAtPassive(this.#hasPassive);
       this.#hasPassive ||= strict !== lead;
-      // Before the snapshot, this lock would be refused.
-      if (strict !== lead && lead.assignsNumber && (lead.setsSerializable || (await this.#isSerializable()))) lead = strict;
+      if (strict !== lead && lead.assignsNumber && (lead.setsSerializable || (await this.#isSerializable()))) {
+        // Before the snapshot, this lock would be refused.
+        lead = strict;
+        warnOfLateLock(this.resource, "at SERIALIZABLE, add IN EXCLUSIVE MODE");
+      }
       const first = lead.beforeCursor(this.#isNested);
       const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
       if (restart && this.#hasCursor && isEarly) {
@@ -482,7 +471,10 @@ export class Branch implements Owner {
         this.#history = "leads";
         await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
       }
-      if (strict.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
+      if (lead.locks && this.#hasCursor && this.#keepsSnapshot) {
+        if (strict.locks) this.#state.failAt(this.resource, new Error(tooLate));
+        else warnOfLateLock(this.resource, tooLate);
+      }
       // A failed transaction cannot commit, with or without the cursor.
       if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
       if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
