@@ -1,5 +1,8 @@
 // What the tests with an account at both banks share.
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
 import { after } from "node:test";
 
 import { closers, openPool } from "./libraries/common.js";
@@ -32,4 +35,19 @@ export function recordWarnings(t) {
   const warnings = /** @type {string[]} */ ([]);
   t.mock.method(process, "emitWarning", (warning) => warnings.push(String(warning)));
   return warnings;
+}
+
+/** Returns the URLs of a proxy for each coordinator. `handle` gets the method, the body and a function that forwards the call. */
+export function startProxies(t, handle) {
+  return Promise.all(String(process.env.GAVEL_URL).split(",").map(async (target) => {
+    const server = createServer(async (request, response) => {
+      const body = await text(request);
+      const forward = () => fetch(target + request.url, { method: "POST", headers: { "content-type": "application/json" }, body });
+      const answer = await handle(request.url?.split("/").at(-1), JSON.parse(body), forward);
+      response.writeHead(answer.status).end(await answer.text());
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => (server.close(), server.closeAllConnections()));
+    return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
+  }));
 }

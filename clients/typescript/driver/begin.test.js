@@ -1,13 +1,10 @@
 // Idempotency keys, names of unavailable databases, and late table locks. TestTypeScriptBegin runs this file with real servers.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { text } from "node:stream/consumers";
 import { test } from "node:test";
 
 import { Gavel, InDoubtError } from "@gavel-tx/client";
 
-import { banks, createAccount, fail, openLibrary, recordWarnings, urls } from "./bank.js";
+import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 
 process.env.NODE_ENV = "test";
 
@@ -16,21 +13,6 @@ async function openBank(t, options = {}) {
   const gavel = new Gavel({ plainCommit: true, ...options }).register({ bank_a: a.db, bank_b: b.db });
   const [addA, addB] = [a, b].map(({ run }) => () => run(account.increment).then(() => "ran"));
   return { ...account, gavel, a, addA, addB };
-}
-
-/** Returns the URLs of a proxy for each coordinator. `handle` gets the method, the body and a function that forwards the call. */
-function startProxies(t, handle) {
-  return Promise.all(String(process.env.GAVEL_URL).split(",").map(async (target) => {
-    const server = createServer(async (request, response) => {
-      const body = await text(request);
-      const forward = () => fetch(target + request.url, { method: "POST", headers: { "content-type": "application/json" }, body });
-      const answer = await handle(request.url?.split("/").at(-1), JSON.parse(body), forward);
-      response.writeHead(answer.status).end(await answer.text());
-    });
-    await once(server.listen(0, "127.0.0.1"), "listening");
-    t.after(() => (server.close(), server.closeAllConnections()));
-    return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
-  }));
 }
 
 for (const mode of ["coordinator", "localCommits", "begin"]) {

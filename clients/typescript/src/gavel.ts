@@ -1,10 +1,12 @@
-import { emitWarning, InDoubtError, retryable } from "./base/errors.js";
+import { emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { Attempt } from "./core/attempt.js";
 import { currentContext, runDetached, runWith } from "./core/context.js";
 import type { Driver } from "./core/driver.js";
+import { checkLevel, findBranchLevel, includesLevel, needsSnapshots } from "./core/isolation.js";
+import type { GlobalIsolation, Isolation } from "./core/isolation.js";
 import { LockLease } from "./core/lock.js";
 import type { Lock, LockOptions } from "./core/lock.js";
 import { registeredInCopy, Registry } from "./core/policy.js";
@@ -36,6 +38,8 @@ const isolations: Isolation[] = ["read committed", "repeatable read", "serializa
 // The first and the longest pause before a retry, in milliseconds.
 const firstRetry = 20;
 const maxRetry = 1000;
+// How often a transaction tries to get its snapshots. The function has not run yet, so these tries are not retries.
+const maxStarts = 3;
 // The coordinator has the same default and limit.
 const defaultTimeout = 30_000;
 const maxTimeout = 86_400_000;
@@ -77,16 +81,6 @@ export interface Options {
   globalIsolation?: GlobalIsolation;
 }
 
-/** An isolation level of PostgreSQL. It holds at each database, and not between them. */
-export type Isolation = "read committed" | "repeatable read" | "serializable";
-
-/**
- * The isolation of a transaction over all of its databases. With "read committed", a lock at one database guards data at
- * the others: after a statement has seen a transaction's changes, or has got its lock, later statements see all of that
- * transaction. A database that does not catch up ends the transaction with SQLSTATE 40001.
- */
-export type GlobalIsolation = "read committed" | "none";
-
 /** Settings of a transaction. */
 export interface TransactionOptions {
   /**
@@ -98,10 +92,15 @@ export interface TransactionOptions {
   label?: string;
   /** How often the work runs again after an error that is `retryable`. Defaults to 0. */
   retries?: number;
-  /** Defaults to that of the library or the database. */
+  /** Applies to each database alone: see `globalIsolation`. Defaults to the level of the library or the database. */
   isolation?: Isolation;
   /** Defaults to that of the client. `execute` over several databases takes only "none". */
   globalIsolation?: GlobalIsolation;
+  /**
+   * Makes writes fail with SQLSTATE 25006. The transaction then has no conflicts, and commits nothing. It needs the
+   * `globalIsolation` "repeatable read", "strict" or "serializable". An inner transaction keeps the outer mode. Defaults to false.
+   */
+  readOnly?: boolean;
   /** Commits or rolls back independently of any transaction around the call. Defaults to false. */
   separate?: boolean;
 }
@@ -125,7 +124,7 @@ export class Gavel {
   constructor(options: Options = {}) {
     const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
     this.#plainCommit = options.plainCommit ?? false;
-    needsBarriers(globalIsolation);
+    checkLevel(globalIsolation);
     this.#globalIsolation = globalIsolation;
     const urls = url ?? readVariable("GAVEL_URL") ?? "http://127.0.0.1:7441";
     this.#coordinators = new Coordinators(
@@ -186,8 +185,11 @@ export class Gavel {
     return createMiddleware(({ id, timeout = defaultTimeout }) => {
       if (!this.#policy.joinsByContext) throw new TypeError("the service cannot join a transaction before it calls gavel.register");
       if (this.#test.isOn) throw new TypeError("a service in test mode cannot join the transaction of a caller");
+      if (needsSnapshots(this.#globalIsolation)) {
+        throw new TypeError(`a service with globalIsolation "${this.#globalIsolation}" cannot join the transaction of a caller`);
+      }
       const attempt = this.#newAttempt({
-        partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
+        partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, globalIsolation: this.#globalIsolation,
         canRetry: true,
       });
       return new Ambient(attempt, isolation);
@@ -223,14 +225,9 @@ export class Gavel {
   async transaction<T>(
     resources: string[], work: (tx: Transaction) => Promise<T>, options: TransactionOptions & IdempotencyOptions = {},
   ): Promise<T | undefined> {
-    const { timeout = defaultTimeout, label = "", isolation, idempotencyKey } = options;
-    const isIsolated = needsBarriers(options.globalIsolation ?? this.#globalIsolation);
-    if (isIsolated && isolation !== undefined && isolation !== "read committed") {
-      throw new TypeError(
-        `globalIsolation runs each branch at READ COMMITTED, and isolation is ${isolation}: remove that, or pass ` +
-          'globalIsolation: "none"',
-      );
-    }
+    const { timeout = defaultTimeout, label = "", idempotencyKey, readOnly = false } = options;
+    const globalIsolation = options.globalIsolation ?? this.#globalIsolation;
+    checkLevel(globalIsolation, options.isolation);
     if (options.separate) {
       return await runDetached(() => this.transaction(resources, work, { ...options, separate: false }), currentContext().scopes);
     }
@@ -238,30 +235,44 @@ export class Gavel {
     const claim = encodeClaim(options);
     if (!claim && "key" in options) emitWarning("transaction ignores key, so it may run twice", "pass idempotencyKey");
     const outer = this.#findOuter(options);
-    if (outer) return await outer.runInner(() => work(findHandle(outer)), isolation);
+    if (outer) return await outer.runInner(() => work(findHandle(outer)), options.isolation);
     // If each transaction schedules the next one, their contexts would keep all of them in memory.
     if (Ambient.current()) return await this.transaction(resources, work, { ...options, separate: true });
+    let { isolation } = options;
+    if (needsSnapshots(globalIsolation)) {
+      isolation = findBranchLevel(globalIsolation);
+      resources = [...new Set(resources.length > 0 ? resources : this.#policy.sources.keys())];
+      if (resources.length === 0) throw new TypeError(`globalIsolation "${globalIsolation}" needs the names of all databases`);
+    } else if (readOnly) {
+      throw new TypeError('readOnly needs the globalIsolation "repeatable read", "strict" or "serializable"');
+    }
     const { fixture } = this.#test;
     const isTest = this.#test.isOn;
     const runAttempts = (run: (canRetry: boolean) => Promise<T | undefined>) =>
       isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
     if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey));
     const { locks } = currentContext();
-    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated && !claim);
+    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
-    return await runAttempts(async (canRetry) => {
+    const runAttempt = async (canRetry: boolean, starts = 1): Promise<T | undefined> => {
       for (const { lost } of locks) if (lost) throw lost;
       const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout }, claim);
       if (begun?.answer.existing) return undefined;
       const attempt = this.#newAttempt({
-        timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
+        timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, globalIsolation, readOnly,
         hasRetries: Boolean(options.retries), canRetry, isTest, resources,
       }, begun);
       const ambient = new Ambient(attempt, isolation, idempotencyKey);
-      return await attempt.run(ambient, () => work(findHandle(ambient)));
-    });
+      try {
+        return await attempt.run(ambient, () => work(findHandle(ambient)));
+      } catch (error) {
+        if (attempt.hasStarted || starts === maxStarts || sqlstate(error) !== "40001") throw error;
+        return await runAttempt(canRetry, starts + 1);
+      }
+    };
+    return await runAttempts(runAttempt);
   }
 
   /**
@@ -311,7 +322,10 @@ export class Gavel {
       throw new TypeError("execute cannot check the token of a lock; use transaction");
     }
     const hasSeveral = new Set(statements.map(({ resource }) => resource)).size > 1;
-    if (needsBarriers(options.globalIsolation ?? this.#globalIsolation) && hasSeveral) {
+    const level = options.globalIsolation ?? this.#globalIsolation;
+    checkLevel(level);
+    if (options.readOnly) throw new TypeError("execute has no readOnly; use transaction");
+    if (needsSnapshots(level) || (level !== "none" && hasSeveral)) {
       throw new TypeError('execute has no globalIsolation; use transaction, or pass globalIsolation: "none"');
     }
     const request = {
@@ -353,7 +367,7 @@ export class Gavel {
     if (outer.policy !== this.#policy) {
       throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
     }
-    if (needsBarriers(globalIsolation) && !outer.attempt.state.isIsolated && !this.#test.isOn) {
+    if (!includesLevel(outer.attempt.settings.globalIsolation, globalIsolation) && !this.#test.isOn) {
       throw outer.fail(new TypeError("an inner transaction cannot turn on globalIsolation; pass it to the outer transaction"));
     }
     if (idempotencyKey !== undefined && idempotencyKey !== outer.idempotencyKey) {
@@ -364,15 +378,15 @@ export class Gavel {
 
   /** The defaults are for a part or a fixture, which this client does not begin at the coordinator. */
   #newAttempt(settings: Partial<Settings>, begun?: Begun): Attempt {
-    const { timeout = maxTimeout, label = "", isIsolated = false } = settings;
+    const { timeout = maxTimeout, label = "", globalIsolation = "none", resources = [] } = settings;
     repairPatches();
     return new Attempt(this.#service, begun, {
-      timeout, label, isolation: undefined, isIsolated, locks: [], hasRetries: false,
+      timeout, label, isolation: undefined, globalIsolation, locks: [], hasRetries: false,
       findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
       runSeparately: (resource, work, level) => {
         const isolation = isolations.find((name) => name === level?.toLowerCase());
-        return this.transaction([resource], work, {
-          separate: true, timeout, label, globalIsolation: isIsolated ? "read committed" : "none", ...(isolation && { isolation }),
+        return this.transaction(needsSnapshots(globalIsolation) ? [...resources, resource] : [resource], work, {
+          separate: true, timeout, label, globalIsolation, ...(isolation && { isolation }),
         });
       },
     });
@@ -402,14 +416,6 @@ async function runWithRetries<T>({ retries = 0 }: TransactionOptions, run: (canR
     }
     await sleepWithJitter(Math.min(firstRetry * 2 ** done, maxRetry));
   }
-}
-
-/** Reports whether a level has barriers. Throws for one that cannot be given. */
-function needsBarriers(level: string): boolean {
-  if (level === "read committed" || level === "none") return level !== "none";
-  throw new TypeError(
-    `globalIsolation must be one of "read committed" and "none" (got ${level}); snapshots and serializable need the SDK for Go`,
-  );
 }
 
 /** Returns a variable of the environment, if it is not empty. */

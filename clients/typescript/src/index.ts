@@ -4,7 +4,8 @@ export {
 } from "./base/errors.js";
 export { Gavel } from "./gavel.js";
 export type { TLS } from "./transport/credentials.js";
-export type { GlobalIsolation, Isolation, Options, TransactionOptions } from "./gavel.js";
+export type { GlobalIsolation, Isolation } from "./core/isolation.js";
+export type { Options, TransactionOptions } from "./gavel.js";
 export type { Middleware } from "./libraries/http/middleware.js";
 export type { PgClient } from "./core/lease.js";
 export type { Lock, LockOptions } from "./core/lock.js";

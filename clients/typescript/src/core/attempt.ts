@@ -8,13 +8,15 @@ import { formatDuration } from "../base/time.js";
 import type { Answer, BranchAnswer } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
-import { maxBranches } from "../transport/service.js";
+import { maxBranches, tooOldForIsolation } from "../transport/service.js";
 import type { Service, Vote } from "../transport/service.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
 import type { Branch } from "./driver.js";
+import { warnOfLocalLevel } from "./isolation.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
 import type { PoolGate, PoolUser } from "./pool-gate.js";
+import type { Snapshots } from "./snapshots.js";
 import { State } from "./state.js";
 import type { Settings } from "./state.js";
 
@@ -33,6 +35,8 @@ export class Attempt {
   readonly openBlocks = new Set<Block>();
   /** Why no further resource can join, if that is so. */
   joinRefusal: string | undefined;
+  /** The function has been called. */
+  hasStarted = false;
   /** The hooks of inner transactions. They run at the outcome, after the hooks of the branches. */
   readonly hooks: ((outcome: Outcome) => unknown)[] = [];
   // The result of each join, and the source that was registered at that time.
@@ -43,6 +47,7 @@ export class Attempt {
   #hasCalls = false;
   readonly #service: Service;
   readonly #nextBegin: string | undefined;
+  readonly #canValidate: boolean;
   #promotion: Promise<void> | undefined;
   readonly #enlisted = new Map<string, BranchAnswer>();
   readonly #joined = new Map<string, Branch>();
@@ -60,6 +65,7 @@ export class Attempt {
     this.#service = service;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
+    this.#canValidate = begun?.answer.validates ?? false;
     this.#poolGate = settings.poolGate;
     this.#poolUser = {
       // A separate transaction must not wait for the transaction around it.
@@ -143,6 +149,9 @@ export class Attempt {
     if (state.locks.length > 0) {
       throw new TypeError("a called service cannot check the token of a lock; make the request inside gavel.detached");
     }
+    if (state.snapshots) {
+      throw new TypeError(`globalIsolation "${state.snapshots.level}" cannot include a service; make the request inside gavel.detached`);
+    }
     if (!state.id) await state.race((this.#promotion ??= this.#promoteTransaction()));
     // The barrier of branch 0 makes the coordinator reject the votes of a service that uses no barriers.
     if (state.isIsolated && !this.#hasCalls) await state.awaitCommits("", 0);
@@ -204,6 +213,9 @@ export class Attempt {
         throw new TypeError(`a connection to ${resource} has joined already`);
       }
       if (this.joinRefusal) throw new TypeError(this.joinRefusal);
+      if (this.state.snapshots?.resources.includes(resource) === false) {
+        throw new TypeError(`globalIsolation has no snapshot of ${resource}; name it in the outermost gavel.transaction`);
+      }
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
       const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#awaitAdmission(resource, ...pool));
       acquired = runWith({ isAcquiring: true }, acquire);
@@ -236,7 +248,7 @@ export class Attempt {
     if (this.state.locks.length > 0) {
       throw new TypeError("the token of a lock is checked only on a connection that joins; use tx.join");
     }
-    if (this.state.isIsolated) {
+    if (this.state.isIsolated || this.state.snapshots) {
       throw new TypeError('globalIsolation must see every statement; use tx.join, or pass globalIsolation: "none"');
     }
     const branch = await this.#enlistResource(resource);
@@ -247,7 +259,7 @@ export class Attempt {
   /** Waits until the servers can hold the prepared branches, if the coordinator wants to be asked. */
   async awaitSlots(resources: string[]): Promise<void> {
     const writing = resources.filter((resource) => !this.#enlisted.get(resource)?.readOnly);
-    if (!this.#mustReserveSlots || writing.length === 0) return;
+    if (!this.#mustReserveSlots || this.settings.readOnly || writing.length === 0) return;
     await this.state.race(
       this.#service.call("EnlistBranch", { transactionId: this.state.id, part: this.#part, resources: writing, preparing: true }),
     );
@@ -272,6 +284,7 @@ export class Attempt {
   #addBranch(resource: string, lease: Lease): Branch {
     const branch = this.state.driver.createBranch(resource, lease, this.state);
     this.#joined.set(resource, branch);
+    if (this.#joined.size > 1 && this.settings.isolation === "serializable" && this.settings.globalIsolation === "none") warnOfLocalLevel();
     const answer = this.#enlisted.get(resource);
     if (answer) branch.assign(answer);
     return branch;
@@ -314,6 +327,8 @@ export class Attempt {
     const outermost = outer?.running ? outer : state.scope;
     try {
       return await runWith({ outermost, scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
+        if (state.snapshots) await this.#joinRegistered(state.snapshots);
+        this.hasStarted = true;
         const result = await work();
         for (const { lease } of this.#joined.values()) if (lease.beforeCommit && !state.failure) await lease.beforeCommit();
         return result;
@@ -326,6 +341,18 @@ export class Attempt {
       state.phase = "preparing";
       this.#poolGate.leave(this.#poolUser);
     }
+  }
+
+  /** Begins the branches of all named and registered resources on their snapshots. */
+  async #joinRegistered(snapshots: Snapshots): Promise<void> {
+    const { state } = this;
+    if (snapshots.needsMarks && !this.#canValidate) throw state.failAt("", new Error(tooOldForIsolation));
+    const registered = snapshots.resources.filter((resource) => state.policy.sources.has(resource));
+    // The snapshots must follow the wait for the lock's earlier holders at every database.
+    if (state.locks.length > 0 && registered.length < snapshots.resources.length) {
+      throw new TypeError(`under a lock, globalIsolation "${snapshots.level}" needs gavel.register for all its databases`);
+    }
+    await snapshots.joinAll(registered, (resource) => this.join(resource));
   }
 
   /** Prepares all branches, or throws the failure of the transaction. */
@@ -453,15 +480,16 @@ export class Attempt {
   #collectVotes(): Vote[] {
     return [...this.#enlisted.values()].flatMap(({ resource, branch, readOnly }): Vote[] => {
       const joined = this.#joined.get(resource);
-      if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
+      if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, mark: joined.mark, working: joined.working }];
       const isIdle = !joined && !this.#manual.has(resource);
-      return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
+      return readOnly || this.settings.readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
     }).concat(this.#remoteVotes);
   }
 
   /** Returns votes that roll back and keep the evidence, or none if this process has prepared no branch. */
   #collectRollbackVotes(): Vote[] {
     const votes = this.#collectVotes();
+    for (const vote of votes) delete vote.mark;
     const first = votes.find((vote) => vote.evidence && !this.#remoteVotes.includes(vote));
     // If no vote is missing, one must be no.
     if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length) first.vote = "VOTE_NO";

@@ -7,6 +7,8 @@ export interface Branch {
   readonly resource: string;
   readonly lease: Lease;
   readonly evidence: Evidence | undefined;
+  /** The coordinator validates a prepared serializable branch by this value. */
+  readonly mark: string | undefined;
   readonly isReader: boolean;
   readonly working: string;
   readonly statementError: Error | undefined;

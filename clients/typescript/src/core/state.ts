@@ -6,9 +6,12 @@ import type { Service } from "../transport/service.js";
 import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
 import type { Driver } from "./driver.js";
+import { needsSnapshots } from "./isolation.js";
+import type { GlobalIsolation } from "./isolation.js";
 import type { LockLease } from "./lock.js";
 import type { Policy } from "./policy.js";
 import type { PoolGate } from "./pool-gate.js";
+import { Snapshots } from "./snapshots.js";
 
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
 const deadlockCheckDelay = 200;
@@ -19,8 +22,9 @@ export interface Settings {
   /** In milliseconds from now. */
   readonly timeout: number;
   readonly isolation: string | undefined;
-  /** The transaction is read committed over databases. */
-  readonly isIsolated: boolean;
+  /** The test mode does not apply these two settings. */
+  readonly globalIsolation: GlobalIsolation;
+  readonly readOnly?: boolean;
   readonly locks: readonly LockLease[];
   /** The function runs again after a conflict. */
   readonly hasRetries: boolean;
@@ -60,7 +64,9 @@ export class State {
   /** A service's error response has failed the transaction. */
   isCallFailure = false;
   readonly isolation: string | undefined;
+  /** The transaction is read committed across databases. */
   readonly isIsolated: boolean;
+  readonly snapshots: Snapshots | undefined;
   readonly barriers: Barrier[] = [];
   readonly hasRetries: boolean;
   readonly locks: readonly LockLease[];
@@ -80,15 +86,18 @@ export class State {
   readonly #onLockLoss = (error: LockLostError) => this.#interruptWork(this.#copyError(error));
 
   constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
-    const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
+    const { timeout, isolation, locks, hasRetries, resources = [], readOnly = false } = settings;
+    const level = settings.isTest ? "none" : settings.globalIsolation;
     this.id = settings.partOf ?? "";
     this.isPart = settings.partOf !== undefined;
     this.foreignWork = Number(this.isPart);
     this.isTest = settings.isTest;
     this.#findPolicy = settings.findPolicy;
     this.driver = settings.driver;
-    this.isIsolated = isIsolated;
-    this.isolation = isolation;
+    this.isIsolated = level === "read committed";
+    this.snapshots = needsSnapshots(level) ? new Snapshots(service, this, level, resources, readOnly) : undefined;
+    // A reader's snapshots are already a prefix of the serial order, so it needs no predicate locks.
+    this.isolation = readOnly ? "repeatable read" : isolation;
     this.hasRetries = hasRetries;
     this.locks = locks;
     this.#service = service;
@@ -111,6 +120,7 @@ export class State {
   /** After this, only the coordinator can fail the transaction. */
   seal(): void {
     this.phase = "sealed";
+    this.snapshots?.release();
     // A later `register` must not refuse the background work that this transaction has started.
     const { policy } = this;
     this.#findPolicy = () => policy;
@@ -270,6 +280,7 @@ export class State {
     if (this.failure || this.phase === "sealed") return this.failure ?? error;
     this.failure = error;
     for (const stop of this.#racing) stop();
+    this.snapshots?.release();
     this.#onFailure(error);
     return error;
   }

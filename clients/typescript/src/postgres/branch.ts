@@ -1,10 +1,11 @@
-import { abortedBy, describeError, emitWarning, InDoubtError, sqlstate } from "../base/errors.js";
+import { abortedBy, emitWarning, sqlstate } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import type { Lease, Outcome, PgClient } from "../core/lease.js";
+import type { Snapshots } from "../core/snapshots.js";
 import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence } from "../transport/api.js";
 import { findAdvice, otherLevel, tooLate, warnOfLateLock } from "./advice.js";
@@ -14,15 +15,12 @@ import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, textOf } from "./pg.js";
 import type { Client, Query } from "./pg.js";
+import { commitPlainly } from "./plain-commit.js";
 import { isWrite, SavepointTracker } from "./savepoints.js";
 import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
 import * as sql from "./statements.js";
 
-// A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
-const unknownOutcome = /^(?:08|57P0|40003)/;
-// How much longer than the timeout a plain COMMIT may take, in milliseconds. The server's statement timeout is shorter.
-const commitMargin = 3000;
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
 
@@ -43,6 +41,7 @@ export class Branch implements Owner {
   guard: Guard | undefined;
   /** Set when the branch is prepared. */
   evidence: Evidence | undefined;
+  mark: string | undefined;
   /** The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others. */
   isReader = false;
   /** The time from the join to the prepare, as the API writes it. */
@@ -77,6 +76,7 @@ export class Branch implements Owner {
   #history: sql.History = "nothing";
   // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
   #sawRollback = false;
+  #isUsed = false;
   // A command tag has shown a changed row.
   #hasWritten = false;
   // The error that has left the transaction in its failed state.
@@ -132,6 +132,7 @@ export class Branch implements Owner {
       this.guard?.refuse(query, refusal);
       return;
     }
+    this.#isUsed = true;
     this.#tail = this.#tail
       .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#executeQuery(query)))
       .catch((error: unknown) => this.#state.failAt(this.resource, error));
@@ -169,16 +170,18 @@ export class Branch implements Owner {
       if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
       if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
       if (!this.#state.id) return;
-      if (this.#branch.readOnly) return this.#checkReadOnly();
+      if (this.#marker.readOnly) return this.#checkReadOnly();
       // A part releases its connections before the outcome, so its readers cannot end last.
       const mustPrepare = this.#hasWritten || this.#state.isPart || this.#state.locks.length > 0 || this.#state.isIsolated;
-      this.isReader = !mustPrepare && (await this.#sealReader());
+      const needsMark = this.#state.snapshots?.needsMarks ?? false;
+      this.isReader = !mustPrepare && (needsMark ? !this.#isUsed : await this.#sealReader());
       if (this.isReader) return;
       this.working = formatDuration(performance.now() - this.#joinedAt);
-      const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker));
-      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length);
+      const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker, needsMark));
+      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length, needsMark);
       const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
       if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
+      if (needsMark) this.mark = sql.parseMark(rows);
       this.evidence = sql.parseEvidence(rows);
     });
   }
@@ -186,23 +189,8 @@ export class Branch implements Owner {
   /** Commits the only branch of a transaction. Throws an AbortedError or an InDoubtError. */
   async commitPlainly(): Promise<void> {
     if (this.#deferredBegin) return;
-    const session = this.#session;
-    const lostBefore = this.#session.lost;
-    if (lostBefore) throw abortedBy("", this.resource, lostBefore);
-    // Deferred triggers run before COMMIT, where the statement timeout still applies.
-    const commit = session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
-    const leftAtJoin = this.#state.left() + performance.now() - this.#joinedAt;
-    // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
-    if (!(await endsWithin(leftAtJoin + commitMargin, commit))) await session.close("a COMMIT got no response", "timeout");
-    const { tags, error, standbyWarning } = await commit;
-    if (tags.includes("COMMIT") && standbyWarning === undefined) return;
-    if (error && !session.lost && !unknownOutcome.test(sqlstate(error))) throw abortedBy("", this.resource, error);
-    throw new InDoubtError(
-      `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-        `${standbyWarning ?? describeError(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
-        "so run error.waitSql before you check the data",
-      { id: "", reason: "OUTCOME_UNKNOWN", cause: error, waitSql: text.AWAIT_WRITERS },
-    );
+    if (this.#session.lost) throw abortedBy("", this.resource, this.#session.lost);
+    await commitPlainly(this.#session, this.resource, this.#state.left() + performance.now() - this.#joinedAt);
   }
 
   /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
@@ -247,7 +235,7 @@ export class Branch implements Owner {
 
   get #marker(): sql.Marker {
     this.#markerName ??= this.#answer?.preparedName ?? localMarker;
-    return { preparedName: this.#markerName, readOnly: this.#answer?.readOnly };
+    return { preparedName: this.#markerName, readOnly: this.#answer?.readOnly === true || this.#state.snapshots?.isReadOnly };
   }
 
   /** The branch began before its transaction had an id. */
@@ -327,6 +315,8 @@ export class Branch implements Owner {
     if (this.#state.hasRetries && !canRestart) {
       throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
     }
+    const { snapshots } = this.#state;
+    await snapshots?.checkBranch(this.#branch, !canRestart, () => (isOpen ? this.#show([], "transaction_isolation") : this.lease.isolation));
     let level = this.#state.isolation ?? this.lease.isolation;
     // Raising a token ends the library's transaction.
     if (this.lease.isBegun && this.#state.locks.length > 0) level ??= await this.#show([], "transaction_isolation");
@@ -344,8 +334,18 @@ export class Branch implements Owner {
     }
     const first = this.#session.status === "I" ? begin : begin.slice(1);
     if (this.#session.lost) throw this.#session.lost;
-    if (canRestart && this.#state.locks.length === 0) this.#deferredBegin = first;
+    if (snapshots) await this.#beginOnSnapshot(first, snapshots);
+    else if (canRestart && this.#state.locks.length === 0) this.#deferredBegin = first;
     else await this.#sendBegin(first, canRestart);
+  }
+
+  async #beginOnSnapshot(first: string[], snapshots: Snapshots): Promise<void> {
+    await snapshots.importAt(this.resource, (snapshot) => this.#run([...first, ...sql.importSnapshot(snapshot)]));
+    await this.#sendBegin([], true);
+    // A restart would lose the snapshot.
+    this.#restart = undefined;
+    // A serializable transaction does not depend on table locks.
+    this.#isOpening = snapshots.level !== "serializable";
   }
 
   async #sendBegin(first: string[], canRestart: boolean): Promise<void> {
@@ -472,7 +472,8 @@ export class Branch implements Owner {
         await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
       }
       if (lead.locks && this.#hasCursor && this.#keepsSnapshot) {
-        if (strict.locks) this.#state.failAt(this.resource, new Error(tooLate));
+        if (this.#state.snapshots) warnOfLateLock(this.resource, 'use globalIsolation "read committed" or "serializable"');
+        else if (strict.locks) this.#state.failAt(this.resource, new Error(tooLate));
         else warnOfLateLock(this.resource, tooLate);
       }
       // A failed transaction cannot commit, with or without the cursor.
@@ -486,7 +487,7 @@ export class Branch implements Owner {
       this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
       throw error;
     }
-    await this.#send(query, [], lead.setsMode && this.#hasCursor);
+    await this.#send(query, [], lead.setsMode && this.#hasCursor && !this.#state.snapshots);
     this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? restart : undefined;
     for (const undone of lead.undone) this.#restart?.push(undone);
     this.#isOpening = !(lead.hasQuery && this.#hasCursor);
@@ -565,7 +566,7 @@ export class Branch implements Owner {
     return !this.#session.callsOut && (await this.#run([sql.fillText(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
   }
 
-  /** A branch at a read-only resource is rolled back. Before a promotion, nothing has kept it from writing. */
+  /** A read-only branch is rolled back. Before a promotion, nothing has kept it from writing. */
   async #checkReadOnly(): Promise<void> {
     const { rows } = await this.#run([sql.checkBranch(this.#marker), text.READ_XID]);
     if (this.#isPromoted && (this.#hasWritten || rows[0]?.[0])) {

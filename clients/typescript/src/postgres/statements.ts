@@ -1,5 +1,5 @@
 // Fills in the generated SQL of a branch, which docs/internals/clients.md explains.
-import type { BranchAnswer, Evidence } from "../transport/api.js";
+import type { BranchAnswer, Evidence, Snapshot } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
@@ -39,6 +39,10 @@ export function raiseFences(fences: readonly Fence[], left: number): string[] {
 
 export function setIsolation(level: string | undefined): string[] {
   return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
+}
+
+export function importSnapshot(snapshot: Snapshot): string[] {
+  return [fillText(text.IMPORT_SNAPSHOT, snapshot.name), fillText(text.CHECK_SNAPSHOT, snapshot.text)];
 }
 
 /**
@@ -98,10 +102,10 @@ export function checkBranch({ preparedName }: Marker): string {
   return wrapBlock(fillText(text.CHECK_MARKER_BLOCK, preparedName));
 }
 
-/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
-export function prepareBranch(branch: BranchAnswer, marker: Marker): Statement[] {
+/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows, and `parseMark` the first. */
+export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: boolean): Statement[] {
   const check = bindCheck(text.CHECK, branch, marker);
-  return [...beforeCheck(branch), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
+  return [...beforeCheck(branch, needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
 /** Returns the statements with which the program ends a branch on its own connection. */
@@ -123,14 +127,24 @@ const cures: Record<string, string> = {
 const defaultCure =
   "move temporary objects, exported snapshots and foreign tables to a transaction at one database, with plainCommit; " +
   "in Sequelize, replace findOrCreate with upsert";
+const initCure = "run gavel init with --application for the current role";
+/** The cures for a failed INSERT_MARK, by SQLSTATE. */
+const markCures: Record<string, string> = {
+  "3F000": initCure, "42883": initCure, "42501": initCure, "25006": "pass readOnly: true instead of SET TRANSACTION READ ONLY",
+};
 
 /** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
-export function explainPrepareError(branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number): Error {
+export function explainPrepareError(
+  branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number, needsMark: boolean,
+): Error {
   const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
-  if (cause.code === featureNotSupported && completed > beforeCheck(branch).length) {
+  const before = beforeCheck(branch, needsMark);
+  const markCure = before[completed] === text.INSERT_MARK && markCures[cause.code ?? ""];
+  if (markCure) return reword(cause.code ?? "", `${cause.message} (for globalIsolation "serializable", ${markCure})`);
+  if (cause.code === featureNotSupported && completed > before.length) {
     return reword(cause.code, `${cause.message} (${cures[cause.routine ?? ""] ?? defaultCure})`);
   }
-  switch (completed === beforeCheck(branch).length && cause.code) {
+  switch (completed === before.length && cause.code) {
     case text.STATE_ENDED:
       return reword(text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");
     case text.STATE_NO_FINISHER:
@@ -144,6 +158,12 @@ export function explainPrepareError(branch: BranchAnswer, cause: Error & { code?
     default:
       return cause;
   }
+}
+
+export function parseMark(rows: (string | null)[][]): string {
+  const mark = rows[0]?.[0];
+  if (!mark) throw new Error(`gavel.insert_mark has returned no mark; ${initCure}`);
+  return mark;
 }
 
 export function parseEvidence(rows: (string | null)[][]): Evidence {
@@ -185,8 +205,8 @@ function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 
-function beforeCheck({ owner }: BranchAnswer): Statement[] {
-  return owner?.role ? [text.RUN_TRIGGERS, bindValues(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+function beforeCheck({ owner }: BranchAnswer, needsMark = false): Statement[] {
+  return [text.RUN_TRIGGERS, ...(needsMark ? [text.INSERT_MARK] : []), ...(owner?.role ? [bindValues(text.SET_OWNER, owner.role)] : [])];
 }
 
 function bindCheck(template: string, branch: BranchAnswer, marker: Marker): Statement {

@@ -5,6 +5,9 @@ export interface Answer {
   transactionId?: string;
   branches?: BranchAnswer[];
   ask?: boolean;
+  validates?: boolean;
+  lease?: string;
+  snapshots?: Snapshot[];
   timeout?: string;
   lock?: { token?: string; left?: string; logId?: string };
   transaction?: TransactionAnswer;
@@ -22,6 +25,12 @@ export interface BranchAnswer {
   owner?: { role?: string; finisher?: string };
   readOnly?: boolean;
   at?: { identity?: { system?: string; database?: number } };
+}
+
+/** A snapshot that the coordinator has exported. */
+export interface Snapshot {
+  name: string;
+  text: string;
 }
 
 /** What a vote carries, as the API writes it. */
@@ -48,8 +57,10 @@ const finalCodes = [
 // Reasons that leave the effect of a call, or of an earlier call, unknown.
 const unknownReasons = ["OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY"];
 
-/** Reasons for which a barrier ends the transaction. The coordinator that returns them is active, and has waited already. */
-export const barrierRefusals = ["RESOURCE_UNAVAILABLE", "OVERLOADED"];
+/** The calls that global isolation adds. */
+export const isolationMethods = ["AwaitCommits", "OpenSnapshots"];
+/** Reasons for which such a call ends the transaction. The coordinator that returns them is active, and has waited already. */
+export const isolationRefusals = ["RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED"];
 
 interface CallDetails {
   reason?: string;
@@ -110,6 +121,7 @@ const validators = {
   ExecuteTransaction: isCommitted,
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
   AwaitCommits: (body: Json) => Object.keys(body).length === 0,
+  OpenSnapshots: ({ snapshots }: Json) => Array.isArray(snapshots),
   AwaitDeadlock: ({ cycle }: Json) => Array.isArray(cycle),
   KeepAlive: ({ absentCalls = [] }: Json) => Array.isArray(absentCalls),
   AcquireLock: hasLock,
@@ -117,6 +129,7 @@ const validators = {
   // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.
   RollbackTransaction: () => true,
   ReleaseLock: () => true,
+  ReleaseSnapshots: () => true,
   // A report may be lost.
   ReportFailures: () => true,
 };
@@ -130,7 +143,7 @@ export function pathOf(method: Method): string {
 /** Returns the response to a successful call. Throws a CallError for any other status or body. */
 export function parseResponse(method: Method, request: object, status: number, text: string, origin: string): Answer {
   if (status === 413) throw new CallError("the request is too large; nothing was changed", "invalid_argument");
-  if (method === "AwaitCommits" && status === 404 && !text.startsWith("{")) {
+  if (isolationMethods.includes(method) && status === 404 && !text.startsWith("{")) {
     throw new CallError(`${origin} does not have ${method}`, "unimplemented");
   }
   let body: unknown, cause: unknown;

@@ -3,7 +3,7 @@ import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 
 import { sleepWithJitter } from "../base/time.js";
-import { barrierRefusals, CallError, parseResponse, pathOf } from "./api.js";
+import { CallError, isolationMethods, isolationRefusals, parseResponse, pathOf } from "./api.js";
 import type { Answer, Method } from "./api.js";
 import { buildAuthorization, closeIdle, SecurePool } from "./credentials.js";
 import type { TLS, Token } from "./credentials.js";
@@ -223,7 +223,7 @@ export class Coordinators {
 
 /** Reports whether an error ends a call, although there is time for another attempt. */
 function isDefinite(method: Method, error: CallError): boolean {
-  if (error.isOutcome || (method === "AwaitCommits" && barrierRefusals.includes(error.reason))) return true;
+  if (error.isOutcome || (isolationMethods.includes(method) && isolationRefusals.includes(error.reason))) return true;
   // A refusal does not show whether an earlier attempt has run the statements.
   return error.isFinal && !(method === "ExecuteTransaction" && error.mayHaveEffect);
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError } from "../base/errors.js";
 import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
-import { barrierRefusals, CallError, isBegun } from "./api.js";
+import { CallError, isBegun, isolationRefusals } from "./api.js";
 import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
 import type { Coordinators, Hints, Limits } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
@@ -22,11 +22,13 @@ const refusalPause = 1000;
 const earlierCall = "; an earlier call with this key may have committed";
 
 export const maxBranches = 64;
+export const tooOldForIsolation = "the coordinator is too old for globalIsolation: update it";
 
 export interface Vote {
   branch: number;
   vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY" | "VOTE_UNKNOWN";
   evidence?: Evidence;
+  mark?: string | undefined;
   working?: string;
   reason?: string;
   sqlstate?: string;
@@ -193,13 +195,22 @@ export class Service {
       await this.#coordinators.call("AwaitCommits", { transactionId: id, ...(branch ? { branch } : { calls: true }) }, limits);
       return undefined;
     } catch (error) {
-      if (!(error instanceof CallError)) throw error;
-      const { code, message, reason, metadata, isFinal, cause } = error;
-      const why = code === "unimplemented" ? "the coordinator is too old for globalIsolation: update it" : message;
-      return new AbortedError(`transaction ${id} was rolled back: ${branch ? `a statement at ${resource}` : "a request"} was not sent: ${why}`, {
-        id, reason, cause, resource: metadata.resource ?? resource, sqlstate: barrierRefusals.includes(reason) ? "40001" : "", retryable: !isFinal,
-      });
+      return isolationError(id, resource, `${branch ? `a statement at ${resource}` : "a request"} was not sent`, error);
     }
+  }
+
+  /** Returns a lease with one snapshot for each resource, or throws the outcome of the transaction. `left` is in milliseconds. */
+  async openSnapshots(id: string, resources: readonly string[], level: string, left: number): Promise<Answer> {
+    const request = { resources, level, timeout: formatDuration(left) };
+    try {
+      return await this.#coordinators.call("OpenSnapshots", request, this.#chooseLimits("OpenSnapshots"));
+    } catch (error) {
+      throw isolationError(id, "", "its snapshots could not be opened", error);
+    }
+  }
+
+  releaseSnapshots(lease: string | undefined): Promise<void> {
+    return this.#coordinators.notify("ReleaseSnapshots", { lease }, notifyLimits.attempt);
   }
 
   /**
@@ -240,6 +251,15 @@ function parseOutcome({ message, reason, metadata, cause }: CallError): Heuristi
 export function refusedError(failure: CallError, more = ""): RefusedError {
   const text = failure.message.replace(/\.$/, "") + (failure.reason ? "" : "; nothing was changed");
   return new RefusedError(text + more, { reason: failure.reason, retryable: !failure.isFinal, cause: failure.cause });
+}
+
+function isolationError(id: string, resource: string, effect: string, error: unknown): AbortedError {
+  if (!(error instanceof CallError)) throw error;
+  const { code, message, reason, metadata, isFinal, cause } = error;
+  const isConflict = isolationRefusals.includes(reason);
+  return new AbortedError(`transaction ${id} was rolled back: ${effect}: ${code === "unimplemented" ? tooOldForIsolation : message}`, {
+    id, reason, cause, resource: metadata.resource ?? resource, sqlstate: isConflict ? "40001" : "", retryable: isConflict || !isFinal,
+  });
 }
 
 function inDoubtError(id: string, why: string, reason: string, failure?: CallError): InDoubtError {

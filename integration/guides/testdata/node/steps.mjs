@@ -26,6 +26,7 @@ const steps = {
   async isolate() {
     const gavel = createClient();
     // {{typescript.md: globalIsolation}}
+    assert.ok(total > 0);
   },
   async useOtherDriver() {
     const gavel = new Gavel({ plainCommit: true });
