@@ -19,6 +19,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -115,6 +116,29 @@ final class RouterChecks extends Checks {
       jta.commit();
       assertEquals("a", where(entry));
     }
+  }
+
+  @Test
+  void unreachableTargetAllowsOnlyQueries() throws Exception {
+    CompletableFuture<Void> poolTimeout = new CompletableFuture<>();
+    DataSource down = new DriverManagerDataSource() {
+      @Override
+      public Connection getConnection() throws SQLException {
+        poolTimeout.orTimeout(1, TimeUnit.MINUTES).join();
+        throw new SQLException("the server is down", "08001");
+      }
+    };
+    DataSource router = jta.dataSource("bank_a", new Shards(connect(A), down));
+    jta.begin();
+    write(take(router, "a"), entry);
+    Connection second = take(router, "b");
+    second.prepareStatement("/* report */ SELECT 1").execute();
+    poolTimeout.complete(null);
+    second.createStatement().execute("SELECT 1");
+    expectAdvice("is down", () -> write(second, entry + "b"));
+    expectAdvice("is down", () -> second.createStatement().execute("DELETE FROM conflict"));
+    jta.commit();
+    assertEquals("a", where(entry));
   }
 
   @Test

@@ -68,17 +68,18 @@ final class Connections {
    *
    * @param chosen was the router's target when the program took its connection
    */
-  Connection joinForStatement(EnlistingDataSource source, DataSource chosen) throws SQLException {
+  Connection joinForStatement(EnlistingDataSource source, DataSource chosen, String sql)
+      throws SQLException {
     joining.lock();
     try {
       Connection connection = join(source);
       DataSource target = joinedTargets.get(source);
-      source.routes.checkSameDatabase(connection, target, source.routes.findTarget());
+      source.routes.checkSameDatabase(connection, target, source.routes.findTarget(), sql);
       // A single early choice does not count: Hibernate takes a connection before the key is set.
       DataSource first = firstChoices.putIfAbsent(source, chosen);
       if (first != null && first != chosen) {
-        source.routes.checkSameDatabase(connection, target, first);
-        source.routes.checkSameDatabase(connection, target, chosen);
+        source.routes.checkSameDatabase(connection, target, first, sql);
+        source.routes.checkSameDatabase(connection, target, chosen, sql);
       }
       return connection;
     } finally {

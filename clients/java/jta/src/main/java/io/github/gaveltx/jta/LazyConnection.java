@@ -3,6 +3,8 @@ package io.github.gaveltx.jta;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
 import javax.sql.DataSource;
 
 /**
@@ -53,12 +55,28 @@ final class LazyConnection implements InvocationHandler {
           return null;
         }
         break;
-      case "createStatement", "prepareStatement", "prepareCall":
-        return Proxies.forward(
-            transaction.connections.joinForStatement(source, chosenTarget), method, args);
+      case "prepareStatement", "prepareCall":
+        return Proxies.forward(joinFor((String) args[0]), method, args);
+      case "createStatement":
+        Object statement = Proxies.forward(joinFor("SELECT"), method, args);
+        return source.routes.hasSkippedCheck() ? checkTexts(statement) : statement;
       default:
         break;
     }
     return Proxies.forward(transaction.connections.join(source), method, args);
+  }
+
+  private Connection joinFor(String sql) throws SQLException {
+    return transaction.connections.joinForStatement(source, chosenTarget, sql);
+  }
+
+  /** Checks the route again for each text, because the statement has passed as a query. */
+  private Statement checkTexts(Object statement) {
+    return Proxies.of(Statement.class, (proxy, method, args) -> {
+      if (args != null && args[0] instanceof String sql) {
+        joinFor(sql);
+      }
+      return Proxies.forward(statement, method, args);
+    });
   }
 }

@@ -10,6 +10,12 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 
@@ -23,6 +29,11 @@ import javax.sql.DataSource;
  */
 final class Routes {
   private static final int MAX_WRAPPERS = 16;
+  /** The pool of a standby that is down may block for longer than the transaction's timeout. */
+  private static final long PROBE_NANOS = TimeUnit.SECONDS.toNanos(2);
+  /** Matches a text that the program may have meant for a standby. */
+  private static final Pattern QUERY = Pattern.compile("(?is)(?:[\\s(]|/\\*.*?\\*/|--[^\\n]*)*+"
+      + "(?:SELECT|WITH|SHOW)\\b(?!.*\\b(?:INTO|UPDATE|DELETE)\\b)");
   /** The last method belongs to Spring's DelegatingDataSource. */
   private static final Set<String> GETTERS =
       Set.of("determineTargetDataSource", "determineDataSource", "getTargetDataSource");
@@ -35,10 +46,15 @@ final class Routes {
     }
   };
 
+  /** A background attempt to identify a target. Queries wait for it until the deadline. */
+  private record Probe(FutureTask<Database> result, long deadlineNanos) {}
+
   private final String resource;
   private final DataSource pool;
   private final Map<DataSource, Database> databases =
       Collections.synchronizedMap(new WeakHashMap<>());
+  private final Map<DataSource, Probe> probes = Collections.synchronizedMap(new WeakHashMap<>());
+  private final AtomicBoolean hasSkippedCheck = new AtomicBoolean();
 
   Routes(String resource, DataSource pool) {
     this.resource = resource;
@@ -85,9 +101,10 @@ final class Routes {
 
   /**
    * Throws unless the connection from the first target has the data of the wanted target. An
-   * unknown target costs one of its connections. Either target may be null.
+   * unknown target costs one of its connections. Either target may be null. A query may run if the
+   * wanted target cannot be reached, because that target may be a standby.
    */
-  void checkSameDatabase(Connection joined, DataSource first, DataSource wanted)
+  void checkSameDatabase(Connection joined, DataSource first, DataSource wanted, String sql)
       throws SQLException {
     if (first == null || wanted == null || wanted == first) {
       return;
@@ -98,13 +115,51 @@ final class Routes {
       own = Database.read(joined);
       databases.put(first, own);
     }
-    if (!own.hasDataOf(identifyTarget(wanted))) {
+    Database other = databases.containsKey(wanted) || !QUERY.matcher(sql).lookingAt()
+        ? identifyTarget(wanted)
+        : probeTarget(wanted);
+    if (other != null && !own.hasDataOf(other)) {
+      probes.remove(wanted);
       databases.remove(first); // A failover may have outdated either entry.
       databases.remove(wanted);
       throw new SQLFeatureNotSupportedException("the DataSource of " + resource + " now routes "
           + "to another database, but a resource is one database: wrap each pool of the router "
           + "in GavelJta.dataSource(name, pool), and do not make the router a resource", "25000");
     }
+  }
+
+  /** Reports whether a query has run although its target was unknown. */
+  boolean hasSkippedCheck() {
+    return hasSkippedCheck.get();
+  }
+
+  /** Returns null if the target does not answer in time. */
+  private Database probeTarget(DataSource target) throws SQLException {
+    Probe probe = probes.compute(target, this::renewProbe);
+    try {
+      return probe.result().get(probe.deadlineNanos() - System.nanoTime(), TimeUnit.NANOSECONDS);
+    } catch (ExecutionException | TimeoutException e) {
+      if (!hasSkippedCheck.getAndSet(true)) {
+        System.getLogger("io.github.gaveltx").log(System.Logger.Level.WARNING, "the DataSource of "
+            + resource + " routes to a pool that cannot be reached; gavel assumes a standby, and "
+            + "runs its queries on the transaction's first connection", e);
+      }
+      return null;
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new SQLException("the thread was interrupted", e);
+    }
+  }
+
+  private Probe renewProbe(DataSource target, Probe last) {
+    if (last != null && !last.result().isDone()) {
+      return last;
+    }
+    FutureTask<Database> result = new FutureTask<>(() -> identifyTarget(target));
+    Thread thread = new Thread(result, "gavel");
+    thread.setDaemon(true);
+    thread.start();
+    return new Probe(result, last == null ? System.nanoTime() + PROBE_NANOS : last.deadlineNanos());
   }
 
   private Database identifyTarget(DataSource target) throws SQLException {
