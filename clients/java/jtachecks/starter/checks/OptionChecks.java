@@ -6,15 +6,18 @@ import static checks.SpringChecks.expectAdvice;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.gaveltx.CommittedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
+import io.github.gaveltx.Part;
 import io.github.gaveltx.RefusedException;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelTransactionManager;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.Base64;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -133,5 +136,20 @@ final class OptionChecks extends Checks {
   void longTimeoutNamesTheSetting() {
     expectAdvice("--max-timeout",
         () -> gavel.begin(Options.over("bank_a", "bank_b").withTimeout(Duration.ofHours(2))));
+  }
+
+  @Test
+  void calledServiceVotesOnAnOutageOnlyAfterAUse() throws SQLException {
+    Gavel service = Gavel.builder().address(System.getProperty("outage")).build();
+    Options both = Options.over("bank_a", "bank_b");
+    try (var caller = gavel.begin(both)) {
+      Part part = new Part(List.of(caller.id()), List.of(), votes -> {});
+      try (var tx = service.begin(both, part)) {
+        assertEquals("", part.voteNo("unused"));
+        assertThrows(RefusedException.class,
+            () -> tx.join("bank_b", new DriverManagerDataSource(B)));
+      }
+      assertTrue(new String(Base64.getDecoder().decode(part.voteNo("used"))).endsWith("40001"));
+    }
   }
 }
