@@ -25,7 +25,7 @@ func (s jtaSuite) checkPools(t *testing.T, boot string) {
 	url := languages.JDBC(t, dsn(fmt.Sprint("127.0.0.1:", standby.Port()), bankA))
 	path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",embedded")...)
 	s.mustRun(t, path, junit("-Dstandby="+url, "-Doutage="+s.startOutageGateway(t),
-		"RouterChecks", "OptionChecks", "EmbeddedChecks", "OwnFactoryChecks")...)
+		"RouterChecks", "OptionChecks", "EmbeddedChecks", "OwnFactoryChecks", "LateLockChecks")...)
 }
 
 // startOutageGateway returns the URL of a coordinator that has lost contact with bank_b.

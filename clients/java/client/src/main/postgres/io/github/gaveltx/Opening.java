@@ -21,6 +21,7 @@ final class Opening {
     String send(List<String> first) throws SQLException;
   }
 
+  private final String resource;
   private final Session session;
   private final Beginning beginning;
   /** Fails the transaction, because the branch may lack its lock or its guard. */
@@ -42,8 +43,9 @@ final class Opening {
   /** The result of {@link BranchSql#COUNT_LOCKS} after the last statement that was seen. */
   private List<String> knownLocks = List.of("0", "0");
 
-  Opening(Session session, Beginning beginning,
+  Opening(String resource, Session session, Beginning beginning,
       Function<SQLException, SQLException> fail, boolean hasGaps, boolean isIsolated) {
+    this.resource = resource;
     this.session = session;
     this.beginning = beginning;
     this.fail = fail;
@@ -67,6 +69,9 @@ final class Opening {
     Lead lead = new Lead(texts);
     Lead strict = hasPassive ? QUERY : lead.hasPassive ? Lead.beforePassive(texts) : lead;
     if (lead.assignsNumber && (isSerializable || lead.setsSerializable)) {
+      if (!strict.assignsNumber) {
+        warnOfLateLock("at SERIALIZABLE, add IN EXCLUSIVE MODE");
+      }
       lead = strict; // Before the snapshot, this lock would be refused.
     }
     if (canRestart && (lead.setsMode || keepsSnapshot && lead.locks)) {
@@ -76,6 +81,9 @@ final class Opening {
     }
     if (!isOver && keepsSnapshot && (strict.locksLate || strict.locks && !canRestart)) {
       throw failAsTooLate(null);
+    }
+    if (!isOver && keepsSnapshot && (lead.locksLate || lead.locks && !canRestart)) {
+      warnOfLateLock("send it as the transaction's first statement");
     }
     hasPassive |= lead.hasPassive;
     boolean couldRestart = canRestart;
@@ -92,16 +100,24 @@ final class Opening {
     return result;
   }
 
-  /** Throws if a statement that bypassed the guard may have been a LOCK TABLE. */
+  /** Throws or warns if a statement that bypassed the guard may have been a LOCK TABLE. */
   void checkUnseenLock() throws SQLException {
-    if (hasGaps && keepsSnapshot && !isOver && !hasPassive
-        && !session.isIdle() && !session.hasFailed()) {
+    if (hasGaps && keepsSnapshot && !isOver && !session.isIdle() && !session.hasFailed()) {
       String againstWriters = session.query(BranchSql.COUNT_LOCKS).get(1);
-      if (Long.parseLong(againstWriters) > Long.parseLong(knownLocks.get(1))) {
+      boolean hasNewLock = Long.parseLong(againstWriters) > Long.parseLong(knownLocks.get(1));
+      if (hasNewLock && hasPassive) {
+        warnOfLateLock("send it first, on the connection that join returns");
+      } else if (hasNewLock) {
         throw fail.apply(new SQLException("above READ COMMITTED, LOCK TABLE must come before the "
             + "snapshot: send it on the connection that join returns", SNAPSHOT_TAKEN));
       }
     }
+  }
+
+  /** Released programs lock after a passive statement, so that lock is not refused. */
+  private void warnOfLateLock(String advice) {
+    Background.LOG.log(System.Logger.Level.WARNING, "LOCK TABLE at " + resource + " follows the "
+        + "snapshot, so the transaction may read stale rows of the locked table; " + advice);
   }
 
   private void restartBranch(Lead lead) throws SQLException {

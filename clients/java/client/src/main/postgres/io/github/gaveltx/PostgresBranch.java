@@ -96,8 +96,8 @@ final class PostgresBranch extends Branch {
   @Override
   void open() throws SQLException {
     boolean wasOpen = !session.isIdle();
-    opening = new Opening(session, first -> sendGuard(first, wasOpen), this::failBy,
-        source == connection, hasBarrier());
+    opening = new Opening(slot.resource(), session, first -> sendGuard(first, wasOpen),
+        this::failBy, source == connection, hasBarrier());
     opening.begin();
     if (session.isIdle()) {
       throw new RefusedException("the connection for " + slot.resource() + " commits each "
