@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
+import javax.sql.DataSource;
 
 /**
  * The work of a transaction on one connection. This class has the states, the locking and the time
@@ -49,6 +50,8 @@ abstract class Branch {
   final Connection connection;
   /** A statement has reported changed rows. Other statements may have written too. */
   volatile boolean hasWritten;
+  /** The mark of a prepared branch that the coordinator must validate, or null. */
+  volatile String mark;
   /** The running statement, for a driver that cannot cancel through the connection. */
   volatile Statement cancellable;
 
@@ -143,6 +146,27 @@ abstract class Branch {
   abstract void sendCancel() throws SQLException;
 
   void begin() throws SQLException {
+    boolean wasOpen = !isIdle();
+    try {
+      if (transaction.options.retries() > 0 && wasOpen) {
+        throw new RefusedException("a retry would lose the work before the join: with retries, "
+            + "join the connection before its first statement");
+      }
+      startExclusively();
+    } catch (SQLException e) {
+      boolean isTooLate =
+          e instanceof RefusedException || StandardSql.SNAPSHOT_TAKEN.equals(e.getSQLState());
+      if (!wasOpen || !isTooLate || !(source instanceof DataSource)) {
+        throw e;
+      }
+      // HikariCP does so without autocommit, after its test query, its first SQL or its schema.
+      throw new RefusedException("the pool of " + slot.resource() + " has lent a connection "
+          + "within a transaction, which rules out retries, locks and an isolation level: "
+          + "switch the pool's autocommit on").causedBy(e);
+    }
+  }
+
+  private void startExclusively() throws SQLException {
     runExclusively(false, () -> {
       connection.setAutoCommit(false);
       start();

@@ -21,6 +21,7 @@ final class Enlistment {
   static final Duration ATTEMPT = Duration.ofSeconds(12);
   /** How long a rollback keeps the program. The coordinator rolls back at the timeout anyway. */
   private static final Duration ROLLBACK = Duration.ofSeconds(5);
+  private static final Duration MAX_LEASE = Duration.ofSeconds(30);
 
   final RemoteVotes remoteVotes = new RemoteVotes();
 
@@ -39,7 +40,9 @@ final class Enlistment {
   private final Set<String> requested = new LinkedHashSet<>();
   /** The evidence of each prepared branch, by its resource. */
   private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
+  private final Map<String, String> marks = new LinkedHashMap<>();
   private volatile String id;
+  private boolean validatesMarks = true;
   private boolean mustAsk;
   private boolean hasWork;
   /** It is set if the commit should ask for the next transaction. */
@@ -59,6 +62,11 @@ final class Enlistment {
 
   String id() {
     return id;
+  }
+
+  /** Reports whether the coordinator obeys the marks of votes. An older one would ignore them. */
+  boolean validatesMarks() {
+    return validatesMarks;
   }
 
   Slot slot(String resource) throws GavelException {
@@ -102,6 +110,7 @@ final class Enlistment {
     answer.list("branches").stream().map(branch -> Slot.of(branch, readOnly))
         .forEach(s -> slots.put(s.resource(), s));
     mustAsk |= answer.flag("ask");
+    validatesMarks &= answer.flag("validates");
     return true;
   }
 
@@ -200,11 +209,20 @@ final class Enlistment {
     return left.compareTo(limit) < 0 ? left : limit;
   }
 
-  /** Passes the barrier of a branch. An interrupt refuses it, and stays set. */
+  /** Passes the barrier of a branch. */
   void awaitCommits(Slot slot) throws CallFailure {
+    awaitDatabases(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "branch", slot.number()));
+  }
+
+  Json openSnapshots(List<String> resources, String level) throws CallFailure {
+    return awaitDatabases(Rpc.OPEN_SNAPSHOTS,
+        Map.of("resources", resources, "level", level, "timeout", withinTimeout(MAX_LEASE)));
+  }
+
+  /** An interrupt refuses the call, and stays set. */
+  private Json awaitDatabases(Rpc rpc, Map<String, ?> request) throws CallFailure {
     try {
-      gavel.coordinators.ask(Rpc.AWAIT_COMMITS,
-          () -> Map.of("transactionId", id, "branch", slot.number()),
+      return gavel.coordinators.ask(rpc, () -> request,
           withinTimeout(ATTEMPT), Deadline.after(withinTimeout(gavel.connectTimeout)));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
@@ -241,7 +259,9 @@ final class Enlistment {
     return false;
   }
 
-  void notePrepared(String resource, Map<String, ?> evidence) {
+  /** The mark is null unless the branch needs validation. */
+  void notePrepared(String resource, Map<String, ?> evidence, String mark) {
+    marks.put(resource, mark);
     prepared.put(resource, evidence);
   }
 
@@ -264,8 +284,12 @@ final class Enlistment {
     for (Slot slot : slots.values()) {
       Map<String, ?> evidence = prepared.get(slot.resource());
       if (evidence != null) {
-        votes.add(Map.of("branch", slot.number(), "vote", "VOTE_YES", "evidence", evidence,
-            "working", timeout.minus(deadline.left())));
+        Map<String, Object> vote = new LinkedHashMap<>(Map.of("branch", slot.number(),
+            "vote", "VOTE_YES", "evidence", evidence, "working", timeout.minus(deadline.left())));
+        if (withIdle && marks.get(slot.resource()) != null) { // A rollback needs no validation.
+          vote.put("mark", marks.get(slot.resource()));
+        }
+        votes.add(vote);
       } else if (withIdle && !slot.number().isEmpty()) {
         votes.add(Map.of("branch", slot.number(), "vote", "VOTE_READ_ONLY"));
       }

@@ -7,6 +7,9 @@ import java.util.List;
 
 /** The SQL and the results that are the same at all database products. */
 final class StandardSql {
+  /** The error of a SET TRANSACTION that comes too late. */
+  static final String SNAPSHOT_TAKEN = "25001";
+
   private StandardSql() {}
 
   /** Returns the statements that must precede the snapshot. */

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -136,7 +137,7 @@ public final class Gavel {
    * Joins the transaction of a calling service. The request's deadline replaces the timeout.
    *
    * @throws RefusedException in test mode, where the work would commit alone, and with an
-   *     idempotency key
+   *     idempotency key or a global isolation above READ_COMMITTED
    */
   public Transaction begin(Options options, Part part) throws GavelException {
     if (testMode) {
@@ -147,10 +148,14 @@ public final class Gavel {
       throw new RefusedException("a called service cannot have an idempotency key: "
           + "set the key on the caller's transaction");
     }
+    if (usesSnapshots(options)) {
+      throw new RefusedException(Snapshots.NO_SERVICES);
+    }
     return startTransaction(new Transaction(this, part.applyDeadline(options), locks.get(), part));
   }
 
   private Transaction startTransaction(Transaction transaction) throws GavelException {
+    transaction.snapshots.checkOptions();
     if (testMode) {
       testKeys.claim(transaction);
     }
@@ -180,7 +185,8 @@ public final class Gavel {
       throw new RefusedException("execute cannot use this thread's transaction or lock: "
           + "run the statements on a joined connection");
     }
-    if (isIsolated(request.options) && request.hasSeveralResources()) {
+    if (usesSnapshots(request.options)
+        || isIsolated(request.options) && request.hasSeveralResources()) {
       throw new RefusedException(
           "execute has no global isolation: use transaction, or call withoutGlobalIsolation");
     }
@@ -189,10 +195,19 @@ public final class Gavel {
         Deadline.after(connectTimeout), Deadline.after(timeout.plus(patience))));
   }
 
+  /** Reports whether a transaction with the options has a global isolation above READ_COMMITTED. */
+  public boolean usesSnapshots(Options options) {
+    return resolveLevel(options).usesSnapshots();
+  }
+
+  /** Reports whether a transaction with the options has barriers. */
   boolean isIsolated(Options options) {
-    GlobalIsolation level = options.globalIsolation();
-    return GlobalIsolation.READ_COMMITTED
-        == (level == GlobalIsolation.DEFAULT ? globalIsolation : level);
+    return resolveLevel(options) == GlobalIsolation.READ_COMMITTED;
+  }
+
+  GlobalIsolation resolveLevel(Options options) {
+    return Stream.of(options.globalIsolation(), globalIsolation)
+        .filter(level -> level != GlobalIsolation.DEFAULT).findFirst().orElse(GlobalIsolation.NONE);
   }
 
   /**

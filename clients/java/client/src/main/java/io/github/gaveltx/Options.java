@@ -9,15 +9,14 @@ import java.util.Objects;
  * The settings of a transaction. Start with {@link #over}; each {@code with} method returns a copy.
  *
  * @param resources are enlisted when the transaction begins. Others can join too, at the cost of
- *     one more call each.
+ *     one more call each, unless the {@link GlobalIsolation} uses snapshots.
  * @param timeout is the time until the transaction is rolled back, up to 24 h. Defaults to 30 s.
  * @param isolation applies at each database. Defaults to that of the connection.
- * @param readOnly makes the databases refuse writes. Such a transaction needs no coordinator, and
- *     reads each database at a different moment. Defaults to false.
+ * @param readOnly makes the databases refuse writes. Without global isolation, such a transaction
+ *     needs no coordinator, and reads each database at a different moment. Defaults to false.
  * @param retries is how often {@link Gavel#transaction} runs its block again after a retryable
  *     error. Defaults to 0.
- * @param globalIsolation applies over the databases. With READ_COMMITTED, a read-only transaction
- *     needs the coordinator too. Defaults to that of the client.
+ * @param globalIsolation applies over the databases. Defaults to that of the client.
  * @param idempotencyKey makes the transaction commit at most once. Defaults to null.
  */
 public record Options(List<String> resources, Duration timeout, Isolation isolation,

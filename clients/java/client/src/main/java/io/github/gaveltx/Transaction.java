@@ -5,7 +5,9 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
+import java.util.TreeSet;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
@@ -35,6 +37,7 @@ public final class Transaction implements AutoCloseable {
   final List<Lock> locks;
   final Deadline deadline;
   final boolean isTest;
+  final Snapshots snapshots;
   final DatabaseErrors errors = new DatabaseErrors();
 
   private final Background background;
@@ -66,30 +69,27 @@ public final class Transaction implements AutoCloseable {
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(options);
     this.enlistment = new Enlistment(gavel, options, deadline, part, errors);
+    this.snapshots = new Snapshots(gavel, options, enlistment);
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
     this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
-        && locks.isEmpty() && !isIsolated && !options.readOnly() && part == null
-        && options.idempotencyKey() == null;
+        && locks.isEmpty() && snapshots.level == GlobalIsolation.NONE && !options.readOnly()
+        && part == null && options.idempotencyKey() == null;
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
   }
 
   void begin() throws GavelException {
-    if (isIsolated && options.isolation().compareTo(Options.Isolation.READ_COMMITTED) > 0) {
-      state = State.ENDED;
-      throw new RefusedException(Barrier.OTHER_LEVEL);
-    }
     if (!isPlain) {
       enlistment.begin(options.resources());
     }
     timer = background.after(deadline.left(), this::handleTimeout);
   }
 
-  /** Returns the level that this transaction has, which is NONE or READ_COMMITTED. */
+  /** Returns the level that this transaction has, which is never DEFAULT. */
   public GlobalIsolation globalIsolation() {
-    return isIsolated ? GlobalIsolation.READ_COMMITTED : GlobalIsolation.NONE;
+    return snapshots.level;
   }
 
   /** Returns the id. It is "" before the first resource, and if no coordinator is needed. */
@@ -112,7 +112,7 @@ public final class Transaction implements AutoCloseable {
    * second call returns the same connection. See {@link #join(String, Connection)}.
    */
   public Connection join(String resource, DataSource pool) throws SQLException {
-    return joinOnce(resource, pool);
+    return joinOnce(resource, pool, true);
   }
 
   /**
@@ -123,27 +123,45 @@ public final class Transaction implements AutoCloseable {
    * <p>Use the returned connection for the work. Its {@code close} does nothing, its {@code commit}
    * and {@code rollback} fail the transaction, and it refuses statements after the end. The given
    * connection can be used as before once the transaction has ended. Calls on it would pass no
-   * barrier, so with global isolation only a DataSource can join.
+   * barrier, so at the global level READ_COMMITTED only a DataSource can join.
    *
    * @throws SQLException if the connection cannot join, which fails the transaction
    */
   public Connection join(String resource, Connection connection) throws SQLException {
-    return joinOnce(resource, connection);
+    return joinOnce(resource, connection, true);
   }
 
-  private Connection joinOnce(String resource, Object source) throws SQLException {
+  /**
+   * Joins the pools of several resources, in the order of their names. {@link #join(String,
+   * DataSource)} then returns their connections. Call it first if the {@link GlobalIsolation} uses
+   * snapshots, because a snapshot can expire before a later join.
+   *
+   * @throws SQLException if a pool cannot join, which fails the transaction
+   */
+  public void joinAll(Map<String, ? extends DataSource> pools) throws SQLException {
+    TreeSet<String> resources = new TreeSet<>(pools.keySet());
+    for (String resource : resources) {
+      joinOnce(resource, pools.get(resource), resource.equals(resources.last()));
+    }
+  }
+
+  private Connection joinOnce(String resource, Object source, boolean isLast) throws SQLException {
     lifecycle.lock();
     try {
       checkOpen();
       Branch branch = findBranch(resource);
       if (branch == null) {
+        snapshots.checkJoin(resource, locks);
         branch = attachBranch(assignSlot(resource), source);
         branches.add(branch);
         pools.recordConnection(resource);
-        beginBranch(branch);
+        branch.begin();
       } else if (branch.source != source && branch.guarded != source) {
         throw new RefusedException("resource " + resource
             + " has joined already: use the connection that the first join returned");
+      }
+      if (isLast) {
+        snapshots.importAt(branches);
       }
       return branch.guarded;
     } catch (SQLException | RuntimeException e) {
@@ -175,28 +193,7 @@ public final class Transaction implements AutoCloseable {
 
   /** Returns the level of each branch. */
   Options.Isolation isolation() {
-    return isIsolated ? Options.Isolation.READ_COMMITTED : options.isolation();
-  }
-
-  private void beginBranch(Branch branch) throws SQLException {
-    boolean wasOpen = !branch.isIdle();
-    try {
-      if (options.retries() > 0 && wasOpen) {
-        throw new RefusedException("a retry would lose the work before the join: with retries, "
-            + "join the connection before its first statement");
-      }
-      branch.begin();
-    } catch (SQLException e) {
-      boolean isTooLate =
-          e instanceof RefusedException || Opening.SNAPSHOT_TAKEN.equals(e.getSQLState());
-      if (!wasOpen || !isTooLate || !(branch.source instanceof DataSource)) {
-        throw e;
-      }
-      // HikariCP does so without autocommit, after its test query, its first SQL or its schema.
-      throw new RefusedException("the pool of " + branch.slot.resource() + " has lent a connection "
-          + "within a transaction, which rules out retries, locks and an isolation level: "
-          + "switch the pool's autocommit on").causedBy(e);
-    }
+    return snapshots.branchLevel();
   }
 
   private Branch attachBranch(Slot slot, Object source) throws SQLException {
@@ -227,6 +224,7 @@ public final class Transaction implements AutoCloseable {
           ? new TestBranch(this, background, slot, source, connection)
           : new PostgresBranch(this, background, slot, source, Session.of(connection, product));
     }
+    snapshots.refuse(Snapshots.NO_MYSQL);
     Wrapped wrapped = MysqlBranch.admit(connection, locks);
     // XA START needs the prepared name, so the branch cannot begin plainly and be promoted later.
     isPlain = isTest;
@@ -259,6 +257,7 @@ public final class Transaction implements AutoCloseable {
     lifecycle.lock();
     try {
       checkOpen();
+      snapshots.refuse(Snapshots.NO_SERVICES);
       if (!locks.isEmpty()) {
         throw new RefusedException("a called service cannot check the token of lock "
             + locks.get(0).name() + ": make the call outside the transaction");
@@ -304,6 +303,7 @@ public final class Transaction implements AutoCloseable {
         throw newEndedError();
       }
       state = State.ENDING;
+      snapshots.release();
       pools.leave();
       if (!enlistment.remoteVotes.isComplete()) {
         throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
@@ -372,7 +372,7 @@ public final class Transaction implements AutoCloseable {
           recordError(vote.branch(), vote.error());
           failAt(resource, vote.error());
         } else if (vote.evidence() != null) {
-          enlistment.notePrepared(resource, vote.evidence());
+          enlistment.notePrepared(resource, vote.evidence(), vote.branch().mark);
         } else {
           readers.add(vote.branch());
         }
@@ -400,7 +400,7 @@ public final class Transaction implements AutoCloseable {
 
   /** Reports whether the locks of a branch that only read must survive a crash of its database. */
   boolean preparesReaders() {
-    return isIsolated || !locks.isEmpty();
+    return isIsolated || !locks.isEmpty() || snapshots.needsMarks();
   }
 
   /** Returns the barrier of a new branch, or null without global isolation. */
@@ -436,6 +436,7 @@ public final class Transaction implements AutoCloseable {
       if (state == State.OPEN) {
         state = State.ENDED;
         pools.leave();
+        snapshots.release();
         rollBack("the client rolled back");
       }
     } finally {

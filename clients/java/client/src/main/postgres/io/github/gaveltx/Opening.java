@@ -1,5 +1,7 @@
 package io.github.gaveltx;
 
+import static io.github.gaveltx.StandardSql.SNAPSHOT_TAKEN;
+
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
@@ -11,9 +13,6 @@ import java.util.function.Function;
  * never left without the guard's cursor, because a connection from unwrap could commit.
  */
 final class Opening {
-  /** The error of a SET TRANSACTION that comes too late. */
-  static final String SNAPSHOT_TAKEN = "25001";
-
   private static final Lead QUERY = new Lead(List.of("SELECT"));
 
   /** Begins the branch with statements before its snapshot, and returns the isolation level. */

@@ -30,12 +30,14 @@ final class PostgresBranch extends Branch {
       + "pg_notify after SET LOCAL search_path = public, gavel, pg_catalog. Run LISTEN on a "
       + "separate connection. Close a cursor WITH HOLD before the commit. Temporary tables, "
       + "exported snapshots and postgres_fdw need a transaction at one database, with plain commit";
+  /** The function is missing, or the role may not use its schema. */
+  private static final List<String> MARK_UNAVAILABLE = List.of("42883", "42501");
 
   private final Session session;
   /** Identifies the server's transaction. It stays when the branch gets another slot. */
   private final String marker;
 
-  /** It is null if the branch has opened with its first statement. */
+  /** It is null if the branch has opened with its first statement, or on an imported snapshot. */
   private Opening opening;
   /** The error that has put the server's transaction into its failed state. */
   private SQLException firstError;
@@ -70,6 +72,16 @@ final class PostgresBranch extends Branch {
     if (!transaction.locks.isEmpty()) {
       raiseFences();
     }
+    if (transaction.snapshots.areImported()) {
+      if (!session.isIdle()) {
+        throw new RefusedException("an open transaction cannot import a snapshot: "
+            + "join the connection before its first statement");
+      }
+      if (source != connection) {
+        state = State.DEFERRED; // The join opens the branch once it has all of its connections.
+        return;
+      }
+    }
     // If Options has a level above READ COMMITTED, a program may rely on join to take the snapshot.
     if (source != connection && transaction.locks.isEmpty() && session.canCombine()
         && transaction.isolation().compareTo(Options.Isolation.READ_COMMITTED) <= 0) {
@@ -96,14 +108,32 @@ final class PostgresBranch extends Branch {
   @Override
   void open() throws SQLException {
     boolean wasOpen = !session.isIdle();
-    opening = new Opening(slot.resource(), session, first -> sendGuard(first, wasOpen),
-        this::failBy, source == connection, hasBarrier());
-    opening.begin();
+    if (transaction.snapshots.areImported()) {
+      importSnapshot(transaction.snapshots.fetch(slot));
+      sendGuard(List.of(), false);
+    } else {
+      opening = new Opening(slot.resource(), session, first -> sendGuard(first, wasOpen),
+          this::failBy, source == connection, hasBarrier());
+      opening.begin();
+    }
     if (session.isIdle()) {
       throw new RefusedException("the connection for " + slot.resource() + " commits each "
           + "statement alone: use a wrapper that passes setAutoCommit(false) on");
     }
     state = State.OPEN;
+  }
+
+  private void importSnapshot(Json snapshot) throws SQLException {
+    try {
+      session.queryDurably(Sql.importSnapshot(listModes(List.of()), snapshot));
+    } catch (SQLException e) {
+      if (NOT_SUPPORTED.equals(e.getSQLState())
+          || StandardSql.SNAPSHOT_TAKEN.equals(e.getSQLState())) {
+        throw e; // A retry cures neither a wrong database nor the driver's autosave.
+      }
+      throw new SQLException("the snapshot has expired, or belongs to another server: connect to "
+          + "the primary, and call joinAll first (" + e.getMessage() + ")", "40001", e);
+    }
   }
 
   private String sendGuard(List<String> first, boolean wasOpen) throws SQLException {
@@ -241,10 +271,16 @@ final class PostgresBranch extends Branch {
         && !session.query(Sql.sealReader(marker)).isEmpty()) {
       return null;
     }
+    // In a replaced transaction, the error of the mark would hide the error of CHECK.
+    if (transaction.snapshots.needsMarks() && !hasMarker()) {
+      throw endUnproven();
+    }
     state = State.ENDED;
     List<String> tag = hasTag ? List.of() : List.of(Sql.tag(transaction.id()));
     try {
-      List<List<String>> rows = session.plans().prepareBranch(session, tag, slot, marker);
+      List<List<String>> rows = transaction.snapshots.needsMarks()
+          ? prepareWithMark()
+          : session.plans().prepareBranch(session, tag, slot, marker);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
       if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
@@ -252,6 +288,23 @@ final class PostgresBranch extends Branch {
       }
       // CLOSE_GUARD runs after CHECK, so its error proves that the branch was still open.
       throw Session.isFromClose(e) ? e : explainCheck(e);
+    }
+  }
+
+  private List<List<String>> prepareWithMark() throws SQLException {
+    List<String> texts = new ArrayList<>(List.of(BranchSql.RUN_TRIGGERS, BranchSql.INSERT_MARK));
+    texts.addAll(Sql.prepare(slot, marker));
+    try {
+      List<List<String>> rows = session.queryDurably(texts);
+      mark = rows.get(0).get(0);
+      return rows;
+    } catch (SQLException e) {
+      if (MARK_UNAVAILABLE.contains(String.valueOf(e.getSQLState()))
+          && !Session.isFromFunction(e)) {
+        throw new SQLException(e.getMessage() + ". A serializable branch calls gavel.insert_mark: "
+            + "run gavel init with --application for the branch's role", e.getSQLState(), e);
+      }
+      throw e;
     }
   }
 

@@ -43,6 +43,14 @@ final class Sql {
     return new Bound(OPEN, orderArgs(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
   }
 
+  /** Returns the statements that set the modes, and import an ExportedSnapshot. */
+  static List<String> importSnapshot(List<String> modes, Json snapshot) {
+    List<String> statements = new ArrayList<>(modes);
+    statements.add(inlineArgs(BranchSql.IMPORT_SNAPSHOT, snapshot.text("name")));
+    statements.add(inlineArgs(BranchSql.CHECK_SNAPSHOT, snapshot.text("text")));
+    return statements;
+  }
+
   /** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
   static String refuseEarlyNumber(boolean mayHaveQueried) {
     return "DO " + quoteLiteral(

@@ -54,9 +54,9 @@ final class CallFailure extends Exception {
     return code.equals("aborted") && !reason().isEmpty() || reason().equals(Outcomes.HEURISTIC);
   }
 
-  /** Reports whether a barrier has ended because a database or the coordinator lags. */
+  /** Reports whether a wait has ended because a database or the coordinator lags. */
   boolean isLag() {
-    return reason().equals("RESOURCE_UNAVAILABLE") || reason().equals("OVERLOADED");
+    return Set.of("RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED").contains(reason());
   }
 
   /** Reports whether the serving coordinator has lost contact with a database. */

@@ -98,7 +98,7 @@ final class Coordinators {
         if (failure.isFinal()) {
           throw failure;
         }
-        if (rpc == Rpc.AWAIT_COMMITS && failure.isLag()) {
+        if (rpc.isForIsolation() && failure.isLag()) {
           throw failure; // This coordinator serves, and has waited already.
         }
         if (!failure.isOutage()) {
@@ -290,8 +290,8 @@ final class Coordinators {
     if (response.status() == 413) {
       throw new CallFailure("the request is too large", "invalid_argument", null);
     }
-    if (rpc == Rpc.AWAIT_COMMITS && response.status() == 404 && !response.body().startsWith("{")) {
-      throw new CallFailure(endpoint.url + " does not have AwaitCommits", "unimplemented", null);
+    if (rpc.isForIsolation() && response.status() == 404 && !response.body().startsWith("{")) {
+      throw new CallFailure(endpoint.url + " does not have " + rpc.path, "unimplemented", null);
     }
     String status = endpoint.url + " answered HTTP " + response.status();
     try {

@@ -18,6 +18,8 @@ enum Rpc {
   GET("TransactionService/GetTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),
   AWAIT_DEADLOCK("TransactionService/AwaitDeadlock", r -> !r.list("cycle").isEmpty()),
   AWAIT_COMMITS("TransactionService/AwaitCommits", Json::isEmptyObject),
+  OPEN_SNAPSHOTS("TransactionService/OpenSnapshots", r -> !r.list("snapshots").isEmpty()),
+  RELEASE_SNAPSHOTS("TransactionService/ReleaseSnapshots", Json::isEmptyObject),
   REPORT_FAILURES("TransactionService/ReportFailures", Json::isEmptyObject),
   KEEP_ALIVE("TransactionService/KeepAlive", r -> r.isEmptyObject() || r.has("absentCalls")),
   ACQUIRE_LOCK("LockService/AcquireLock", r -> r.get("lock").text("token").matches("\\d{1,19}")),
@@ -30,6 +32,11 @@ enum Rpc {
   Rpc(String name, Predicate<Json> check) {
     this.path = "/gavel.v1." + name;
     this.check = check;
+  }
+
+  /** Reports whether the method waits for databases to catch up. Older coordinators lack it. */
+  boolean isForIsolation() {
+    return this == AWAIT_COMMITS || this == OPEN_SNAPSHOTS;
   }
 
   boolean isValid(Json response) {

@@ -63,6 +63,20 @@ final class Connections {
     }
   }
 
+  void joinAll(List<EnlistingDataSource> sources) throws SQLException {
+    Map<String, DataSource> pools = new HashMap<>();
+    sources.forEach(source -> pools.put(source.resource(), source.pool));
+    joining.lock();
+    try {
+      transaction.joinAll(pools);
+      for (EnlistingDataSource source : sources) {
+        join(source);
+      }
+    } finally {
+      joining.unlock();
+    }
+  }
+
   /**
    * Joins, and refuses a statement that a router means for another database.
    *

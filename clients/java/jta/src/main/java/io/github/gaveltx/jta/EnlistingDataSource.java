@@ -20,6 +20,8 @@ public final class EnlistingDataSource implements DataSource {
   private final GavelJta manager;
   private final String resource;
   private final String advice;
+  /** It is null until a transaction with snapshots needs it. */
+  private volatile String product;
 
   EnlistingDataSource(GavelJta manager, String resource, DataSource pool) {
     this.manager = manager;
@@ -33,6 +35,16 @@ public final class EnlistingDataSource implements DataSource {
   /** Returns the coordinator's name for the database. */
   public String resource() {
     return resource;
+  }
+
+  /** Reports whether the database is MySQL or MariaDB. The first call borrows a connection. */
+  boolean isMysql() throws SQLException {
+    if (product == null) {
+      try (Connection connection = pool.getConnection()) {
+        product = connection.getMetaData().getDatabaseProductName();
+      }
+    }
+    return product.equals("MySQL") || product.equals("MariaDB");
   }
 
   @Override

@@ -1,7 +1,6 @@
 package io.github.gaveltx.jta;
 
 import io.github.gaveltx.Gavel;
-import io.github.gaveltx.GavelException;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Transaction;
 import jakarta.transaction.HeuristicMixedException;
@@ -15,7 +14,10 @@ import jakarta.transaction.TransactionManager;
 import jakarta.transaction.TransactionSynchronizationRegistry;
 import jakarta.transaction.UserTransaction;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.TreeSet;
@@ -112,10 +114,49 @@ public final class GavelJta
       throw new NotSupportedException(IN_TRANSACTION);
     }
     try {
-      bind(gavel.get().begin(Objects.requireNonNullElse(options.get(), defaults)));
-    } catch (GavelException e) {
+      begin(Objects.requireNonNullElse(options.get(), defaults));
+    } catch (SQLException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }
+  }
+
+  /**
+   * Begins the thread's transaction with its own options. If its global isolation uses snapshots,
+   * the named pools join at once. The names default to this manager's PostgreSQL resources.
+   *
+   * @throws SQLException as {@link Gavel#begin(Options)} and {@link Transaction#joinAll} do. The
+   *     thread then has no transaction.
+   * @throws IllegalStateException if the thread already has a transaction
+   */
+  public void begin(Options options) throws SQLException {
+    checkNoTransaction();
+    Gavel client = gavel.get();
+    if (!client.usesSnapshots(options)) {
+      bind(client.begin(options));
+      return;
+    }
+    List<String> names = options.resources().isEmpty() ? listPostgres() : options.resources();
+    Transaction transaction = client.begin(new Options(names, options.timeout(),
+        options.isolation(), options.readOnly(), options.retries(), options.globalIsolation(),
+        options.idempotencyKey()));
+    try {
+      bind(transaction).connections
+          .joinAll(names.stream().map(sources::get).filter(Objects::nonNull).toList());
+    } catch (SQLException | RuntimeException | Error e) {
+      suspend();
+      transaction.close();
+      throw e;
+    }
+  }
+
+  private List<String> listPostgres() throws SQLException {
+    List<String> names = new ArrayList<>();
+    for (EnlistingDataSource source : sources.values()) {
+      if (!source.isMysql()) {
+        names.add(source.resource());
+      }
+    }
+    return names;
   }
 
   /**

@@ -22,7 +22,8 @@ import org.springframework.util.ClassUtils;
  * @param token proves the client's name, instead of a certificate
  * @param connectTimeout is how long a call looks for a coordinator
  * @param patience is how long a commit asks for its outcome
- * @param globalIsolation is read-committed or none. A label of a transaction can override it.
+ * @param globalIsolation is none, read-committed, repeatable-read, strict or serializable. A label
+ *     of a transaction can override it.
  * @param resources are the databases, by the names that the coordinator has for them
  * @param independent names beans that may commit alone within a transaction
  * @param jta runs all entity manager factories in JTA mode, and refuses to start with a connection

@@ -2,7 +2,6 @@ package io.github.gaveltx.spring;
 
 import io.github.gaveltx.CommittedException;
 import io.github.gaveltx.Gavel;
-import io.github.gaveltx.GavelException;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.InDoubtException;
@@ -10,6 +9,7 @@ import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.JtaTransaction;
+import java.sql.SQLException;
 import java.time.Duration;
 import org.springframework.transaction.CannotCreateTransactionException;
 import org.springframework.transaction.HeuristicCompletionException;
@@ -82,12 +82,12 @@ final class Workflow extends AbstractPlatformTransactionManager {
         jta.putResource(Part.class, request.part());
       } else if (definition instanceof OptionsTemplate template) {
         Options options = template.options;
-        jta.bind(gavel.begin(options.globalIsolation() == GlobalIsolation.DEFAULT
+        jta.begin(options.globalIsolation() == GlobalIsolation.DEFAULT
             ? options.withGlobalIsolation(defaults.globalIsolation())
-            : options));
+            : options);
         jta.putResource(Options.class, options);
       } else {
-        jta.bind(gavel.begin(readOptions(definition)));
+        jta.begin(readOptions(definition));
       }
     } catch (CommittedException e) {
       throw new KeyHasCommitted(e);
@@ -95,7 +95,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e);
     } catch (InDoubtException e) {
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_UNKNOWN, e);
-    } catch (GavelException e) {
+    } catch (SQLException e) {
       throw new CannotCreateTransactionException(e.getMessage(), e);
     }
     Scope scope = attachScope(sessions);
@@ -211,10 +211,13 @@ final class Workflow extends AbstractPlatformTransactionManager {
       throw new IllegalTransactionStateException("a method cannot set the isolation level in its "
           + "caller's transaction: set the level on the pool instead");
     }
-    if (outer.unwrap().globalIsolation() == GlobalIsolation.NONE
-        && readLabel(definition, GlobalIsolation.NONE) != GlobalIsolation.NONE) {
-      throw new IllegalTransactionStateException("the enclosing transaction lacks global "
-          + "isolation: give the label to the outermost method, or set gavel.global-isolation");
+    GlobalIsolation wanted = readLabel(definition, GlobalIsolation.NONE);
+    GlobalIsolation level = outer.unwrap().globalIsolation();
+    // Under a snapshot, a lock does not protect data as it does at read committed.
+    if (wanted.compareTo(level) > 0
+        || wanted == GlobalIsolation.READ_COMMITTED && level != wanted) {
+      throw new IllegalTransactionStateException("the enclosing transaction lacks global isolation "
+          + wanted + ": give the label to the outermost method, or set gavel.global-isolation");
     }
   }
 

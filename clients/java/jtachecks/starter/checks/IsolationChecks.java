@@ -1,0 +1,232 @@
+package checks;
+
+import static checks.SpringChecks.expectAdvice;
+import static io.github.gaveltx.GlobalIsolation.REPEATABLE_READ;
+import static io.github.gaveltx.GlobalIsolation.SERIALIZABLE;
+import static io.github.gaveltx.GlobalIsolation.STRICT;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Part;
+import io.github.gaveltx.Transaction;
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.spring.GavelTransactionManager;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.springframework.dao.ConcurrencyFailureException;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.interceptor.DefaultTransactionAttribute;
+import shop.Shop;
+
+/** The global isolation levels that import snapshots. */
+final class IsolationChecks extends ShopChecks {
+  private static final Options BOTH = Options.over("bank_b", "bank_a")
+      .withTimeout(Duration.ofMinutes(2)).withGlobalIsolation(SERIALIZABLE);
+
+  private final Gavel gavel = Gavel.builder().plainCommit(true).build();
+  private final DataSource a = new DriverManagerDataSource(A);
+  private final DataSource b = new DriverManagerDataSource(B);
+  private final GavelTransactionManager manager = context.getBean(GavelTransactionManager.class);
+
+  IsolationChecks() {
+    super(true);
+  }
+
+  private boolean sees(Connection connection) throws SQLException {
+    return connection.createStatement()
+        .executeQuery("SELECT FROM ledger WHERE transfer = '" + entry + "'").next();
+  }
+
+  private int writeBoth(Transaction tx) throws SQLException {
+    return write(tx.join("bank_a", a), entry) + write(tx.join("bank_b", b), entry);
+  }
+
+  /** Commits a transaction that reads at bank_b and writes at bank_a. */
+  private void commitRival() throws SQLException {
+    try (Transaction rival = gavel.begin(BOTH)) {
+      sees(rival.join("bank_b", b));
+      write(rival.join("bank_a", a), entry);
+      rival.commit();
+    }
+  }
+
+  private TransactionStatus beginMethod(String level) {
+    DefaultTransactionAttribute method = new DefaultTransactionAttribute();
+    method.setLabels(List.of("gavel.global-isolation=" + level));
+    return manager.getTransaction(method);
+  }
+
+  private static void expectConflict(Executable work) {
+    SQLException error = assertThrows(SQLException.class, work);
+    assertEquals("40001", error.getSQLState(), error.toString());
+    assertTrue(Gavel.isRetryable(error));
+  }
+
+  @Test
+  void writeSkewFailsOnlyAtSerializable() throws SQLException {
+    for (GlobalIsolation level : List.of(REPEATABLE_READ, SERIALIZABLE)) {
+      try (Transaction tx = gavel.begin(BOTH.withGlobalIsolation(level))) {
+        sees(tx.join("bank_a", a));
+        write(tx.join("bank_b", b), entry);
+        commitRival();
+        if (level == SERIALIZABLE) {
+          expectConflict(tx::commit);
+        } else {
+          tx.commit();
+        }
+      }
+      assertEquals(level == SERIALIZABLE ? "a" : "ab", where(entry));
+    }
+  }
+
+  @Test
+  void soleBranchIsValidated() throws SQLException {
+    try (Connection own = a.getConnection();
+        Transaction tx = gavel.begin(Options.over("bank_a").withGlobalIsolation(SERIALIZABLE))) {
+      sees(tx.join("bank_a", own));
+      commitRival();
+      expectConflict(tx::commit);
+    }
+    assertEquals("a", where(entry));
+  }
+
+  @Test
+  void queuedJobIsNotLost() throws SQLException {
+    gavel.transaction(BOTH, tx -> write(tx.join("bank_b", b), entry));
+    try (Transaction worker = gavel.begin(BOTH); Transaction editor = gavel.begin(BOTH)) {
+      sees(worker.join("bank_a", a));
+      write(editor.join("bank_a", a), entry);
+      editor.join("bank_b", b).createStatement()
+          .execute("INSERT INTO ledger VALUES ('" + entry + "') ON CONFLICT DO NOTHING");
+      editor.commit();
+      worker.join("bank_b", b).createStatement()
+          .execute("DELETE FROM ledger WHERE transfer = '" + entry + "'");
+      expectConflict(worker::commit);
+    }
+    assertEquals("ab", where(entry));
+  }
+
+  @Test
+  void reportSeesNoHalfTransferAndHasNoConflict() throws SQLException {
+    for (GlobalIsolation level : List.of(REPEATABLE_READ, STRICT, SERIALIZABLE)) {
+      Options reading = BOTH.withGlobalIsolation(level).withReadOnly(true);
+      try (Transaction report = gavel.begin(reading); Transaction writer = gavel.begin(BOTH)) {
+        boolean seesDebit = sees(report.join("bank_a", a));
+        writeBoth(writer);
+        writer.commit();
+        assertEquals(seesDebit, sees(report.join("bank_b", b)));
+        report.commit();
+      }
+      assertEquals("ab", where(entry));
+      assertEquals("25006", assertThrows(
+          SQLException.class, () -> gavel.transaction(reading, this::writeBoth)).getSQLState());
+    }
+  }
+
+  @Test
+  void springCommitsEntitiesAndFailsWriteSkew() throws SQLException {
+    TransactionStatus method = beginMethod("serializable");
+    bill(shared::persist);
+    manager.commit(beginMethod("repeatable-read"));
+    expectAdvice("lacks global isolation", () -> beginMethod("read-committed"));
+    manager.commit(method);
+    expectBills(1);
+
+    TransactionStatus skewed = beginMethod("serializable");
+    assertNull(shared.createNativeQuery("SELECT max(transfer) FROM ledger WHERE transfer = ?")
+        .setParameter(1, entry).getSingleResult());
+    bill(shared::persist);
+    commitRival();
+    assertThrows(ConcurrencyFailureException.class, () -> manager.commit(skewed));
+    assertEquals("a", where(entry));
+    expectBills(0);
+    assertNull(manager.execute(BOTH.withReadOnly(true), s -> shared.find(Shop.Entry.class, entry)));
+  }
+
+  @Test
+  void callersOutnumberConnections() throws Exception {
+    ExecutorService threads = Executors.newCachedThreadPool();
+    try (var poolA = new HikariDataSource(); var poolB = new HikariDataSource()) {
+      poolA.setJdbcUrl(A);
+      poolB.setJdbcUrl(B);
+      List.of(poolA, poolB).forEach(pool -> pool.setMaximumPoolSize(2));
+      GavelJta jta = new GavelJta(gavel, BOTH);
+      DataSource first = jta.dataSource("bank_a", poolA);
+      DataSource second = jta.dataSource("bank_b", poolB);
+      Callable<Integer> call = () -> Gavel.retry(50, () -> {
+        jta.begin();
+        int rows;
+        try {
+          rows = sees(second.getConnection())
+              ? 0
+              : write(second.getConnection(), entry) + write(first.getConnection(), entry);
+        } catch (SQLException e) {
+          jta.rollback();
+          throw e;
+        }
+        jta.commit();
+        return rows;
+      });
+      int rows = 0;
+      for (Future<Integer> caller : threads.invokeAll(Collections.nCopies(12, call))) {
+        rows += caller.get();
+      }
+      assertEquals("ab2", where(entry) + rows);
+    } finally {
+      threads.shutdownNow();
+    }
+  }
+
+  @Test
+  void namedLockPrecedesTheSnapshots() throws SQLException {
+    gavel.locked(entry, Duration.ofMinutes(2), Duration.ZERO, lock -> {
+      expectAdvice("joinAll", () -> gavel.transaction(BOTH, this::writeBoth));
+      return gavel.transaction(BOTH, tx -> {
+        tx.joinAll(Map.of("bank_a", a, "bank_b", b));
+        return writeBoth(tx);
+      });
+    });
+    assertEquals("ab", where(entry));
+  }
+
+  @Test
+  void misuseIsRefused() throws SQLException {
+    expectAdvice("Options.over", () -> gavel.begin(Options.over().withGlobalIsolation(STRICT)));
+    expectAdvice("name bank_b", () -> gavel.transaction(
+        Options.over("bank_a").withGlobalIsolation(STRICT), this::writeBoth));
+    expectAdvice("remove that level",
+        () -> gavel.begin(BOTH.withIsolation(Options.Isolation.READ_COMMITTED)));
+    expectAdvice("span services", () -> gavel.transaction(BOTH, tx -> tx.beginCall("stock")));
+    expectAdvice("span services", () -> gavel.transaction(
+        BOTH, tx -> gavel.begin(BOTH, new Part(List.of(tx.id()), List.of(), votes -> {}))));
+    try (Connection open = a.getConnection()) {
+      open.setAutoCommit(false);
+      sees(open);
+      expectAdvice("before its first", () -> gavel.transaction(BOTH, t -> t.join("bank_a", open)));
+    }
+    SQLException noGrant = assertThrows(SQLException.class, () -> gavel.transaction(BOTH, tx -> {
+      writeBoth(tx);
+      return tx.join("bank_a", a).createStatement().execute("SET LOCAL ROLE gavel_owner");
+    }));
+    assertTrue(noGrant.getMessage().contains("gavel init"), noGrant.toString());
+    assertEquals("", where(entry));
+  }
+}
