@@ -17,6 +17,8 @@ const applyWait = 5000;
 export const responseMargin = 5000;
 /** How long a call may keep the program if a timeout at the coordinator has the same effect. */
 export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
+/** The same for the rollback of prepared branches, whose rows stay locked if the call is lost. */
+const evidenceLimits = { attempt: 10_000, start: 2000, total: 10_000 };
 // The pause after a coordinator has refused to look for a deadlock.
 const refusalPause = 1000;
 const earlierCall = "; an earlier call with this key may have committed";
@@ -177,7 +179,7 @@ export class Service {
   async rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined> {
     try {
       await (votes.length > 0
-        ? this.#coordinators.call("CommitTransaction", { transactionId: id, votes, complete: true }, notifyLimits)
+        ? this.#coordinators.call("CommitTransaction", { transactionId: id, votes, complete: true }, evidenceLimits)
         : this.#coordinators.call("RollbackTransaction", { transactionId: id, reason }, notifyLimits));
     } catch (error) {
       if (!(error instanceof CallError)) throw error;
