@@ -16,6 +16,8 @@ if [[ ! -e $name/installed ]] || ! "$name/bin/python" -c ''; then
   python3 -m venv "$name"
   echo "$requirements" >"$name/requirements.txt"
   "$name/bin/pip" install --quiet --disable-pip-version-check --no-deps --no-compile --requirement "$name/requirements.txt" >&2
+  # With PYTHONDONTWRITEBYTECODE, each test process would otherwise compile these libraries again.
+  "$name/bin/python" -m compileall -q "$name"/lib/*/site-packages/{sqlalchemy,django,psycopg*,asyncpg} >&2
   touch "$name/installed"
 fi
 echo "$PWD/$name"
