@@ -39,8 +39,8 @@
 //	                     branches are rolled back
 //	rows are open        the connection is busy: another statement is not sent, and fails with
 //	                     ErrBusy, and so does the transaction. Rows that are not read to their end
-//	                     when the function returns are closed, and the transaction rolls back. With
-//	                     Open it commits, as a sql.Tx does
+//	                     when the function returns are closed, and the transaction rolls back.
+//	                     With Open it commits, as a sql.Tx does
 //	two goroutines at    the second statement waits until the first call has returned. Different
 //	one database         databases may be used at the same time
 //	COMMIT, ROLLBACK,    refused with ErrControl, and not sent: only InTx ends the transaction.
