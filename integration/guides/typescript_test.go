@@ -34,7 +34,7 @@ func TestTypeScript(t *testing.T) {
 	r.expectAtomic("node transfer.mjs", transferred)
 	r.expect(offline+"node steps.mjs useTLS", transferred)
 	r.expect("node steps.mjs publish", `message reports nightly {"total":2000}`)
-	r.expectRowLock("node steps.mjs isolate")
+	r.expect("node steps.mjs isolate", "")
 	r.expect("node steps.mjs useOtherDriver", "alice -30")
 	r.expect("node steps.mjs execute; node steps.mjs execute", transferred, "940")
 	r.expect("node steps.mjs commitOnce; node steps.mjs commitOnce", transferred)

@@ -26,7 +26,7 @@ const steps = {
   async isolate() {
     const gavel = createClient();
     // {{typescript.md: globalIsolation}}
-    assert.ok(total > 0);
+    assert.equal(total, 2000);
   },
   async useOtherDriver() {
     const gavel = new Gavel({ plainCommit: true });
