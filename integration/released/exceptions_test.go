@@ -22,6 +22,7 @@ func (e exception) excuses(what string) bool {
 
 // exceptions are all breaks that are meant. A wrong result that was corrected is none.
 func exceptions() []exception {
+	const withoutKey = "Gavel.transaction(2) was * is optional TransactionOptions & object()"
 	return []exception{
 		{"1bcc9ae", "api.txt", "./proto/gavel/v1.*ServiceClient.*: added",
 			"generated clients of gRPC grow with their service, and only generated code has them"},
@@ -45,6 +46,13 @@ func exceptions() []exception {
 			"atomic also takes Django's positional arguments, and aliases work as before"},
 		{"bc893add", "python.txt", "django.atomic was * Atomic, is FunctionDef, returns Any",
 			"the overload for aliases returns Atomic, and only a bare @atomic returns a function"},
+		{"164c6105", "python.txt", "GlobalIsolation can be Literal[*] is gone",
+			"the type has further levels, and keeps the released ones"},
+		{"bc893add", "python.txt", "GlobalIsolation can be Literal[*] is gone", "as for 164c6105"},
+		{"164c6105", "typescript.txt", withoutKey,
+			"options with an idempotencyKey select another overload, and others work as before"},
+		{"bc893add", "typescript.txt", withoutKey, "as for 164c6105"},
+		{"d496415c", "typescript.txt", withoutKey, "as for 164c6105"},
 	}
 }
 

@@ -71,7 +71,7 @@ def definitions(file):
     """Returns the names of a module, with the definitions of those that it imports from its package."""
     found = {}
     for node in ast.parse(file.read_text()).body:
-        if isinstance(node, ast.ImportFrom) and node.level == 1 and file.stem == "__init__":
+        if isinstance(node, ast.ImportFrom) and node.level == 1 and file.stem in ("__init__", "sqlalchemy"):
             other = definitions(file.parent / f"{node.module.replace('.', '/')}.py")
             found.update({n.asname or n.name: other[n.name] for n in node.names})
         elif isinstance(node, ast.Assign):
