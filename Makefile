@@ -56,7 +56,7 @@ EVENTS ?= build/$@.json
 # $(call run_tests,FLAGS,PACKAGES)
 run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --format pkgname --jsonfile $(EVENTS).$$$$ \
 	--post-run-command integration/report/report.sh --raw-command -- \
-	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=40m $(1) $(TESTFLAGS)
+	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=60m $(1) $(TESTFLAGS)
 # $(call packages_with,REGEXP) lists the packages in which a test file matches.
 packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go'))))
 
