@@ -74,7 +74,7 @@ class SnapshotCommitter(Committer):
     def _open_snapshots(self) -> None:
         scope, level = self.scope, self.options.global_isolation.upper().replace(" ", "_")
         if level == "SERIALIZABLE" and self.options.read_only:
-            level += "_READ_ONLY"
+            level = "SERIALIZABLE_READ_ONLY"
         left = max(scope.deadline - time.monotonic(), 0.001)
         request = {"resources": self._names, "level": f"SNAPSHOT_LEVEL_{level}", "timeout": seconds(left)}
         limit = min(left, scope.connect_timeout)
