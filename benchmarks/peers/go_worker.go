@@ -104,6 +104,9 @@ func (w *goWorker) runCallers(ctx context.Context, args string) (string, error) 
 		group.Go(func() error {
 			for {
 				account := caller*accountsPerCaller + 2*rand.IntN(accountsPerCaller/2)
+				if strings.HasSuffix(args, " hot") {
+					account = 0
+				}
 				if err := w.transfer(ctx, account, databases); err != nil {
 					return err
 				}

@@ -34,10 +34,14 @@ var (
 	crowded     = load{"256 callers", 256, 2}
 	oneDatabase = load{"8 callers, one database", 8, 1}
 	apart       = load{"1 caller, hosts apart", 1, 2}
+	hotRow      = load{"8 callers, one hot row, hosts apart", 8, 2}
 )
 
 // listLocalLoads returns the loads that need no simulated network.
 func listLocalLoads() []load { return []load{single, moderate, busy, crowded, oneDatabase} }
+
+// listDistantLoads returns the loads whose hosts are apart.
+func listDistantLoads() []load { return []load{apart, hotRow} }
 
 // maxPool limits a worker's connections to each database.
 const maxPool = 64
@@ -50,20 +54,22 @@ type line struct {
 
 func listLines() []line {
 	with := func(more ...load) []load { return append(more, single, busy) }
+	common := with(moderate, oneDatabase, apart, hotRow)
 	return []line{
-		{atomikos, with(moderate, oneDatabase), "Atomikos with its own pool and default settings."},
+		{atomikos, common, "Atomikos with its own pool and default settings."},
 		{narayana, with(moderate, oneDatabase),
 			"Narayana with Agroal and its default store, which has a file for each transaction."},
-		{narayanaJournal, with(moderate, crowded, apart), "tuned Narayana. Decisions share a " +
-			"sync in its journal store, which flushes 4,000 times a second and syncs no deletes."},
-		{javaGavel, with(moderate, oneDatabase, apart), "gavel's client with HikariCP."},
-		{javaJTA, with(moderate, oneDatabase, apart), "gavel's JTA manager with HikariCP. The " +
-			"transfer is the same code as for Atomikos and Narayana."},
-		{javaSpring, with(moderate, oneDatabase, apart), "gavel's Spring Boot starter, with " +
-			"`TransactionTemplate` and `JdbcTemplate`. The other lines run without Spring."},
+		{narayanaJournal, with(moderate, crowded, apart, hotRow), "tuned Narayana. Decisions " +
+			"share a sync in its journal store, which flushes 4,000 times a second and syncs no " +
+			"deletes."},
+		{javaGavel, common, "gavel's client with HikariCP."},
+		{javaJTA, common, "gavel's JTA manager with HikariCP. The transfer is the same code as " +
+			"for Atomikos and Narayana."},
+		{javaSpring, common, "gavel's Spring Boot starter, with `TransactionTemplate` and " +
+			"`JdbcTemplate`. The other lines run without Spring."},
 		{javaGroup, with(moderate, crowded), "`execute` in [a group](../guides/groups.md), with " +
 			"an idempotency key. The coordinator runs the SQL, and transfers share a commit."},
-		{goGavel, with(moderate, oneDatabase, apart), "`InTx` with pgx."},
+		{goGavel, common, "`InTx` with pgx."},
 		{pythonByHand, with(oneDatabase), "psycopg and threads. It prepares the branches in " +
 			"turn, syncs the decision to a file, and commits them in turn. It has no recovery."},
 		{pythonGavel, with(oneDatabase), "gavel's client with psycopg and threads."},

@@ -9,7 +9,7 @@
 // the programs that are not written in Go. A worker reads commands from its standard input:
 //
 //	connect URL_A URL_B GRPC HTTP POOL NAME_B   opens new pools and a new client; answers "= ok"
-//	run CALLERS SECONDS DATABASES               makes transfers; answers "= TRANSFERS SECONDS"
+//	run CALLERS SECONDS DATABASES [hot]         makes transfers; answers "= TRANSFERS SECONDS"
 //	start ID ACCOUNT DATABASES                  starts a transfer; answers "= ID OUTCOME ERROR"
 //
 // GRPC and HTTP list the coordinators, with commas. NAME_B is the resource of the second database.
@@ -19,6 +19,7 @@
 // credits the next account in the second database, or in the first if DATABASES is 1. Each caller
 // makes at least one transfer. Any error terminates the worker, except in a transfer of a start
 // command. Such a transfer runs in the background, and answers with an [outcome] when it ends.
+// With "hot", all callers pick account 0. Only the workers for Go and Java support that.
 package main
 
 import (
@@ -69,7 +70,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if r.isRecovery {
 		return r.Run(ctx, 2, r.measureRecovery)
 	}
-	r.ExtraClients = len(listLines()) * busy.callers
+	r.ExtraClients = len(listLines()) * (busy.callers + moderate.callers)
 	return r.Run(ctx, 2, func(ctx context.Context) (err error) {
 		names := []string{"bank_a", "bank_b"}
 		if r.log, err = child.Init(ctx, r.Gavel, r.Dir, r.Servers, names); err != nil {
@@ -86,11 +87,11 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 const maxObservation = 3 * time.Minute
 
 func (r *rig) parseFlags(args []string, out io.Writer) (err error) {
-	fs := r.NewFlagSet("peers", 700*time.Millisecond, out)
+	fs := r.NewFlagSet("peers", 2*time.Second, out)
 	fs.StringVar(&r.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
 	fs.TextVar(&r.only, "only", regexp.MustCompile(""),
 		"measure only the lines that match; with -recovery, the rows PART/FAULT/LINE")
-	fs.DurationVar(&r.warmUp, "warm-up", 160*time.Second,
+	fs.DurationVar(&r.warmUp, "warm-up", 5*time.Minute,
 		"time limit for warming up all JVMs, and again for all other workers")
 	fs.BoolVar(&r.isRecovery, "recovery", false, "measure recovery times instead of rates")
 	fs.DurationVar(&r.observation, "observe", 40*time.Second, "the longest outage of a part")

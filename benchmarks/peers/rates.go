@@ -215,22 +215,22 @@ func (c *comparison) readCPU(w *worker) (s sample, err error) {
 	return s, err
 }
 
-// reconnect keeps the warm process, and warms up its new connections for a single caller.
-func (c *comparison) reconnect(ctx context.Context, w *worker, toBanks, toCoordinator route) error {
-	if err := c.connect(ctx, w, c.banks, toBanks, toCoordinator, smallPool); err != nil {
+// reconnect keeps the warm process, and warms up its new connections for a load.
+func (c *comparison) reconnect(
+	ctx context.Context, w *worker, ld load, toBanks, toCoordinator route,
+) error {
+	// The recovery of a peer needs one more connection.
+	if err := c.connect(ctx, w, c.banks, toBanks, toCoordinator, ld.callers+1); err != nil {
 		return err
 	}
 	// The first transfer opens the connections, and drivers prepare a statement on its fifth use.
 	for range 10 {
-		if _, err := c.runCounted(ctx, w, single, c.Duration/50); err != nil {
+		if _, err := c.runCounted(ctx, w, ld, c.Duration/50); err != nil {
 			return err
 		}
 	}
 	return nil
 }
-
-// smallPool has a connection for one caller, and a connection for the recovery of a peer.
-const smallPool = 2
 
 // measureApart puts application, coordinator and both databases on separate simulated hosts.
 func (c *comparison) measureApart(ctx context.Context) error {
@@ -245,11 +245,11 @@ func (c *comparison) measureApart(ctx context.Context) error {
 		if !w.hasLoad(apart) {
 			continue
 		}
-		if err := c.reconnect(ctx, w, relays.RelayTo, relays.RelayTo); err != nil {
+		if err := c.reconnect(ctx, w, moderate, relays.RelayTo, relays.RelayTo); err != nil {
 			return err
 		}
 	}
-	if err := c.measureRounds(ctx, apart); err != nil {
+	if err := c.measureRounds(ctx, listDistantLoads()...); err != nil {
 		return err
 	}
 	c.roundTrip, err = measureRoundTrip(ctx, relays.RelayTo)
@@ -264,7 +264,7 @@ func (c *comparison) countStatements(ctx context.Context) error {
 	}
 	for _, w := range c.workers {
 		var application tap
-		if err := c.reconnect(ctx, w, c.routeThrough(&application), direct); err != nil {
+		if err := c.reconnect(ctx, w, single, c.routeThrough(&application), direct); err != nil {
 			return err
 		}
 		application.statements.Store(0)

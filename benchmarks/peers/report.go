@@ -30,7 +30,8 @@ const ratiosHeading = `
 Each line has a connection to each database for each caller, up to %d. With "hosts apart", a proxy
 delays the traffic between the application, the coordinator and each database, so the coordinator
 is on its own host. Narayana's log stays on the application's host. The measured round trip was
-%.2f ms.
+%.2f ms. With "one hot row", all callers make the same transfer, so they wait for the row of its
+first statement.
 
 A ratio compares two rates of the same round. The table has the median, with minimum and maximum in
 brackets. **Below 1, gavel is slower.**
@@ -50,7 +51,7 @@ func (r *rig) addHeader(titles ...string) {
 }
 
 func (c *comparison) writeReport(ctx context.Context) error {
-	loads, titles := append(listLocalLoads(), apart), []string{"line"}
+	loads, titles := append(listLocalLoads(), listDistantLoads()...), []string{"line"}
 	for _, ld := range loads {
 		titles = append(titles, ld.title)
 	}

@@ -159,7 +159,11 @@ func formatConnect(
 }
 
 func formatRun(ld load, d time.Duration) string {
-	return fmt.Sprintf("run %d %f %d", ld.callers, d.Seconds(), ld.databases)
+	command := fmt.Sprintf("run %d %f %d", ld.callers, d.Seconds(), ld.databases)
+	if ld == hotRow {
+		command += " hot"
+	}
+	return command
 }
 
 func (w *worker) runLoad(ctx context.Context, ld load, d time.Duration) (s sample, err error) {

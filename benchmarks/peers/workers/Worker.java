@@ -65,7 +65,8 @@ final class Worker {
       } else if (words[0].equals("start")) {
         start(transfer, words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]));
       } else {
-        runCallers(transfer, Integer.parseInt(words[1]), Double.parseDouble(words[2]), Integer.parseInt(words[3]));
+        runCallers(transfer, Integer.parseInt(words[1]), Double.parseDouble(words[2]), Integer.parseInt(words[3]),
+            words[words.length - 1].equals("hot"));
       }
     }
   }
@@ -84,7 +85,8 @@ final class Worker {
     });
   }
 
-  private static void runCallers(Transfer transfer, int count, double seconds, int databases) throws Exception {
+  private static void runCallers(Transfer transfer, int count, double seconds, int databases, boolean isHot)
+      throws Exception {
     long start = System.nanoTime();
     List<Callable<Integer>> callers = new ArrayList<>();
     for (int i = 0; i < count; i++) {
@@ -92,7 +94,7 @@ final class Worker {
       callers.add(() -> {
         int transfers = 0;
         do {
-          transfer.run(firstAccount + 2 * ThreadLocalRandom.current().nextInt(50), databases);
+          transfer.run(isHot ? 0 : firstAccount + 2 * ThreadLocalRandom.current().nextInt(50), databases);
           transfers++;
         } while (System.nanoTime() - start < seconds * 1e9);
         return transfers;
