@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/gavel-tx/gavel/txn"
@@ -58,12 +59,21 @@ func (t *transaction) tryImport(ctx context.Context, sources []readSource) (bool
 	if err := s.importSnapshots(limited, level); err != nil {
 		if ctx.Err() == nil && !errors.Is(err, errImport) &&
 			txn.ReasonOf(err) != txn.ReasonReadExpired {
-			t.client.lastExportFailure.Store(new(time.Now()))
+			t.client.recordExportFailure(ctx, err)
 		}
 		s.discard(ctx)
 		return false, nil
 	}
+	t.client.lastExportFailure.Store(nil)
 	return true, nil
+}
+
+// recordExportFailure warns of the first failure in a series.
+func (c *Client) recordExportFailure(ctx context.Context, err error) {
+	if c.lastExportFailure.Swap(new(time.Now())) == nil {
+		slog.WarnContext(ctx, "gavel: transactions open their own snapshots, which is slower",
+			"cause", err)
+	}
 }
 
 // connectForImport gets the connections first, so no lease lasts while a pool is exhausted.

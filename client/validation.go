@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,7 @@ const (
 // a transaction, but cannot break the serial order.
 type markSupport struct {
 	isUsable   atomic.Bool
+	hasWarned  atomic.Bool
 	firstProbe sync.Once
 	// mu guards probedAt, and is held during a probe.
 	mu       sync.Mutex
@@ -61,6 +63,7 @@ func (c *Client) canUseMarks(ctx context.Context, resource string) bool {
 		if time.Since(s.probedAt) >= probeInterval {
 			if c.validateBranch(ctx, resource, "") == nil {
 				s.isUsable.Store(true)
+				s.hasWarned.Store(false)
 			}
 			if ctx.Err() == nil {
 				s.probedAt = time.Now()
@@ -90,7 +93,11 @@ func (c *Client) validateBranch(ctx context.Context, resource, mark string) erro
 	err := c.decider.(Isolator).ValidateBranch(limited, resource, mark)
 	// A caller that is cancelled or short of time proves nothing about the coordinator.
 	if err != nil && ctx.Err() == nil && limit >= fallbackTimeout/10 {
-		c.markSupportAt(resource).isUsable.Store(false)
+		s := c.markSupportAt(resource)
+		if s.isUsable.Store(false); !s.hasWarned.Swap(true) {
+			slog.WarnContext(ctx, "gavel: serializable transactions use watchers, which cause "+
+				"more conflicts and need more connections", "resource", resource, "cause", err)
+		}
 	}
 	return err
 }

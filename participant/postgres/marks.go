@@ -36,7 +36,8 @@ const withoutReadsSQL = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHER
 var markPattern = regexp.MustCompile(`^[0-9a-f]{1,16}\(\d{1,9},[1-9]\d{0,3}\)$`)
 
 var errNoMarks = fmt.Errorf("%w: the coordinator's role cannot call gavel.validate_marks; run "+
-	"gavel init again with --application", errors.ErrUnsupported)
+	"gavel init again with --application, or grant that role USAGE on the schema gavel",
+	errors.ErrUnsupported)
 
 // ValidateMarks implements participant.Isolator.
 func (r *Resource) ValidateMarks(ctx context.Context, marks []string) (valid []bool, err error) {
@@ -97,6 +98,7 @@ func (s *session) readMarks(ctx context.Context, marks []string) ([]bool, error)
 	}
 	results, err := queryAll(ctx, s.PgConn, fmt.Sprintf(validateSQL, strings.Join(marks, `","`)))
 	if err != nil {
+		s.hasMarkSeed = false // The next call checks the set-up again.
 		return nil, err
 	}
 	if len(results[1]) != len(marks) {
