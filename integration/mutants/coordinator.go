@@ -256,8 +256,8 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "NEXT_BEGIN_UNCHECKED",
 	fault: "skips the permissions for a Begin that comes with a Commit",
-	edits: []edit{{"coordinator/server/web/next_begin.go", `beginIfSlotsAreFree(s))`,
-		`beginIfSlotsAreFree(s))
+	edits: []edit{{"coordinator/server/web/next_begin.go", `beginIfSlotsAreFree(s)))`,
+		`beginIfSlotsAreFree(s)))
 	if mutant.On() {
 		begin = beginIfSlotsAreFree(s)
 	}`}},

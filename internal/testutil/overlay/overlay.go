@@ -11,6 +11,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"go/parser"
+	"go/token"
 	"os"
 	"path"
 	"path/filepath"
@@ -28,7 +30,7 @@ type Edits map[string][]Edit
 type Edit [2]string
 
 // Check reports every edit whose text does not stand exactly once in its file below root, and those
-// that meet another edit.
+// that meet another edit. It also reports syntax errors in the edited files.
 func Check(root string, all ...Edits) error {
 	_, err := editFiles(root, all)
 	return err
@@ -74,6 +76,9 @@ func editFiles(root string, all []Edits) (map[string]string, error) {
 		text, err := os.ReadFile(filepath.Join(root, name))
 		if err == nil {
 			out[name], err = editText(string(text), list)
+		}
+		if err == nil {
+			_, err = parser.ParseFile(token.NewFileSet(), name, out[name], 0)
 		}
 		if err != nil {
 			faults = append(faults, fmt.Errorf("%s: %w", name, err))
