@@ -3,14 +3,21 @@
 package reads_test
 
 import (
+	"bytes"
 	"context"
+	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/integration/cycles"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -109,6 +116,39 @@ func TestSerializableReaderWaitsForLocalCommit(t *testing.T) {
 			p.add("a.y"))
 		p.wantSerialOrder()
 	})
+}
+
+// withoutLocalCommitLock removes the statement that version 0.4.0 does not send.
+type withoutLocalCommitLock struct{ net.Conn }
+
+// Write implements net.Conn.
+func (c withoutLocalCommitLock) Write(p []byte) (int, error) {
+	lock := []byte(pgbranch.LocalCommitSQL())
+	return c.Conn.Write(bytes.ReplaceAll(p, lock, bytes.Repeat([]byte(" "), len(lock))))
+}
+
+// This schedule is why the guarantee for readers excludes writers of version 0.4.0.
+func TestSerializableReaderCanMissOldClientWithLostWatcher(t *testing.T) {
+	p := openStage(t, 0).newPlayWithWatchers(t)
+	conf := p.pools["a"].Config()
+	dial := conf.ConnConfig.DialFunc
+	conf.ConnConfig.DialFunc = func(ctx context.Context, kind, address string) (net.Conn, error) {
+		conn, err := dial(ctx, kind, address)
+		return withoutLocalCommitLock{conn}, err
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), conf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pool.Close()
+	p.dbs["a"] = pgxtx.New("a", pool)
+	p.commitWith(t.Context(), []client.Option{beforeVotes(func() {
+		p.overtake()
+		p.background.Wait()
+	})}, p.read("a.x"), p.add("a.y"))
+	if report := p.check(false); !strings.Contains(report.String(), "G2") {
+		t.Errorf("%v, want the documented cycle", report)
+	}
 }
 
 func TestSerializableReaderWaitsForDecidedTransaction(t *testing.T) {

@@ -104,6 +104,17 @@ func testRunsDeferredWorkBeforeCommit(t *testing.T, p *play) {
 	}
 }
 
+func TestSerializableValidatesReadsOfDeferredTriggers(t *testing.T) {
+	forEachMethod(t, func(t *testing.T, p *play) {
+		p.exec("a", `CREATE FUNCTION read_lists() RETURNS trigger
+			LANGUAGE plpgsql AS $$BEGIN PERFORM FROM list; RETURN NULL; END$$;
+			CREATE CONSTRAINT TRIGGER late AFTER INSERT ON cell INITIALLY DEFERRED
+			FOR EACH ROW EXECUTE FUNCTION read_lists()`)
+		wantConflict(t, p.try(runPgx(p.dbs["a"], "INSERT INTO cell VALUES (0, 0)"), p.add("b.x"),
+			meanwhile(func() { p.commit(p.add("a.x")) })), true)
+	})
+}
+
 func TestSerializableNeedsOnePoolConnection(t *testing.T) {
 	forEachMethod(t, testNeedsOnePoolConnection)
 }
