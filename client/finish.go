@@ -206,7 +206,15 @@ func newVoters(entries []*branchEntry) []*voter {
 // reviewBranches reviews every branch before any is ended or prepared. If one branch has failed,
 // the whole transaction rolls back.
 func reviewBranches(ctx context.Context, voters []*voter) *AbortedError {
-	runParallel(voters, func(v *voter) { v.review = v.branch.Review(ctx) })
+	var slow []*voter
+	for _, v := range voters {
+		if b, ok := v.branch.(writingBranch); ok && b.HasWritten() && !hasWatcher(v.branch) {
+			v.review = v.branch.Review(ctx) // A known writer needs no round trip.
+		} else {
+			slow = append(slow, v)
+		}
+	}
+	runParallel(slow, func(v *voter) { v.review = v.branch.Review(ctx) })
 	for _, v := range voters {
 		if r := v.review; r.Finding == FoundFailed {
 			a := newBranchAbort(v.resource, r.Reason, r.SQLState, r.Err)

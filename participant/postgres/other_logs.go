@@ -37,6 +37,12 @@ const (
 
 	preparedLogsSQL = `SELECT DISTINCT split_part(gid, '.', 2) FROM pg_prepared_xacts
 		WHERE database = current_database() AND ` + isBranchSQL
+
+	// listenSQL prepares the statements of activitySQL. Each consistent read runs them, and
+	// planning is most of their cost.
+	listenSQL = "LISTEN " + arrivalChannel + "; PREPARE gavel_sessions AS " + sessionsSQL +
+		"; PREPARE gavel_logs AS " + preparedLogsSQL
+	activitySQL = "EXECUTE gavel_sessions; EXECUTE gavel_logs"
 )
 
 var (
@@ -101,10 +107,10 @@ func (r *Resource) queryLogActivity(ctx context.Context) (results [][][]string, 
 		}
 		// Earlier arrivals were missed, so restart the counter at a random value.
 		l.arrivals = rand.Uint64()>>1 + 1
-		_, err = queryRows(ctx, l.session.PgConn, "LISTEN "+arrivalChannel)
+		_, err = queryRows(ctx, l.session.PgConn, listenSQL)
 	}
 	if err == nil {
-		results, err = queryAll(ctx, l.session.PgConn, sessionsSQL+"; "+preparedLogsSQL)
+		results, err = queryAll(ctx, l.session.PgConn, activitySQL)
 	}
 	if err != nil {
 		l.disconnect()

@@ -112,9 +112,13 @@ func (b *Branch) Protect(ctx context.Context, conn *pgconn.PgConn) error {
 
 // protect runs the statements of prelude first.
 func (b *Branch) protect(ctx context.Context, conn *pgconn.PgConn, prelude string) error {
+	if b.usesMark() && !b.isLocal {
+		// The validation follows PREPARE, so it also covers the deferred triggers.
+		return b.insertMark(ctx, conn, "")
+	}
 	if b.usesMark() {
 		err := b.insertMark(ctx, conn, prelude)
-		if err != nil || !b.isLocal || b.validate(ctx, b.mark) == nil {
+		if err != nil || b.validate(ctx, b.mark) == nil {
 			return err
 		}
 		b.validate = nil

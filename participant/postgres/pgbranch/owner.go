@@ -230,7 +230,7 @@ func Grant(conn *pgconn.PgConn, role string, members ...string) string {
 
 // hasSetOption reports whether the server's version is at least setOptionVersion.
 func hasSetOption(conn *pgconn.PgConn) bool {
-	var major int
-	_, err := fmt.Sscanf(conn.ParameterStatus("server_version"), "%d", &major)
+	version := conn.ParameterStatus("server_version")
+	major, err := strconv.Atoi(strings.TrimSuffix(version, strings.TrimLeft(version, "0123456789")))
 	return err == nil && major >= setOptionVersion
 }

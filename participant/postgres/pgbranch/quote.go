@@ -2,7 +2,7 @@ package pgbranch
 
 import (
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gavel-tx/gavel/txn"
@@ -21,18 +21,25 @@ func nameLiteral(name txn.Name) string {
 
 // inlineSQL returns the statement with its parameters inlined, for a Query message.
 func (s statement) inlineSQL() string {
-	var pairs []string
-	for n, p := range slices.Backward(s.parameters) {
-		// Replace the highest number first, because $1 is a prefix of $10.
-		pairs = append(pairs, fmt.Sprintf("$%d", n+1), quoteLiteral(p))
+	pieces := strings.Split(s.sql, "$")
+	for i, piece := range pieces[1:] {
+		rest := strings.TrimLeft(piece, "0123456789")
+		n, err := strconv.Atoi(piece[:len(piece)-len(rest)])
+		if err != nil || n < 1 || n > len(s.parameters) {
+			pieces[i+1] = "$" + piece
+		} else {
+			pieces[i+1] = quoteLiteral(s.parameters[n-1]) + rest
+		}
 	}
-	return strings.NewReplacer(pairs...).Replace(s.sql)
+	return strings.Join(pieces, "")
 }
+
+var literalEscaper = strings.NewReplacer("\x00", "", `\`, `\\`, `'`, `''`)
 
 // quoteLiteral returns a string as an SQL literal whose meaning does not depend on the session's
 // settings.
 func quoteLiteral(s string) string {
-	return "E'" + strings.NewReplacer("\x00", "", `\`, `\\`, `'`, `''`).Replace(s) + "'"
+	return "E'" + literalEscaper.Replace(s) + "'"
 }
 
 // QuoteIdentifier quotes an SQL identifier. It drops NUL bytes, which PostgreSQL does not allow.
