@@ -20,7 +20,10 @@ func (c *Client) OpenSnapshots(
 		Level: gavelv1.SnapshotLevel(r.Level), Timeout: durationpb.New(r.Timeout)}
 	var response *gavelv1.OpenSnapshotsResponse
 	err = c.retry(ctx, func(ctx context.Context) (err error) {
-		response, err = c.dispatcher.service.OpenSnapshots(ctx, request)
+		call := &gavelv1.SessionCall{
+			Call: &gavelv1.SessionCall_OpenSnapshots{OpenSnapshots: request}}
+		response, err = dispatchCall(ctx, c.dispatcher, call, request,
+			c.dispatcher.service.OpenSnapshots, (*gavelv1.SessionAnswer).GetOpenSnapshots)
 		return mapUnimplemented(err, "open snapshots")
 	})
 	if err != nil {
@@ -36,8 +39,11 @@ func (c *Client) OpenSnapshots(
 
 // ReleaseSnapshots ends a lease. It makes one attempt, and the lease expires if that attempt fails.
 func (c *Client) ReleaseSnapshots(ctx context.Context, lease string) {
-	_, _ = c.dispatcher.service.ReleaseSnapshots(ctx,
-		&gavelv1.ReleaseSnapshotsRequest{Lease: lease})
+	request := &gavelv1.ReleaseSnapshotsRequest{Lease: lease}
+	call := &gavelv1.SessionCall{
+		Call: &gavelv1.SessionCall_ReleaseSnapshots{ReleaseSnapshots: request}}
+	_, _ = dispatchCall(ctx, c.dispatcher, call, request,
+		c.dispatcher.service.ReleaseSnapshots, (*gavelv1.SessionAnswer).GetReleaseSnapshots)
 }
 
 // ValidateBranch validates a serializable branch that is not prepared: see
@@ -45,7 +51,10 @@ func (c *Client) ReleaseSnapshots(ctx context.Context, lease string) {
 func (c *Client) ValidateBranch(ctx context.Context, resource, mark string) error {
 	request := &gavelv1.ValidateBranchRequest{Resource: resource, Mark: mark}
 	err := c.retry(ctx, func(ctx context.Context) error {
-		_, err := c.dispatcher.service.ValidateBranch(ctx, request)
+		call := &gavelv1.SessionCall{
+			Call: &gavelv1.SessionCall_ValidateBranch{ValidateBranch: request}}
+		_, err := dispatchCall(ctx, c.dispatcher, call, request,
+			c.dispatcher.service.ValidateBranch, (*gavelv1.SessionAnswer).GetValidateBranch)
 		return mapUnimplemented(err, "validate branches")
 	})
 	if err != nil {

@@ -319,6 +319,12 @@ func TestEncodable(t *testing.T) {
 		{Call: &gavelv1.SessionCall_Rollback{Rollback: &gavelv1.RollbackTransactionRequest{}}},
 		{Call: &gavelv1.SessionCall_Get{Get: &gavelv1.GetTransactionRequest{}}},
 		{Call: &gavelv1.SessionCall_AwaitCommits{AwaitCommits: &gavelv1.AwaitCommitsRequest{}}},
+		{Call: &gavelv1.SessionCall_OpenSnapshots{
+			OpenSnapshots: &gavelv1.OpenSnapshotsRequest{}}},
+		{Call: &gavelv1.SessionCall_ReleaseSnapshots{
+			ReleaseSnapshots: &gavelv1.ReleaseSnapshotsRequest{}}},
+		{Call: &gavelv1.SessionCall_ValidateBranch{
+			ValidateBranch: &gavelv1.ValidateBranchRequest{}}},
 	}
 	methods := (&gavelv1.SessionCall{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
 	if n := methods.Len(); n != len(calls) {

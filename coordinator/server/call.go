@@ -35,6 +35,12 @@ func (s *Server) invokeCall(ctx context.Context, call *gavelv1.SessionCall) *gav
 		answer.Answer = &gavelv1.SessionAnswer_Get{Get: r}
 	case *gavelv1.AwaitCommitsResponse:
 		answer.Answer = &gavelv1.SessionAnswer_AwaitCommits{AwaitCommits: r}
+	case *gavelv1.OpenSnapshotsResponse:
+		answer.Answer = &gavelv1.SessionAnswer_OpenSnapshots{OpenSnapshots: r}
+	case *gavelv1.ReleaseSnapshotsResponse:
+		answer.Answer = &gavelv1.SessionAnswer_ReleaseSnapshots{ReleaseSnapshots: r}
+	case *gavelv1.ValidateBranchResponse:
+		answer.Answer = &gavelv1.SessionAnswer_ValidateBranch{ValidateBranch: r}
 	}
 	return answer
 }
@@ -55,6 +61,12 @@ func unpackCall(call *gavelv1.SessionCall) (method string, request any) {
 		return gavelv1.TransactionService_GetTransaction_FullMethodName, c.Get
 	case *gavelv1.SessionCall_AwaitCommits:
 		return gavelv1.TransactionService_AwaitCommits_FullMethodName, c.AwaitCommits
+	case *gavelv1.SessionCall_OpenSnapshots:
+		return gavelv1.TransactionService_OpenSnapshots_FullMethodName, c.OpenSnapshots
+	case *gavelv1.SessionCall_ReleaseSnapshots:
+		return gavelv1.TransactionService_ReleaseSnapshots_FullMethodName, c.ReleaseSnapshots
+	case *gavelv1.SessionCall_ValidateBranch:
+		return gavelv1.TransactionService_ValidateBranch_FullMethodName, c.ValidateBranch
 	}
 	return gavelv1.TransactionService_Session_FullMethodName, nil
 }
@@ -74,6 +86,12 @@ func (s *Server) dispatchRequest(ctx context.Context, request any) (any, error) 
 		return s.GetTransaction(ctx, r)
 	case *gavelv1.AwaitCommitsRequest:
 		return s.AwaitCommits(ctx, r)
+	case *gavelv1.OpenSnapshotsRequest:
+		return s.OpenSnapshots(ctx, r)
+	case *gavelv1.ReleaseSnapshotsRequest:
+		return s.ReleaseSnapshots(ctx, r)
+	case *gavelv1.ValidateBranchRequest:
+		return s.ValidateBranch(ctx, r)
 	}
 	return nil, status.Error(codes.Unimplemented, "this coordinator does not know the method of "+
 		"the call; it may be older than the client")

@@ -2883,6 +2883,9 @@ type SessionCall struct {
 	//	*SessionCall_Rollback
 	//	*SessionCall_Get
 	//	*SessionCall_AwaitCommits
+	//	*SessionCall_OpenSnapshots
+	//	*SessionCall_ReleaseSnapshots
+	//	*SessionCall_ValidateBranch
 	Call isSessionCall_Call `protobuf_oneof:"call"`
 	// The header traceparent of the call: see the metadata of calls without a session. Empty: none.
 	Traceparent   string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
@@ -2995,6 +2998,33 @@ func (x *SessionCall) GetAwaitCommits() *AwaitCommitsRequest {
 	return nil
 }
 
+func (x *SessionCall) GetOpenSnapshots() *OpenSnapshotsRequest {
+	if x != nil {
+		if x, ok := x.Call.(*SessionCall_OpenSnapshots); ok {
+			return x.OpenSnapshots
+		}
+	}
+	return nil
+}
+
+func (x *SessionCall) GetReleaseSnapshots() *ReleaseSnapshotsRequest {
+	if x != nil {
+		if x, ok := x.Call.(*SessionCall_ReleaseSnapshots); ok {
+			return x.ReleaseSnapshots
+		}
+	}
+	return nil
+}
+
+func (x *SessionCall) GetValidateBranch() *ValidateBranchRequest {
+	if x != nil {
+		if x, ok := x.Call.(*SessionCall_ValidateBranch); ok {
+			return x.ValidateBranch
+		}
+	}
+	return nil
+}
+
 func (x *SessionCall) GetTraceparent() string {
 	if x != nil {
 		return x.Traceparent
@@ -3036,6 +3066,21 @@ type SessionCall_AwaitCommits struct {
 	AwaitCommits *AwaitCommitsRequest `protobuf:"bytes,9,opt,name=await_commits,json=awaitCommits,proto3,oneof"`
 }
 
+type SessionCall_OpenSnapshots struct {
+	// OpenSnapshots.
+	OpenSnapshots *OpenSnapshotsRequest `protobuf:"bytes,10,opt,name=open_snapshots,json=openSnapshots,proto3,oneof"`
+}
+
+type SessionCall_ReleaseSnapshots struct {
+	// ReleaseSnapshots.
+	ReleaseSnapshots *ReleaseSnapshotsRequest `protobuf:"bytes,11,opt,name=release_snapshots,json=releaseSnapshots,proto3,oneof"`
+}
+
+type SessionCall_ValidateBranch struct {
+	// ValidateBranch.
+	ValidateBranch *ValidateBranchRequest `protobuf:"bytes,12,opt,name=validate_branch,json=validateBranch,proto3,oneof"`
+}
+
 func (*SessionCall_Begin) isSessionCall_Call() {}
 
 func (*SessionCall_Enlist) isSessionCall_Call() {}
@@ -3047,6 +3092,12 @@ func (*SessionCall_Rollback) isSessionCall_Call() {}
 func (*SessionCall_Get) isSessionCall_Call() {}
 
 func (*SessionCall_AwaitCommits) isSessionCall_Call() {}
+
+func (*SessionCall_OpenSnapshots) isSessionCall_Call() {}
+
+func (*SessionCall_ReleaseSnapshots) isSessionCall_Call() {}
+
+func (*SessionCall_ValidateBranch) isSessionCall_Call() {}
 
 // Response of Session: answers that were ready at the same time.
 type SessionResponse struct {
@@ -3120,6 +3171,9 @@ type SessionAnswer struct {
 	//	*SessionAnswer_Get
 	//	*SessionAnswer_Status
 	//	*SessionAnswer_AwaitCommits
+	//	*SessionAnswer_OpenSnapshots
+	//	*SessionAnswer_ReleaseSnapshots
+	//	*SessionAnswer_ValidateBranch
 	Answer        isSessionAnswer_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3232,6 +3286,33 @@ func (x *SessionAnswer) GetAwaitCommits() *AwaitCommitsResponse {
 	return nil
 }
 
+func (x *SessionAnswer) GetOpenSnapshots() *OpenSnapshotsResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionAnswer_OpenSnapshots); ok {
+			return x.OpenSnapshots
+		}
+	}
+	return nil
+}
+
+func (x *SessionAnswer) GetReleaseSnapshots() *ReleaseSnapshotsResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionAnswer_ReleaseSnapshots); ok {
+			return x.ReleaseSnapshots
+		}
+	}
+	return nil
+}
+
+func (x *SessionAnswer) GetValidateBranch() *ValidateBranchResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionAnswer_ValidateBranch); ok {
+			return x.ValidateBranch
+		}
+	}
+	return nil
+}
+
 type isSessionAnswer_Answer interface {
 	isSessionAnswer_Answer()
 }
@@ -3271,6 +3352,21 @@ type SessionAnswer_AwaitCommits struct {
 	AwaitCommits *AwaitCommitsResponse `protobuf:"bytes,8,opt,name=await_commits,json=awaitCommits,proto3,oneof"`
 }
 
+type SessionAnswer_OpenSnapshots struct {
+	// OpenSnapshots.
+	OpenSnapshots *OpenSnapshotsResponse `protobuf:"bytes,9,opt,name=open_snapshots,json=openSnapshots,proto3,oneof"`
+}
+
+type SessionAnswer_ReleaseSnapshots struct {
+	// ReleaseSnapshots.
+	ReleaseSnapshots *ReleaseSnapshotsResponse `protobuf:"bytes,10,opt,name=release_snapshots,json=releaseSnapshots,proto3,oneof"`
+}
+
+type SessionAnswer_ValidateBranch struct {
+	// ValidateBranch.
+	ValidateBranch *ValidateBranchResponse `protobuf:"bytes,11,opt,name=validate_branch,json=validateBranch,proto3,oneof"`
+}
+
 func (*SessionAnswer_Begin) isSessionAnswer_Answer() {}
 
 func (*SessionAnswer_Enlist) isSessionAnswer_Answer() {}
@@ -3284,6 +3380,12 @@ func (*SessionAnswer_Get) isSessionAnswer_Answer() {}
 func (*SessionAnswer_Status) isSessionAnswer_Answer() {}
 
 func (*SessionAnswer_AwaitCommits) isSessionAnswer_Answer() {}
+
+func (*SessionAnswer_OpenSnapshots) isSessionAnswer_Answer() {}
+
+func (*SessionAnswer_ReleaseSnapshots) isSessionAnswer_Answer() {}
+
+func (*SessionAnswer_ValidateBranch) isSessionAnswer_Answer() {}
 
 // SessionStatus is a google.rpc.Status, field by field.
 type SessionStatus struct {
@@ -4670,7 +4772,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\fresume_token\x18\x04 \x01(\tR\vresumeToken\"W\n" +
 	"\x0eSessionRequest\x12+\n" +
 	"\x05calls\x18\x01 \x03(\v2\x15.gavel.v1.SessionCallR\x05calls\x12\x18\n" +
-	"\acancels\x18\x02 \x03(\x04R\acancels\"\xed\x03\n" +
+	"\acancels\x18\x02 \x03(\x04R\acancels\"\xd4\x05\n" +
 	"\vSessionCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x129\n" +
@@ -4679,12 +4781,16 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x06commit\x18\x05 \x01(\v2\".gavel.v1.CommitTransactionRequestH\x00R\x06commit\x12B\n" +
 	"\brollback\x18\x06 \x01(\v2$.gavel.v1.RollbackTransactionRequestH\x00R\brollback\x123\n" +
 	"\x03get\x18\a \x01(\v2\x1f.gavel.v1.GetTransactionRequestH\x00R\x03get\x12D\n" +
-	"\rawait_commits\x18\t \x01(\v2\x1d.gavel.v1.AwaitCommitsRequestH\x00R\fawaitCommits\x12 \n" +
+	"\rawait_commits\x18\t \x01(\v2\x1d.gavel.v1.AwaitCommitsRequestH\x00R\fawaitCommits\x12G\n" +
+	"\x0eopen_snapshots\x18\n" +
+	" \x01(\v2\x1e.gavel.v1.OpenSnapshotsRequestH\x00R\ropenSnapshots\x12P\n" +
+	"\x11release_snapshots\x18\v \x01(\v2!.gavel.v1.ReleaseSnapshotsRequestH\x00R\x10releaseSnapshots\x12J\n" +
+	"\x0fvalidate_branch\x18\f \x01(\v2\x1f.gavel.v1.ValidateBranchRequestH\x00R\x0evalidateBranch\x12 \n" +
 	"\vtraceparent\x18\b \x01(\tR\vtraceparentB\x06\n" +
 	"\x04call\"\\\n" +
 	"\x0fSessionResponse\x121\n" +
 	"\aanswers\x18\x01 \x03(\v2\x17.gavel.v1.SessionAnswerR\aanswers\x12\x16\n" +
-	"\x06ending\x18\x02 \x01(\bR\x06ending\"\xd3\x03\n" +
+	"\x06ending\x18\x02 \x01(\bR\x06ending\"\xbd\x05\n" +
 	"\rSessionAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12:\n" +
 	"\x05begin\x18\x02 \x01(\v2\".gavel.v1.BeginTransactionResponseH\x00R\x05begin\x128\n" +
@@ -4693,7 +4799,11 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\brollback\x18\x05 \x01(\v2%.gavel.v1.RollbackTransactionResponseH\x00R\brollback\x124\n" +
 	"\x03get\x18\x06 \x01(\v2 .gavel.v1.GetTransactionResponseH\x00R\x03get\x121\n" +
 	"\x06status\x18\a \x01(\v2\x17.gavel.v1.SessionStatusH\x00R\x06status\x12E\n" +
-	"\rawait_commits\x18\b \x01(\v2\x1e.gavel.v1.AwaitCommitsResponseH\x00R\fawaitCommitsB\b\n" +
+	"\rawait_commits\x18\b \x01(\v2\x1e.gavel.v1.AwaitCommitsResponseH\x00R\fawaitCommits\x12H\n" +
+	"\x0eopen_snapshots\x18\t \x01(\v2\x1f.gavel.v1.OpenSnapshotsResponseH\x00R\ropenSnapshots\x12Q\n" +
+	"\x11release_snapshots\x18\n" +
+	" \x01(\v2\".gavel.v1.ReleaseSnapshotsResponseH\x00R\x10releaseSnapshots\x12K\n" +
+	"\x0fvalidate_branch\x18\v \x01(\v2 .gavel.v1.ValidateBranchResponseH\x00R\x0evalidateBranchB\b\n" +
 	"\x06answer\"m\n" +
 	"\rSessionStatus\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x18\n" +
@@ -4983,65 +5093,71 @@ var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	16,  // 61: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
 	22,  // 62: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
 	39,  // 63: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
-	35,  // 64: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
-	11,  // 65: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
-	13,  // 66: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
-	15,  // 67: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
-	17,  // 68: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
-	23,  // 69: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
-	36,  // 70: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
-	40,  // 71: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	67,  // 72: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	68,  // 73: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	68,  // 74: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
-	45,  // 75: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	69,  // 76: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	70,  // 77: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
-	60,  // 78: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
-	48,  // 79: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
-	57,  // 80: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
-	60,  // 81: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
-	10,  // 82: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12,  // 83: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14,  // 84: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16,  // 85: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18,  // 86: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22,  // 87: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28,  // 88: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30,  // 89: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37,  // 90: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39,  // 91: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41,  // 92: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43,  // 93: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	46,  // 94: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
-	49,  // 95: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
-	51,  // 96: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
-	53,  // 97: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
-	55,  // 98: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
-	32,  // 99: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11,  // 100: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13,  // 101: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15,  // 102: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17,  // 103: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20,  // 104: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23,  // 105: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29,  // 106: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31,  // 107: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38,  // 108: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40,  // 109: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42,  // 110: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44,  // 111: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	47,  // 112: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
-	50,  // 113: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
-	52,  // 114: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
-	54,  // 115: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
-	56,  // 116: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
-	34,  // 117: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	100, // [100:118] is the sub-list for method output_type
-	82,  // [82:100] is the sub-list for method input_type
-	82,  // [82:82] is the sub-list for extension type_name
-	82,  // [82:82] is the sub-list for extension extendee
-	0,   // [0:82] is the sub-list for field type_name
+	46,  // 64: gavel.v1.SessionCall.open_snapshots:type_name -> gavel.v1.OpenSnapshotsRequest
+	49,  // 65: gavel.v1.SessionCall.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsRequest
+	51,  // 66: gavel.v1.SessionCall.validate_branch:type_name -> gavel.v1.ValidateBranchRequest
+	35,  // 67: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
+	11,  // 68: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
+	13,  // 69: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
+	15,  // 70: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
+	17,  // 71: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
+	23,  // 72: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
+	36,  // 73: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
+	40,  // 74: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
+	47,  // 75: gavel.v1.SessionAnswer.open_snapshots:type_name -> gavel.v1.OpenSnapshotsResponse
+	50,  // 76: gavel.v1.SessionAnswer.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsResponse
+	52,  // 77: gavel.v1.SessionAnswer.validate_branch:type_name -> gavel.v1.ValidateBranchResponse
+	67,  // 78: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	68,  // 79: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	68,  // 80: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	45,  // 81: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
+	69,  // 82: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	70,  // 83: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
+	60,  // 84: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
+	48,  // 85: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
+	57,  // 86: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	60,  // 87: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
+	10,  // 88: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12,  // 89: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14,  // 90: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	16,  // 91: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	18,  // 92: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	22,  // 93: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	28,  // 94: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	30,  // 95: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	37,  // 96: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	39,  // 97: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	41,  // 98: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	43,  // 99: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	46,  // 100: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
+	49,  // 101: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
+	51,  // 102: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
+	53,  // 103: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	55,  // 104: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
+	32,  // 105: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11,  // 106: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13,  // 107: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	15,  // 108: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	17,  // 109: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	20,  // 110: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	23,  // 111: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	29,  // 112: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	31,  // 113: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	38,  // 114: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	40,  // 115: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	42,  // 116: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	44,  // 117: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	47,  // 118: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
+	50,  // 119: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
+	52,  // 120: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
+	54,  // 121: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	56,  // 122: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
+	34,  // 123: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	106, // [106:124] is the sub-list for method output_type
+	88,  // [88:106] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
@@ -5059,6 +5175,9 @@ func file_gavel_v1_transaction_proto_init() {
 		(*SessionCall_Rollback)(nil),
 		(*SessionCall_Get)(nil),
 		(*SessionCall_AwaitCommits)(nil),
+		(*SessionCall_OpenSnapshots)(nil),
+		(*SessionCall_ReleaseSnapshots)(nil),
+		(*SessionCall_ValidateBranch)(nil),
 	}
 	file_gavel_v1_transaction_proto_msgTypes[29].OneofWrappers = []any{
 		(*SessionAnswer_Begin)(nil),
@@ -5068,6 +5187,9 @@ func file_gavel_v1_transaction_proto_init() {
 		(*SessionAnswer_Get)(nil),
 		(*SessionAnswer_Status)(nil),
 		(*SessionAnswer_AwaitCommits)(nil),
+		(*SessionAnswer_OpenSnapshots)(nil),
+		(*SessionAnswer_ReleaseSnapshots)(nil),
+		(*SessionAnswer_ValidateBranch)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
