@@ -247,7 +247,7 @@ func (b *branch) Prepare(ctx context.Context, name txn.Name) client.Ending {
 	prepare := func(expect txn.Identity) client.Ending {
 		return b.endWithVote(ctx, traced, func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
 			opts.Expect = expect
-			return b.server.Opening.Prepare(ctx, b.pgConn(), name, opts)
+			return b.server.SendPrepare(ctx, b.pgConn(), name, opts)
 		})
 	}
 	return b.PrepareAtRegistered(ctx, b.db.prepareOpts.Expect, pgbranch.ErrIdentity, prepare)

@@ -178,7 +178,7 @@ func (s *postgresSession) prepare(
 	ctx context.Context, name txn.Name, owner txn.Owner, expect txn.Identity,
 ) client.Ending {
 	return s.Vote(ctx, func(pg *pgconn.PgConn) pgbranch.Verdict {
-		return s.Opening.Prepare(ctx, pg, name, pgbranch.PrepareOptions{
+		return s.SendPrepare(ctx, pg, name, pgbranch.PrepareOptions{
 			OwnerRole: s.db.owner, Owner: owner, Expect: expect})
 	})
 }

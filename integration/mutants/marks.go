@@ -65,8 +65,8 @@ var markMutants = []mutant{{
 	tests: []test{schedule("ReaderPassesLateVotes/watchers", "want no anomaly")},
 }, {
 	name: "PREFIX_LOCAL_MARK", fault: "lets a reader pass a validated branch at one database",
-	edits: []edit{{"client/internal/serializable/mark.go", `markSQL, b.isLocal`,
-		`markSQL, b.isLocal && !mutant.On()`}},
+	edits: []edit{{markSchemaFile, `insert_mark(true), "`,
+		`insert_mark(" + map[bool]string{true: "NOT "}[mutant.On()] + "true), "`}},
 	tests: []test{schedule("ReaderWaitsForLocalCommit/marks", "want no anomaly")},
 }, {
 	name: "PREFIX_LOCAL_WATCHER", fault: "lets a reader pass a branch that has lost its watcher",

@@ -6,6 +6,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // SetUpWatcher is called after SetUp and before BEGIN, if the transaction is serializable across
@@ -31,6 +33,19 @@ func (s *Session) Protect(ctx context.Context) error {
 	s.Watch.Begin() // Deferred triggers may wait for locks.
 	defer s.Watch.End()
 	return s.Use(func(pg *pgconn.PgConn) error { return s.Serializable.Protect(ctx, pg) })
+}
+
+// SendPrepare is pgbranch.Prepare with the checks of Opening and the mark of Serializable.
+func (s *Session) SendPrepare(
+	ctx context.Context, conn *pgconn.PgConn, name txn.Name, o pgbranch.PrepareOptions,
+) pgbranch.Verdict {
+	send := func(o pgbranch.PrepareOptions) pgbranch.Verdict {
+		return s.Opening.Prepare(ctx, conn, name, o)
+	}
+	if s.Serializable == nil {
+		return send(o)
+	}
+	return s.Serializable.Prepare(o, send)
 }
 
 // CheckReads calls serializable.Branch.CheckReads with the branch's connection.

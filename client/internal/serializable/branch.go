@@ -98,14 +98,17 @@ const insertSQL = `SAVEPOINT gavel_protect; SET LOCAL lock_timeout = '1s';
 		pg_catalog.current_setting('transaction_isolation');
 	ROLLBACK TO gavel_protect; RELEASE gavel_protect`
 
+// allowWritesSQL ends the read-only part of a branch.
+const allowWritesSQL = "RELEASE gavel_read_only; "
+
 const sqlStateReadOnly = "25006"
 
 var errLevelChanged = errors.New("client: SQL has changed the isolation level of a branch, and " +
 	"GlobalIsolation(Serializable) needs SERIALIZABLE")
 
-// Protect is called after the branch's last statement. It fails with SQLSTATE 40001 if a prepared
-// or committed transaction has overwritten data that the branch has read. After any error the
-// branch must roll back.
+// Protect is called after the branch's last statement. It can fail with SQLSTATE 40001 if a
+// prepared or committed transaction has overwritten data that the branch has read. After any error
+// the branch must roll back.
 func (b *Branch) Protect(ctx context.Context, conn *pgconn.PgConn) error {
 	return b.protect(ctx, conn, runTriggersSQL)
 }
@@ -113,8 +116,10 @@ func (b *Branch) Protect(ctx context.Context, conn *pgconn.PgConn) error {
 // protect runs the statements of prelude first.
 func (b *Branch) protect(ctx context.Context, conn *pgconn.PgConn, prelude string) error {
 	if b.usesMark() && !b.isLocal {
-		// The validation follows PREPARE, so it also covers the deferred triggers.
-		return b.insertMark(ctx, conn, "")
+		if !b.isReadOnly {
+			return nil // Prepare inserts the mark.
+		}
+		return conn.Exec(ctx, allowWritesSQL).Close()
 	}
 	if b.usesMark() {
 		err := b.insertMark(ctx, conn, prelude)
@@ -137,14 +142,18 @@ func (b *Branch) protect(ctx context.Context, conn *pgconn.PgConn, prelude strin
 // write runs statements that write, and returns their only row with two columns.
 func (b *Branch) write(ctx context.Context, conn *pgconn.PgConn, sql string) ([][]byte, error) {
 	if b.isReadOnly {
-		sql, b.isReadOnly = "RELEASE gavel_read_only; "+sql, false
+		sql, b.isReadOnly = allowWritesSQL+sql, false
 	}
 	row, err := queryRow(ctx, conn, sql, 2)
+	return row, explainReadOnly(err)
+}
+
+func explainReadOnly(err error) error {
 	if pgbranch.SQLState(err) == sqlStateReadOnly {
 		err = fmt.Errorf("%w; GlobalIsolation(Serializable) needs client.ReadOnly instead of SET "+
 			"TRANSACTION READ ONLY, and allows no writes in triggers that are deferred twice", err)
 	}
-	return row, err
+	return err
 }
 
 func (b *Branch) insertRow(ctx context.Context, conn *pgconn.PgConn, prelude string) error {

@@ -10,12 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// markSQL takes whether the branch commits without PREPARE. It calls the function as the login
-// role, so roles that the application switches to need no grants.
-const markSQL = `SELECT pg_catalog.set_config('gavel.role', pg_catalog.current_setting('role'),
-	true); SET LOCAL role TO DEFAULT; SELECT gavel.insert_mark(%t),
-	pg_catalog.set_config('role', pg_catalog.current_setting('gavel.role'), true)`
-
 // SetValidation is called before Protect. isLocal means that the branch will not be prepared. The
 // branch uses a mark unless validate is nil. Only a local branch calls validate, and it uses a
 // watcher if that call fails.
@@ -28,16 +22,34 @@ func (b *Branch) usesMark() bool { return b.validate != nil }
 // Mark returns the mark for the branch's vote, or "".
 func (b *Branch) Mark() string { return b.mark }
 
-// insertMark runs the statements of prelude first.
+// insertMark is for a local branch. It runs the statements of prelude first.
 func (b *Branch) insertMark(ctx context.Context, conn *pgconn.PgConn, prelude string) error {
-	row, err := b.write(ctx, conn, prelude+fmt.Sprintf(markSQL, b.isLocal))
+	row, err := b.write(ctx, conn, prelude+pgbranch.LocalMarkSQL())
+	if err == nil {
+		b.mark = string(row[0])
+	}
+	return explainMissingSetup(err)
+}
+
+// Prepare calls send. A branch that uses a mark inserts the mark in the same round trip.
+func (b *Branch) Prepare(
+	o pgbranch.PrepareOptions, send func(pgbranch.PrepareOptions) pgbranch.Verdict,
+) pgbranch.Verdict {
+	o.NeedsValidation = b.usesMark()
+	v := send(o)
+	if b.mark = v.ValidationMark; b.usesMark() && b.mark == "" {
+		if err := explainMissingSetup(explainReadOnly(v.Err)); !errors.Is(v.Err, err) {
+			v.Err, v.Reason = err, err.Error()
+		}
+	}
+	return v
+}
+
+func explainMissingSetup(err error) error {
 	switch pgbranch.SQLState(err) {
 	case "42501", "42883", "3F000": // A permission, the function or its schema is missing.
 		return fmt.Errorf("%w; GlobalIsolation(Serializable) needs gavel init to have set up this "+
 			"database and role", err)
-	}
-	if err == nil {
-		b.mark = string(row[0])
 	}
 	return err
 }

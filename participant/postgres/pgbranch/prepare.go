@@ -41,6 +41,9 @@ type PrepareOptions struct {
 	Begin *BeginOptions
 	// Mark, if not zero, is a mark read in this branch. It allows a cheaper evidence query.
 	Mark Mark
+	// NeedsValidation inserts the row by which the coordinator validates a serializable branch.
+	// Only [Prepare] supports it.
+	NeedsValidation bool
 }
 
 // Prepared is the name and text of a prepared statement.
@@ -55,6 +58,7 @@ var preparedStatements = []Prepared{
 	{evidenceName, evidenceSQL}, {briefEvidenceName, briefEvidenceSQL}, {markName, markSQL},
 	{lockHeldName, lockHeldSQL}, {markedEvidenceName, markedEvidenceSQL},
 	{ownedEvidenceName, ownedEvidenceSQL}, {ownedMarkedName, ownedMarkedSQL},
+	{loginRoleName, loginRoleSQL},
 }
 
 const (
@@ -69,6 +73,7 @@ const (
 	ownedMarkedName    = "gavel_owned_marked"
 	positionName       = "gavel_position"
 	markName           = "gavel_mark"
+	loginRoleName      = "gavel_login_role"
 )
 
 // constraintsStatement runs deferred triggers immediately.
@@ -83,6 +88,9 @@ type Verdict struct {
 	// Right is the resolver lock number from [PrepareOptions.Owner]. It is set if Vote is Yes and
 	// the resolver lock was still held after PREPARE.
 	Right uint64
+	// ValidationMark is for txn.BranchVote.Mark, after [PrepareOptions.NeedsValidation]. It is
+	// empty if the insert has failed, and may be empty in any vote but Yes.
+	ValidationMark string
 	// Reason explains a No or Unknown vote, and what to do. SQLState is the server's code, if any.
 	Reason   string
 	SQLState string
@@ -195,6 +203,7 @@ func prepareBranch(
 		return lostVerdict(err, reasonLostAtPrepare) // (cut)
 	}
 	v := Verdict{Vote: txn.VoteYes, Evidence: ev} // (yes)
+	v.ValidationMark = o.readValidationMark(r)
 	if len(after) > 1 && after[1] == "true" {
 		v.Right = o.Owner.Right
 	}
@@ -224,8 +233,10 @@ const reasonTxFailed = "the transaction had failed before: the error of one of i
 // prepareIndex returns the index of PREPARE among the statements of prepareMessage.
 func prepareIndex(o PrepareOptions) int { return o.workEnd() + 2 }
 
-// workEnd returns the index of the first statement after Begin and Work.
-func (o PrepareOptions) workEnd() int { return len(o.beginStatements()) + len(o.Work) }
+// workEnd returns the index of the statement that runs the deferred triggers.
+func (o PrepareOptions) workEnd() int {
+	return len(o.beginStatements()) + len(o.Work) + len(o.validationStatements())
+}
 
 // hasRowChecks reports whether any statement has an expected row count.
 func (o PrepareOptions) hasRowChecks() bool {
@@ -243,7 +254,7 @@ func (o PrepareOptions) beginStatements() []statement {
 func prepareMessage(name txn.Name, o PrepareOptions, evidence statement) message {
 	after, _ := o.positionStatement()
 	return buildMessage(o.Ready, slices.Concat(
-		o.beginStatements(), workStatements(o.Work), []statement{
+		o.beginStatements(), workStatements(o.Work), o.validationStatements(), []statement{
 			constraintsStatement, evidence,
 			{sql: tagPrepared + " " + nameLiteral(name)},
 			after,
@@ -383,7 +394,7 @@ func unconfirmedVerdict(
 
 func rejectionVerdict(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, r reply) Verdict {
 	v := Verdict{Vote: txn.VoteNo, SQLState: r.err.Code, Err: r.err,
-		Reason: explainPrepareError(r.err)}
+		Reason: explainPrepareError(r.err), ValidationMark: o.readValidationMark(r)}
 	if len(r.results) <= o.workEnd() {
 		// The advice for PREPARE does not apply to application statements or deferred triggers.
 		v.Reason = r.err.Message

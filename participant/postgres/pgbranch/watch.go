@@ -32,6 +32,41 @@ func LocalCommitSQL() string {
 	return "SELECT pg_catalog.pg_advisory_xact_lock_shared(" + branchsql.LocalCommitLock + ")"
 }
 
+// The login role inserts the mark, so roles that the application switches to need no grants.
+// set_config with NULL is like SET LOCAL … TO DEFAULT.
+const (
+	loginRoleSQL = `SELECT pg_catalog.set_config('gavel.role', pg_catalog.current_setting('role'),
+		true) || pg_catalog.set_config('role', NULL, true)`
+	restoreRoleColumn = `pg_catalog.set_config('role', pg_catalog.current_setting('gavel.role'),
+		true)`
+)
+
+// LocalMarkSQL returns the statements that insert the mark of a serializable branch that will
+// commit without PREPARE. The mark is the first value of the only row with two columns.
+func LocalMarkSQL() string {
+	return loginRoleSQL + "; SELECT gavel.insert_mark(true), " + restoreRoleColumn
+}
+
+// validationStatements may precede the deferred triggers, because the validation follows PREPARE.
+// The call is not prepared in advance, because a database may lack the function.
+func (o PrepareOptions) validationStatements() []statement {
+	if !o.NeedsValidation {
+		return nil
+	}
+	return []statement{{sql: loginRoleSQL, name: loginRoleName},
+		{sql: "SELECT gavel.insert_mark(false), " + restoreRoleColumn}}
+}
+
+// readValidationMark returns "" if the reply has no mark. The coordinator then rejects the vote.
+func (o PrepareOptions) readValidationMark(r reply) string {
+	if at := o.workEnd() - 1; o.NeedsValidation && at < len(r.results) {
+		if row, err := (reply{results: r.results[at : at+1]}).singleRow(2); err == nil {
+			return row[0]
+		}
+	}
+	return ""
+}
+
 // markFunctionOptions force TID scans. A sequential scan would conflict with every other mark.
 const markFunctionOptions = `
   LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
