@@ -23,7 +23,10 @@ import (
 
 // packets counts what a pool's connections write, and those writes that begin a transaction and do
 // something else too.
-type packets struct{ all, together atomic.Int64 }
+type packets struct{ all, together, executes atomic.Int64 }
+
+// executeMessage executes the unnamed portal without a row limit.
+const executeMessage = "E\x00\x00\x00\x09\x00\x00\x00\x00\x00"
 
 type counted struct {
 	net.Conn
@@ -40,6 +43,7 @@ func (c counted) Write(b []byte) (int, error) {
 		return c.Conn.Write(b)
 	}
 	c.p.all.Add(1)
+	c.p.executes.Add(int64(bytes.Count(b, []byte(executeMessage))))
 	if bytes.Contains(b, []byte("UPDATE")) && bytes.Contains(b, []byte("idle_in_transaction")) {
 		c.p.together.Add(1)
 	}
@@ -54,6 +58,21 @@ func (p *packets) into(mode pgx.QueryExecMode) func(*pgxpool.Config) {
 			conn, err := dial(ctx, network, addr)
 			return counted{conn, p, map[string]bool{}}, err
 		}
+	}
+}
+
+func TestTransferTakesFourPacketsAndFourteenStatements(t *testing.T) {
+	var p packets
+	bk := newBank(t, p.into(pgx.QueryExecModeCacheStatement))
+	for range 3 {
+		p.all.Store(0)
+		p.executes.Store(0)
+		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if all, executes := p.all.Load(), p.executes.Load(); all != 4 || executes != 14 {
+		t.Errorf("%d packets with %d statements, want 4 with 14", all, executes)
 	}
 }
 
