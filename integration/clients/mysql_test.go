@@ -12,7 +12,7 @@ import (
 // postgresOnly has the rows that do not run at MySQL and MariaDB, by reason.
 var postgresOnly = map[string]string{
 	"the feature is refused: see mysql-refusals": `isolation-by-sql lock-table serializable-lock
-		opening-in-text deadlock-of-tables lock-token plain-lock publish`,
+		opening-in-text deadlock-of-tables lock-token plain-lock lock-after-notify publish`,
 	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
 		plain-in-doubt has-work database-outage`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
