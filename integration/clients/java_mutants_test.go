@@ -197,7 +197,7 @@ func javaBarrierMutants() []mutant {
 		pooled("barrier-timeout", "Enlistment", "return left.compareTo(limit) < 0 ? left : limit;",
 			"return limit;", "waited in vain for the timeout"),
 		pooled("barrier-by-default", "Gavel", "= builder.globalIsolation;",
-			"= GlobalIsolation.NONE;", `were at "", want "2"`),
+			"= GlobalLevel.NONE;", `were at "", want "2"`),
 		pooled("barrier-refuses", "Opening", "keepsSnapshot && isIsolated", "false",
 			"changed by -30 and +30"),
 		javaClient("barrier-bypassed", "Transaction", "isIsolated && !(source", "false && !(source",

@@ -12,6 +12,6 @@
 //
 // A release has no file for a kind of thing that came after it.
 //
-// An addition is no break. A deliberate break has a line in exceptions_test.go, with its reason and
-// the one release that it applies to.
+// An addition is no break, except to a record or an enum of Java. A deliberate break has a line in
+// exceptions_test.go, with its reason and the one release that it applies to.
 package released

@@ -44,7 +44,9 @@ func TestJavaClientStays(t *testing.T) {
 	gone := planted{first, first + "Gavel: public void gone() = declared\n", "gone() is gone"}
 	listing("java.txt", javaAPI(t, "examples/java/Gavel*.java"), gone).check(t)
 	const dir = "clients/java/*/src/main/java/io/github/gaveltx/"
-	listing("javaclient.txt", javaAPI(t, dir+"*.java")+javaAPI(t, dir+"*/*.java"), gone).check(t)
+	listing("javaclient.txt", javaAPI(t, dir+"*.java")+javaAPI(t, dir+"*/*.java"), gone,
+		planted{first, first + "GlobalIsolation: enum GlobalIsolation = (NONE)\n", "was (NONE)"},
+	).check(t)
 }
 
 // javaAPI lists the public declarations in those files of a pattern whose own type is public.
@@ -62,8 +64,9 @@ func javaAPI(t *testing.T, pattern string) string {
 		}
 		source = strings.ReplaceAll(withoutComments(source), "( ", "(")
 		for _, s := range public.FindAllString(source, -1) {
-			// Each constant and component has a line, so an addition is no break.
 			if m := list.FindStringSubmatch(s); m != nil {
+				// An addition breaks record patterns and exhaustive switches.
+				d.add(class+": "+m[1]+" "+m[2], "("+strings.TrimSpace(m[3])+")")
 				for _, member := range splitOutside(m[3], ",") {
 					d.add(class+": "+m[1]+" "+m[2]+" has "+member, "declared")
 				}

@@ -1,17 +1,18 @@
 package checks;
 
 import static checks.SpringChecks.expectAdvice;
-import static io.github.gaveltx.GlobalIsolation.REPEATABLE_READ;
-import static io.github.gaveltx.GlobalIsolation.SERIALIZABLE;
-import static io.github.gaveltx.GlobalIsolation.STRICT;
+import static io.github.gaveltx.GlobalLevel.REPEATABLE_READ;
+import static io.github.gaveltx.GlobalLevel.SERIALIZABLE;
+import static io.github.gaveltx.GlobalLevel.STRICT;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
-import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.GlobalLevel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
 import io.github.gaveltx.Transaction;
@@ -38,8 +39,8 @@ import shop.Shop;
 
 /** The global isolation levels that import snapshots. */
 final class IsolationChecks extends ShopChecks {
-  private static final Options BOTH = Options.over("bank_b", "bank_a")
-      .withTimeout(Duration.ofMinutes(2)).withGlobalIsolation(SERIALIZABLE);
+  private static final ExtendedOptions BOTH = Options.over("bank_b", "bank_a")
+      .withTimeout(Duration.ofMinutes(2)).withGlobalLevel(SERIALIZABLE);
 
   private final Gavel gavel = Gavel.builder().plainCommit(true).build();
   private final DataSource a = new DriverManagerDataSource(A);
@@ -82,8 +83,8 @@ final class IsolationChecks extends ShopChecks {
 
   @Test
   void writeSkewFailsOnlyAtSerializable() throws SQLException {
-    for (GlobalIsolation level : List.of(REPEATABLE_READ, SERIALIZABLE)) {
-      try (Transaction tx = gavel.begin(BOTH.withGlobalIsolation(level))) {
+    for (GlobalLevel level : List.of(REPEATABLE_READ, SERIALIZABLE)) {
+      try (Transaction tx = gavel.begin(BOTH.withGlobalLevel(level))) {
         sees(tx.join("bank_a", a));
         write(tx.join("bank_b", b), entry);
         commitRival();
@@ -100,7 +101,7 @@ final class IsolationChecks extends ShopChecks {
   @Test
   void soleBranchIsValidated() throws SQLException {
     try (Connection own = a.getConnection();
-        Transaction tx = gavel.begin(Options.over("bank_a").withGlobalIsolation(SERIALIZABLE))) {
+        Transaction tx = gavel.begin(Options.over("bank_a").withGlobalLevel(SERIALIZABLE))) {
       sees(tx.join("bank_a", own));
       commitRival();
       expectConflict(tx::commit);
@@ -126,8 +127,8 @@ final class IsolationChecks extends ShopChecks {
 
   @Test
   void reportSeesNoHalfTransferAndHasNoConflict() throws SQLException {
-    for (GlobalIsolation level : List.of(REPEATABLE_READ, STRICT, SERIALIZABLE)) {
-      Options reading = BOTH.withGlobalIsolation(level).withReadOnly(true);
+    for (GlobalLevel level : List.of(REPEATABLE_READ, STRICT, SERIALIZABLE)) {
+      ExtendedOptions reading = BOTH.base().withReadOnly(true).withGlobalLevel(level);
       try (Transaction report = gavel.begin(reading); Transaction writer = gavel.begin(BOTH)) {
         boolean seesDebit = sees(report.join("bank_a", a));
         writeBoth(writer);
@@ -158,7 +159,8 @@ final class IsolationChecks extends ShopChecks {
     assertThrows(ConcurrencyFailureException.class, () -> manager.commit(skewed));
     assertEquals("a", where(entry));
     expectBills(0);
-    assertNull(manager.execute(BOTH.withReadOnly(true), s -> shared.find(Shop.Entry.class, entry)));
+    ExtendedOptions report = BOTH.withBase(BOTH.base().withReadOnly(true));
+    assertNull(manager.execute(report, s -> shared.find(Shop.Entry.class, entry)));
   }
 
   @Test
@@ -168,7 +170,7 @@ final class IsolationChecks extends ShopChecks {
       poolA.setJdbcUrl(A);
       poolB.setJdbcUrl(B);
       List.of(poolA, poolB).forEach(pool -> pool.setMaximumPoolSize(2));
-      GavelJta jta = new GavelJta(gavel, BOTH);
+      GavelJta jta = new GavelJta(() -> gavel, BOTH);
       DataSource first = jta.dataSource("bank_a", poolA);
       DataSource second = jta.dataSource("bank_b", poolB);
       Callable<Integer> call = () -> Gavel.retry(50, () -> {
@@ -209,11 +211,11 @@ final class IsolationChecks extends ShopChecks {
 
   @Test
   void misuseIsRefused() throws SQLException {
-    expectAdvice("Options.over", () -> gavel.begin(Options.over().withGlobalIsolation(STRICT)));
+    expectAdvice("Options.over", () -> gavel.begin(Options.over().withGlobalLevel(STRICT)));
     expectAdvice("name bank_b", () -> gavel.transaction(
-        Options.over("bank_a").withGlobalIsolation(STRICT), this::writeBoth));
-    expectAdvice("remove that level",
-        () -> gavel.begin(BOTH.withIsolation(Options.Isolation.READ_COMMITTED)));
+        Options.over("bank_a").withGlobalLevel(STRICT), this::writeBoth));
+    expectAdvice("remove that level", () -> gavel.begin(
+        BOTH.withBase(BOTH.base().withIsolation(Options.Isolation.READ_COMMITTED))));
     expectAdvice("span services", () -> gavel.transaction(BOTH, tx -> tx.beginCall("stock")));
     expectAdvice("span services", () -> gavel.transaction(
         BOTH, tx -> gavel.begin(BOTH, new Part(List.of(tx.id()), List.of(), votes -> {}))));

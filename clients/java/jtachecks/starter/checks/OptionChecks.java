@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.gaveltx.CommittedException;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
@@ -44,7 +45,7 @@ final class OptionChecks extends Checks {
       for (Options named :
           List.of(Options.over(), Options.over("bank_a"), Options.over("bank_a", "bank_b"))) {
         chooseEntry();
-        Options once = named.withIdempotencyKey(entry, new byte[] {-1}).withRetries(1);
+        ExtendedOptions once = named.withRetries(1).withIdempotencyKey(entry, new byte[] {-1});
         AtomicInteger runs = new AtomicInteger();
         assertEquals("done", client.transaction(once, tx -> {
           write(tx.join("bank_a", pool), entry);
@@ -89,14 +90,15 @@ final class OptionChecks extends Checks {
   @Test
   void keyThatProtectsNothingIsRefused() {
     expectAdvice("must not be empty", () -> Options.over().withIdempotencyKey(""));
-    expectAdvice("call bind", () -> new GavelJta(gavel, Options.over().withIdempotencyKey(entry)));
+    expectAdvice("call begin",
+        () -> new GavelJta(() -> gavel, Options.over().withIdempotencyKey(entry)));
   }
 
   @Test
   void springRunsAKeyOnce() {
     new BootChecks().runner.run(context -> {
       var manager = context.getBean(GavelTransactionManager.class);
-      Options once = Options.over().withIdempotencyKey(entry).withRetries(1);
+      ExtendedOptions once = Options.over().withRetries(1).withIdempotencyKey(entry);
       expectAdvice("outside @Transactional",
           () -> template(context).execute(outer -> manager.execute(once, status -> "ran")));
       TransactionTemplate serializable = template(context);
@@ -120,7 +122,7 @@ final class OptionChecks extends Checks {
   void outageRefusesOnlyTheUseOfADatabase() throws SQLException {
     Gavel client = Gavel.builder().address(System.getProperty("outage")).build();
     Options both = Options.over("bank_a", "bank_b");
-    for (Options options : List.of(both, both.withIdempotencyKey(entry))) {
+    for (var options : List.of(ExtendedOptions.of(both), both.withIdempotencyKey(entry))) {
       var refusal = assertThrows(RefusedException.class, () -> client.transaction(options,
           tx -> write(tx.join("bank_a", pool), entry)
               + write(tx.join("bank_b", new DriverManagerDataSource(B)), entry)));

@@ -32,7 +32,7 @@ final class Enlistment {
   private final Deadline deadline;
   private final Duration timeout;
   /** It is null for a transaction without a key. */
-  private final Options.IdempotencyKey idempotencyKey;
+  private final ExtendedOptions.IdempotencyKey idempotencyKey;
   private final boolean readOnly;
   private final boolean isIsolated;
   private final Map<String, Slot> slots = new LinkedHashMap<>();
@@ -48,16 +48,17 @@ final class Enlistment {
   /** It is set if the commit should ask for the next transaction. */
   private Coordinators.Epoch prefetchEpoch;
 
-  Enlistment(Gavel gavel, Options options, Deadline deadline, Part part, DatabaseErrors errors) {
+  Enlistment(
+      Gavel gavel, ExtendedOptions options, Deadline deadline, Part part, DatabaseErrors errors) {
     this.part = part;
     this.errors = errors;
     this.id = part == null ? "" : part.id;
     this.isIsolated = gavel.isIsolated(options);
     this.gavel = gavel;
     this.deadline = deadline;
-    this.timeout = options.timeout();
-    this.idempotencyKey = options.idempotencyKey();
-    this.readOnly = options.readOnly();
+    this.timeout = options.base().timeout();
+    this.idempotencyKey = options.idempotencyKey;
+    this.readOnly = options.base().readOnly();
   }
 
   String id() {

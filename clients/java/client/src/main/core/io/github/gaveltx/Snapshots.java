@@ -20,7 +20,7 @@ final class Snapshots {
   /** A report usually has no retries. */
   private static final int READER_ATTEMPTS = 3;
 
-  final GlobalIsolation level;
+  final GlobalLevel level;
 
   private final Gavel gavel;
   private final Options options;
@@ -30,12 +30,12 @@ final class Snapshots {
   /** In the order of the names. It is null until the first import. */
   private List<Json> exported;
 
-  Snapshots(Gavel gavel, Options options, Enlistment enlistment) {
+  Snapshots(Gavel gavel, ExtendedOptions options, Enlistment enlistment) {
     this.level = gavel.resolveLevel(options);
     this.gavel = gavel;
-    this.options = options;
+    this.options = options.base();
     this.enlistment = enlistment;
-    this.names = options.resources().stream().distinct().sorted().toList();
+    this.names = options.base().resources().stream().distinct().sorted().toList();
   }
 
   /** Test mode has the same levels and refusals, but no coordinator that could export. */
@@ -44,19 +44,19 @@ final class Snapshots {
   }
 
   boolean needsMarks() {
-    return level == GlobalIsolation.SERIALIZABLE && !options.readOnly();
+    return level == GlobalLevel.SERIALIZABLE && !options.readOnly();
   }
 
   Options.Isolation branchLevel() {
     if (!level.usesSnapshots()) {
-      return level == GlobalIsolation.NONE ? options.isolation() : Options.Isolation.READ_COMMITTED;
+      return level == GlobalLevel.NONE ? options.isolation() : Options.Isolation.READ_COMMITTED;
     }
     return needsMarks() ? Options.Isolation.SERIALIZABLE : Options.Isolation.REPEATABLE_READ;
   }
 
   void checkOptions() throws RefusedException {
     Options.Isolation own =
-        level == GlobalIsolation.SERIALIZABLE ? Options.Isolation.SERIALIZABLE : branchLevel();
+        level == GlobalLevel.SERIALIZABLE ? Options.Isolation.SERIALIZABLE : branchLevel();
     if (options.isolation() != Options.Isolation.DEFAULT && options.isolation() != own) {
       refuse("global isolation " + level + " conflicts with the isolation level "
           + options.isolation() + ": remove that level");
@@ -100,7 +100,7 @@ final class Snapshots {
   }
 
   private void openAll(boolean canRetry) throws GavelException {
-    boolean isReader = level == GlobalIsolation.SERIALIZABLE && options.readOnly();
+    boolean isReader = level == GlobalLevel.SERIALIZABLE && options.readOnly();
     try {
       Json answer = enlistment.openSnapshots(
           names, "SNAPSHOT_LEVEL_" + level + (isReader ? "_READ_ONLY" : ""));

@@ -9,14 +9,14 @@ final class TestKeys {
 
   /** Gives a transaction its key, if it has one. Unlike the coordinator, it does not wait. */
   synchronized void claim(Transaction transaction) throws GavelException {
-    Options.IdempotencyKey key = transaction.options.idempotencyKey();
+    ExtendedOptions.IdempotencyKey key = transaction.idempotencyKey;
     if (key == null) {
       return;
     }
     Transaction owner = owners.get(key.key());
     if (owner == null || owner.hasEndedWithoutCommit()) {
       owners.put(key.key(), transaction);
-    } else if (!key.equals(owner.options.idempotencyKey())) {
+    } else if (!key.equals(owner.idempotencyKey)) {
       throw new RefusedException("the idempotency key was used with another body: "
           + "use a new key for each request", "IDEMPOTENCY_KEY_REUSED", null, false);
     } else if (owner.isCommitted()) {

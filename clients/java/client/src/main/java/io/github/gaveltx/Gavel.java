@@ -49,7 +49,7 @@ public final class Gavel {
   final boolean testMode;
   final Duration connectTimeout;
   final Duration patience;
-  final GlobalIsolation globalIsolation;
+  final GlobalLevel globalIsolation;
 
   private final TestKeys testKeys = new TestKeys();
   private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
@@ -75,24 +75,32 @@ public final class Gavel {
 
   /**
    * Runs a block in a transaction, commits at its end, and returns its result. If the block throws,
-   * the transaction rolls back, and the caller gets the block's exception. If the idempotency key
-   * of the options has already committed, the block does not run, and the result is null.
+   * the transaction rolls back, and the caller gets the block's exception.
    *
    * @throws GavelException as {@link Transaction#commit} does. A RefusedException also means that
    *     this thread is in a transaction already, with which the block could not be atomic.
    */
   public <T, E extends Exception> T transaction(Options options, Block<Transaction, T, E> block)
       throws SQLException, E {
+    return transaction(ExtendedOptions.of(options), block);
+  }
+
+  /**
+   * Is like {@link #transaction(Options, Block)}. If the idempotency key has already committed, the
+   * block does not run, and the result is null.
+   */
+  public <T, E extends Exception> T transaction(
+      ExtendedOptions options, Block<Transaction, T, E> block) throws SQLException, E {
     if (isInTransaction()) {
       throw new RefusedException("this thread is in a transaction already: "
           + "pass that one on, or call begin for one that commits separately");
     }
     Retryable<T, E, GavelException> work = () -> runOnce(options, block);
-    return runWithRetries(options.retries(), work);
+    return runWithRetries(options.base().retries(), work);
   }
 
-  private <T, E extends Exception> T runOnce(Options options, Block<Transaction, T, E> block)
-      throws GavelException, E {
+  private <T, E extends Exception> T runOnce(
+      ExtendedOptions options, Block<Transaction, T, E> block) throws GavelException, E {
     Transaction transaction;
     try {
       transaction = begin(options);
@@ -127,31 +135,45 @@ public final class Gavel {
    * thread, and is not retried. Prefer {@link #transaction}.
    *
    * @throws RefusedException if the coordinator refuses, or cannot be reached
-   * @throws CommittedException if the idempotency key of the options has already committed
    */
   public Transaction begin(Options options) throws GavelException {
+    return begin(ExtendedOptions.of(options));
+  }
+
+  /**
+   * Is like {@link #begin(Options)}.
+   *
+   * @throws CommittedException if the idempotency key has already committed
+   */
+  public Transaction begin(ExtendedOptions options) throws GavelException {
     return startTransaction(new Transaction(this, options, locks.get(), null));
   }
 
   /**
    * Joins the transaction of a calling service. The request's deadline replaces the timeout.
    *
-   * @throws RefusedException in test mode, where the work would commit alone, and with an
-   *     idempotency key or a global isolation above READ_COMMITTED
+   * @throws RefusedException in test mode, where the work would commit alone, and with a
+   *     global isolation above READ_COMMITTED
    */
   public Transaction begin(Options options, Part part) throws GavelException {
+    return begin(ExtendedOptions.of(options), part);
+  }
+
+  /** Is like {@link #begin(Options, Part)}, and also refuses an idempotency key. */
+  public Transaction begin(ExtendedOptions options, Part part) throws GavelException {
     if (testMode) {
       throw new RefusedException("a service in test mode cannot join its caller's transaction: "
           + "turn test mode off, and start a TestCoordinator");
     }
-    if (options.idempotencyKey() != null) {
+    if (options.hasIdempotencyKey()) {
       throw new RefusedException("a called service cannot have an idempotency key: "
           + "set the key on the caller's transaction");
     }
     if (usesSnapshots(options)) {
       throw new RefusedException(Snapshots.NO_SERVICES);
     }
-    return startTransaction(new Transaction(this, part.applyDeadline(options), locks.get(), part));
+    ExtendedOptions limited = options.withBase(part.applyDeadline(options.base()));
+    return startTransaction(new Transaction(this, limited, locks.get(), part));
   }
 
   private Transaction startTransaction(Transaction transaction) throws GavelException {
@@ -185,8 +207,8 @@ public final class Gavel {
       throw new RefusedException("execute cannot use this thread's transaction or lock: "
           + "run the statements on a joined connection");
     }
-    if (usesSnapshots(request.options)
-        || isIsolated(request.options) && request.hasSeveralResources()) {
+    ExtendedOptions options = ExtendedOptions.of(request.options);
+    if (usesSnapshots(options) || isIsolated(options) && request.hasSeveralResources()) {
       throw new RefusedException(
           "execute has no global isolation: use transaction, or call withoutGlobalIsolation");
     }
@@ -196,18 +218,18 @@ public final class Gavel {
   }
 
   /** Reports whether a transaction with the options has a global isolation above READ_COMMITTED. */
-  public boolean usesSnapshots(Options options) {
+  public boolean usesSnapshots(ExtendedOptions options) {
     return resolveLevel(options).usesSnapshots();
   }
 
   /** Reports whether a transaction with the options has barriers. */
-  boolean isIsolated(Options options) {
-    return resolveLevel(options) == GlobalIsolation.READ_COMMITTED;
+  boolean isIsolated(ExtendedOptions options) {
+    return resolveLevel(options) == GlobalLevel.READ_COMMITTED;
   }
 
-  GlobalIsolation resolveLevel(Options options) {
-    return Stream.of(options.globalIsolation(), globalIsolation)
-        .filter(level -> level != GlobalIsolation.DEFAULT).findFirst().orElse(GlobalIsolation.NONE);
+  GlobalLevel resolveLevel(ExtendedOptions options) {
+    return Stream.of(options.globalLevel(), globalIsolation)
+        .filter(level -> level != GlobalLevel.DEFAULT).findFirst().orElse(GlobalLevel.NONE);
   }
 
   /**
@@ -322,7 +344,7 @@ public final class Gavel {
     private boolean testMode;
     private Duration connectTimeout = Duration.ofSeconds(10);
     private Duration patience = Duration.ofSeconds(60);
-    private GlobalIsolation globalIsolation = GlobalIsolation.NONE;
+    private GlobalLevel globalIsolation = GlobalLevel.NONE;
 
     private Builder() {
       String tls = readVariable("GAVEL_TLS", null);
@@ -416,7 +438,12 @@ public final class Gavel {
 
     /** Sets the default of {@link Options#globalIsolation}. Defaults to NONE. */
     public Builder globalIsolation(GlobalIsolation globalIsolation) {
-      this.globalIsolation = Objects.requireNonNull(globalIsolation, "globalIsolation");
+      return globalLevel(GlobalLevel.of(globalIsolation));
+    }
+
+    /** Is like {@link #globalIsolation}, and accepts every level. */
+    public Builder globalLevel(GlobalLevel level) {
+      this.globalIsolation = Objects.requireNonNull(level, "level");
       return this;
     }
 

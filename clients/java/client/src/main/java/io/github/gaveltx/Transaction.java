@@ -34,6 +34,7 @@ public final class Transaction implements AutoCloseable {
   private enum State { OPEN, ENDING, COMMITTED, ENDED }
 
   final Options options;
+  final ExtendedOptions.IdempotencyKey idempotencyKey;
   final List<Lock> locks;
   final Deadline deadline;
   final boolean isTest;
@@ -60,21 +61,22 @@ public final class Transaction implements AutoCloseable {
   private boolean isPlain;
   private volatile List<String> pending = List.of();
 
-  Transaction(Gavel gavel, Options options, List<Lock> locks, Part part) {
+  Transaction(Gavel gavel, ExtendedOptions extended, List<Lock> locks, Part part) {
     this.part = part;
     this.background = gavel.background;
-    this.options = options;
+    this.options = extended.base();
+    this.idempotencyKey = extended.idempotencyKey;
     this.locks = locks;
     this.pools = new PoolUser(gavel.poolGate, new PoolGate.User(options.resources()));
     this.deadline = Deadline.after(options.timeout());
-    this.isIsolated = gavel.isIsolated(options);
-    this.enlistment = new Enlistment(gavel, options, deadline, part, errors);
-    this.snapshots = new Snapshots(gavel, options, enlistment);
+    this.isIsolated = gavel.isIsolated(extended);
+    this.enlistment = new Enlistment(gavel, extended, deadline, part, errors);
+    this.snapshots = new Snapshots(gavel, extended, enlistment);
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
     this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
-        && locks.isEmpty() && snapshots.level == GlobalIsolation.NONE && !options.readOnly()
-        && part == null && options.idempotencyKey() == null;
+        && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
+        && part == null && idempotencyKey == null;
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
@@ -88,8 +90,13 @@ public final class Transaction implements AutoCloseable {
   }
 
   /** Returns the level that this transaction has, which is never DEFAULT. */
-  public GlobalIsolation globalIsolation() {
+  public GlobalLevel globalLevel() {
     return snapshots.level;
+  }
+
+  /** Returns READ_COMMITTED if that is the {@link #globalLevel}, and otherwise NONE. */
+  public GlobalIsolation globalIsolation() {
+    return isIsolated ? GlobalIsolation.READ_COMMITTED : GlobalIsolation.NONE;
   }
 
   /** Returns the id. It is "" before the first resource, and if no coordinator is needed. */
@@ -133,7 +140,7 @@ public final class Transaction implements AutoCloseable {
 
   /**
    * Joins the pools of several resources, in the order of their names. {@link #join(String,
-   * DataSource)} then returns their connections. Call it first if the {@link GlobalIsolation} uses
+   * DataSource)} then returns their connections. Call it first if the {@link GlobalLevel} uses
    * snapshots, because a snapshot can expire before a later join.
    *
    * @throws SQLException if a pool cannot join, which fails the transaction

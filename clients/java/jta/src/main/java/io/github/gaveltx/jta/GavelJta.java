@@ -1,5 +1,6 @@
 package io.github.gaveltx.jta;
 
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Transaction;
@@ -43,11 +44,12 @@ public final class GavelJta
       "this thread already has a transaction: end or suspend it first";
 
   private final Supplier<Gavel> gavel;
-  private final Options defaults;
+  private final ExtendedOptions defaults;
   private final Map<String, EnlistingDataSource> sources = new ConcurrentHashMap<>();
   private final ThreadLocal<JtaTransaction> current = new ThreadLocal<>();
   /** The defaults with the thread's own timeout, if it has set one. */
   private final ThreadLocal<Options> options = new ThreadLocal<>();
+  private volatile boolean strictPools;
 
   /** Creates a manager whose transactions time out after 30 s. */
   public GavelJta(Gavel gavel) {
@@ -61,12 +63,17 @@ public final class GavelJta
 
   /** Asks for the client at each begin, for a container that creates the pools first. */
   public GavelJta(Supplier<Gavel> gavel, Options defaults) {
-    if (defaults.idempotencyKey() != null) {
+    this(gavel, ExtendedOptions.of(defaults));
+  }
+
+  /** Also takes a default level. It throws an IllegalArgumentException for an idempotency key. */
+  public GavelJta(Supplier<Gavel> gavel, ExtendedOptions defaults) {
+    if (defaults.hasIdempotencyKey()) {
       throw new IllegalArgumentException("an idempotency key belongs to one transaction: "
-          + "call bind(gavel.begin(options)) instead of setting the key in the defaults");
+          + "call begin(options) instead of setting the key in the defaults");
     }
     this.gavel = gavel;
-    this.defaults = defaults.withRetries(0);
+    this.defaults = defaults;
   }
 
   /**
@@ -74,12 +81,24 @@ public final class GavelJta
    *
    * @param resource is the coordinator's name for the database
    * @param pool is an ordinary pool, without XA. The caller closes it. It may route between a
-   *     primary and its standbys. For a router over several databases, wrap each of its pools.
+   *     primary and its replicas. For a router over several databases, wrap each of its pools.
    */
   public EnlistingDataSource dataSource(String resource, DataSource pool) {
     EnlistingDataSource source = new EnlistingDataSource(this, resource, pool);
     sources.put(resource, source);
     return source;
+  }
+
+  /**
+   * Sets how a resource whose pool is a router treats a query for another database, and a router
+   * that hides its target. True refuses both. Defaults to false, which logs a warning.
+   */
+  public void setStrictPools(boolean strictPools) {
+    this.strictPools = strictPools;
+  }
+
+  boolean hasStrictPools() {
+    return strictPools;
   }
 
   /**
@@ -114,7 +133,7 @@ public final class GavelJta
       throw new NotSupportedException(IN_TRANSACTION);
     }
     try {
-      begin(Objects.requireNonNullElse(options.get(), defaults));
+      begin(defaults.withBase(Objects.requireNonNullElse(options.get(), defaults.base())));
     } catch (SQLException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }
@@ -124,21 +143,21 @@ public final class GavelJta
    * Begins the thread's transaction with its own options. If its global isolation uses snapshots,
    * the named pools join at once. The names default to this manager's PostgreSQL resources.
    *
-   * @throws SQLException as {@link Gavel#begin(Options)} and {@link Transaction#joinAll} do. The
-   *     thread then has no transaction.
+   * @throws SQLException as {@link Gavel#begin(ExtendedOptions)} and {@link Transaction#joinAll}
+   *     do. The thread then has no transaction.
    * @throws IllegalStateException if the thread already has a transaction
    */
-  public void begin(Options options) throws SQLException {
+  public void begin(ExtendedOptions options) throws SQLException {
     checkNoTransaction();
     Gavel client = gavel.get();
     if (!client.usesSnapshots(options)) {
       bind(client.begin(options));
       return;
     }
-    List<String> names = options.resources().isEmpty() ? listPostgres() : options.resources();
-    Transaction transaction = client.begin(new Options(names, options.timeout(),
-        options.isolation(), options.readOnly(), options.retries(), options.globalIsolation(),
-        options.idempotencyKey()));
+    Options base = options.base();
+    List<String> names = base.resources().isEmpty() ? listPostgres() : base.resources();
+    Transaction transaction = client.begin(options.withBase(new Options(names, base.timeout(),
+        base.isolation(), base.readOnly(), base.retries(), base.globalIsolation())));
     try {
       bind(transaction).connections
           .joinAll(names.stream().map(sources::get).filter(Objects::nonNull).toList());
@@ -231,7 +250,7 @@ public final class GavelJta
   @Override
   public void setTransactionTimeout(int seconds) throws SystemException {
     try {
-      options.set(seconds == 0 ? null : defaults.withTimeout(Duration.ofSeconds(seconds)));
+      options.set(seconds == 0 ? null : defaults.base().withTimeout(Duration.ofSeconds(seconds)));
     } catch (IllegalArgumentException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }

@@ -33,10 +33,10 @@ final class BoundConnections {
   private final ThreadBindings bindings;
   private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
-  BoundConnections(GavelProperties properties, BeanFactory beans) {
+  BoundConnections(GavelProperties properties, boolean isStrict, BeanFactory beans) {
     this.properties = properties;
     this.beans = beans;
-    this.bindings = properties.strictPools() ? new ThreadBindings() : null;
+    this.bindings = isStrict ? new ThreadBindings() : null;
   }
 
   void enterMethod(TransactionStatus method) {
@@ -143,7 +143,7 @@ final class BoundConnections {
   }
 
   private void refuseOrWarn(String message) {
-    if (properties.strictPools()) {
+    if (bindings != null) {
       throw new InvalidDataAccessApiUsageException(message);
     }
     if (logged.add(message)) {

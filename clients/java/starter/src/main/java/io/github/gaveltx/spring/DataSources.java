@@ -44,9 +44,11 @@ final class DataSources
    */
   @Override
   public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
-    this.properties = GavelProperties.of(beans.getBean("environment", Environment.class));
+    Environment environment = beans.getBean("environment", Environment.class);
+    this.properties = GavelProperties.of(environment);
     this.beans = beans;
-    this.boundConnections = new BoundConnections(properties, beans);
+    this.boundConnections =
+        new BoundConnections(properties, GavelProperties.hasStrictPools(environment), beans);
     for (String resource : properties.resources().keySet()) {
       String bean = properties.beanName(resource);
       if (resourceOfBean.put(bean, resource) != null || isIndependent(bean)) {

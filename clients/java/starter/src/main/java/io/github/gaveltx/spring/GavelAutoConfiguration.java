@@ -1,7 +1,8 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
-import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.GlobalLevel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.jta.GavelJta;
 import java.io.IOException;
@@ -65,7 +66,7 @@ public final class GavelAutoConfiguration {
     }
     Optional.ofNullable(properties.connectTimeout()).ifPresent(builder::connectTimeout);
     Optional.ofNullable(properties.patience()).ifPresent(builder::patience);
-    return builder.globalIsolation(readGlobalIsolation(environment)).build();
+    return builder.globalLevel(readGlobalLevel(environment)).build();
   }
 
   private static String readToken(Path file) {
@@ -76,23 +77,25 @@ public final class GavelAutoConfiguration {
     }
   }
 
-  private static GlobalIsolation readGlobalIsolation(Environment environment) {
+  private static GlobalLevel readGlobalLevel(Environment environment) {
     String level = GavelProperties.of(environment).globalIsolation();
-    return level == null ? GlobalIsolation.DEFAULT : GlobalIsolation.parse(level);
+    return level == null ? GlobalLevel.DEFAULT : GlobalLevel.parse(level);
   }
 
-  private static Options readDefaults(Environment environment) {
+  private static ExtendedOptions readDefaults(Environment environment) {
     Duration timeout = DurationStyle.detectAndParse(
         environment.getProperty("spring.transaction.default-timeout", "30"), ChronoUnit.SECONDS);
     // The level also holds if the application has its own bean of Gavel.
-    return Options.over().withTimeout(timeout)
-        .withGlobalIsolation(readGlobalIsolation(environment));
+    return Options.over().withTimeout(timeout).withGlobalLevel(readGlobalLevel(environment));
   }
 
   /** The pools need this bean, and the application's own Gavel bean may need a pool. */
   @Bean
   static GavelJta gavelJta(ObjectProvider<Gavel> gavel, Environment environment) {
-    return new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
+    GavelJta jta =
+        new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
+    jta.setStrictPools(GavelProperties.hasStrictPools(environment));
+    return jta;
   }
 
   /**

@@ -14,7 +14,8 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
 
 /**
- * The settings below {@code gavel}. Those of the client default as in {@code Gavel.Builder}.
+ * The settings below {@code gavel}. Those of the client default as in {@code Gavel.Builder}. A new
+ * component would break record patterns, so {@code gavel.strict-pools} is read separately.
  *
  * @param enabled switches the starter on. Defaults to true.
  * @param address has the HTTP addresses of all coordinators
@@ -31,8 +32,6 @@ import org.springframework.util.ClassUtils;
  * @param plainCommit commits at one database without the coordinator
  * @param tokenFile takes the place of the token, and is read for each request
  * @param testMode commits one database after another, without a coordinator. It needs spring-test.
- * @param strictPools refuses a statement for which Spring would use a pool outside gavel, or the
- *     connection of a router's earlier target. Defaults to false, which logs a warning.
  */
 public record GavelProperties(
     @DefaultValue("true") boolean enabled,
@@ -47,21 +46,12 @@ public record GavelProperties(
     boolean jta,
     boolean plainCommit,
     String tokenFile,
-    boolean testMode,
-    boolean strictPools) {
+    boolean testMode) {
+  private static final String STRICT_POOLS = "gavel.strict-pools";
 
   /** Takes all settings. */
   @ConstructorBinding
   public GavelProperties {}
-
-  /** Leaves strictPools at its default. */
-  public GavelProperties(boolean enabled, List<String> address, String tls, String token,
-      Duration connectTimeout, Duration patience, String globalIsolation,
-      Map<String, Resource> resources, List<String> independent, boolean jta, boolean plainCommit,
-      String tokenFile, boolean testMode) {
-    this(enabled, address, tls, token, connectTimeout, patience, globalIsolation, resources,
-        independent, jta, plainCommit, tokenFile, testMode, false);
-  }
 
   /** Leaves the settings after independent at their defaults. */
   public GavelProperties(boolean enabled, List<String> address, String tls, String token,
@@ -88,6 +78,8 @@ public record GavelProperties(
   static GavelProperties of(Environment environment) {
     BindHandler strict =
         new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
+    // The handler remembers the names that it has bound.
+    Binder.get(environment).bind(STRICT_POOLS, Bindable.of(Boolean.class), strict);
     GavelProperties properties =
         Binder.get(environment).bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
     require(properties.jta || !properties.resources.isEmpty(), "gavel.resources must name at least "
@@ -97,6 +89,10 @@ public record GavelProperties(
         "gavel.test-mode is not atomic, so it is allowed only with spring-test on the class path");
     properties.resources.forEach(GavelProperties::checkResource);
     return properties;
+  }
+
+  static boolean hasStrictPools(Environment environment) {
+    return Binder.get(environment).bind(STRICT_POOLS, Boolean.class).orElse(false);
   }
 
   private static void checkResource(String name, Resource resource) {

@@ -2,6 +2,7 @@ package io.github.gaveltx.spring;
 
 import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.CommittedException;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import org.springframework.dao.ConcurrencyFailureException;
@@ -43,11 +44,16 @@ public class GavelTransactionManager implements PlatformTransactionManager {
    * @throws IllegalTransactionStateException if the thread already has a transaction
    * @throws CannotCreateTransactionException if the begin fails, as for a key with another body
    */
-  public <T> T execute(Options options, TransactionCallback<T> work) {
-    return Gavel.retry(options.retries(), () -> executeOnce(options.withRetries(0), work));
+  public <T> T execute(ExtendedOptions options, TransactionCallback<T> work) {
+    return Gavel.retry(options.base().retries(), () -> executeOnce(options, work));
   }
 
-  private <T> T executeOnce(Options options, TransactionCallback<T> work) {
+  /** Calls {@link #execute(ExtendedOptions, TransactionCallback)} without an idempotency key. */
+  public <T> T execute(Options options, TransactionCallback<T> work) {
+    return execute(ExtendedOptions.of(options), work);
+  }
+
+  private <T> T executeOnce(ExtendedOptions options, TransactionCallback<T> work) {
     try {
       return new Workflow.OptionsTemplate(this, options).execute(work);
     } catch (Workflow.KeyHasCommitted e) {

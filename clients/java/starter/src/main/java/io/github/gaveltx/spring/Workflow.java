@@ -1,8 +1,9 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.CommittedException;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
-import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.GlobalLevel;
 import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.InDoubtException;
 import io.github.gaveltx.Options;
@@ -33,9 +34,9 @@ final class Workflow extends AbstractPlatformTransactionManager {
   private final transient Gavel gavel;
   private final transient GavelJta jta;
   private final transient Sessions.Provider orm;
-  private final transient Options defaults;
+  private final transient ExtendedOptions defaults;
 
-  Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, Options defaults) {
+  Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, ExtendedOptions defaults) {
     this.gavel = gavel;
     this.jta = jta;
     this.orm = orm;
@@ -81,11 +82,11 @@ final class Workflow extends AbstractPlatformTransactionManager {
         jta.bind(gavel.begin(defaults, request.part()));
         jta.putResource(Part.class, request.part());
       } else if (definition instanceof OptionsTemplate template) {
-        Options options = template.options;
-        jta.begin(options.globalIsolation() == GlobalIsolation.DEFAULT
-            ? options.withGlobalIsolation(defaults.globalIsolation())
+        ExtendedOptions options = template.options;
+        jta.begin(options.globalLevel() == GlobalLevel.DEFAULT
+            ? options.withGlobalLevel(defaults.globalLevel())
             : options);
-        jta.putResource(Options.class, options);
+        jta.putResource(Options.class, options.base());
       } else {
         jta.begin(readOptions(definition));
       }
@@ -146,32 +147,31 @@ final class Workflow extends AbstractPlatformTransactionManager {
     }
   }
 
-  private Options readOptions(TransactionDefinition definition) {
+  private ExtendedOptions readOptions(TransactionDefinition definition) {
     Options.Isolation isolation = switch (definition.getIsolationLevel()) {
       case TransactionDefinition.ISOLATION_DEFAULT -> Options.Isolation.DEFAULT;
       case TransactionDefinition.ISOLATION_SERIALIZABLE -> Options.Isolation.SERIALIZABLE;
       case TransactionDefinition.ISOLATION_REPEATABLE_READ -> Options.Isolation.REPEATABLE_READ;
       default -> Options.Isolation.READ_COMMITTED; // PostgreSQL has nothing weaker.
     };
-    GlobalIsolation level = readLabel(definition, defaults.globalIsolation());
+    GlobalLevel level = readLabel(definition, defaults.globalLevel());
     int seconds = definition.getTimeout();
     boolean isDefault = seconds == TransactionDefinition.TIMEOUT_DEFAULT;
     try {
-      return defaults.withIsolation(isolation).withReadOnly(definition.isReadOnly())
-          .withGlobalIsolation(level)
-          .withTimeout(isDefault ? defaults.timeout() : Duration.ofSeconds(seconds));
+      return defaults.base().withIsolation(isolation).withReadOnly(definition.isReadOnly())
+          .withTimeout(isDefault ? defaults.base().timeout() : Duration.ofSeconds(seconds))
+          .withGlobalLevel(level);
     } catch (IllegalArgumentException e) {
       throw new InvalidTimeoutException(e.getMessage(), seconds);
     }
   }
 
   /** A misspelled label is an error, because it would leave the default on. */
-  private static GlobalIsolation readLabel(
-      TransactionDefinition definition, GlobalIsolation fallback) {
+  private static GlobalLevel readLabel(TransactionDefinition definition, GlobalLevel fallback) {
     if (definition instanceof TransactionAttribute attribute) {
       for (String label : attribute.getLabels()) {
         if (label.startsWith(LABEL)) {
-          return GlobalIsolation.parse(label.substring(LABEL.length()));
+          return GlobalLevel.parse(label.substring(LABEL.length()));
         } else if (label.startsWith("gavel.")) {
           throw new IllegalArgumentException(
               "a label of gavel must be " + LABEL + "LEVEL (got " + label + ")");
@@ -195,7 +195,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
     }
     if (definition.getIsolationLevel() > TransactionDefinition.ISOLATION_READ_COMMITTED
         && jta.getResource(Options.class) instanceof Options options
-        && readOptions(definition).isolation().compareTo(options.isolation()) > 0) {
+        && readOptions(definition).base().isolation().compareTo(options.isolation()) > 0) {
       throw new IllegalTransactionStateException("a method cannot raise the isolation level within "
           + "execute: set the level with Options.withIsolation");
     }
@@ -211,11 +211,11 @@ final class Workflow extends AbstractPlatformTransactionManager {
       throw new IllegalTransactionStateException("a method cannot set the isolation level in its "
           + "caller's transaction: set the level on the pool instead");
     }
-    GlobalIsolation wanted = readLabel(definition, GlobalIsolation.NONE);
-    GlobalIsolation level = outer.unwrap().globalIsolation();
+    GlobalLevel wanted = readLabel(definition, GlobalLevel.NONE);
+    GlobalLevel level = outer.unwrap().globalLevel();
     // Under a snapshot, a lock does not protect data as it does at read committed.
     if (wanted.compareTo(level) > 0
-        || wanted == GlobalIsolation.READ_COMMITTED && level != wanted) {
+        || wanted == GlobalLevel.READ_COMMITTED && level != wanted) {
       throw new IllegalTransactionStateException("the enclosing transaction lacks global isolation "
           + wanted + ": give the label to the outermost method, or set gavel.global-isolation");
     }
@@ -272,12 +272,12 @@ final class Workflow extends AbstractPlatformTransactionManager {
   static final class OptionsTemplate extends TransactionTemplate {
     private static final long serialVersionUID = 1;
 
-    private final transient Options options;
+    private final transient ExtendedOptions options;
 
-    OptionsTemplate(GavelTransactionManager manager, Options options) {
+    OptionsTemplate(GavelTransactionManager manager, ExtendedOptions options) {
       super(manager);
       this.options = options;
-      setReadOnly(options.readOnly());
+      setReadOnly(options.base().readOnly());
     }
   }
 

@@ -1,0 +1,78 @@
+package io.github.gaveltx;
+
+import java.util.Base64;
+import java.util.Objects;
+
+/**
+ * {@link Options} with an idempotency key or a {@link GlobalLevel}. Each {@code with} method
+ * returns a copy. New settings belong here, because a new component of a record breaks patterns.
+ */
+public final class ExtendedOptions {
+  record IdempotencyKey(String key, String base64Body) {}
+
+  /** It is null for a transaction without a key. */
+  final IdempotencyKey idempotencyKey;
+
+  private final Options base;
+  private final GlobalLevel level;
+
+  private ExtendedOptions(Options base, GlobalLevel level, IdempotencyKey idempotencyKey) {
+    this.base = Objects.requireNonNull(base, "base");
+    this.level = Objects.requireNonNull(level, "level");
+    this.idempotencyKey = idempotencyKey;
+  }
+
+  /** Returns options with the same meaning as the argument. */
+  public static ExtendedOptions of(Options base) {
+    return new ExtendedOptions(base, GlobalLevel.DEFAULT, null);
+  }
+
+  /** Returns the other settings. */
+  public Options base() {
+    return base;
+  }
+
+  /** Returns the isolation across databases. Defaults to the global isolation of {@link #base}. */
+  public GlobalLevel globalLevel() {
+    return level == GlobalLevel.DEFAULT ? GlobalLevel.of(base.globalIsolation()) : level;
+  }
+
+  /** Reports whether an idempotency key is set. */
+  public boolean hasIdempotencyKey() {
+    return idempotencyKey != null;
+  }
+
+  /** Sets {@link #base}. */
+  public ExtendedOptions withBase(Options base) {
+    return new ExtendedOptions(base, level, idempotencyKey);
+  }
+
+  /** Sets {@link #globalLevel}. */
+  public ExtendedOptions withGlobalLevel(GlobalLevel level) {
+    return new ExtendedOptions(base, level, idempotencyKey);
+  }
+
+  /** Calls {@link #withIdempotencyKey(String, byte[])} with an empty body. */
+  public ExtendedOptions withIdempotencyKey(String key) {
+    return withIdempotencyKey(key, new byte[0]);
+  }
+
+  /**
+   * Makes the transaction commit at most once, even across restarts, while the coordinator retains
+   * outcomes (24 h by default). The coordinator decides the transaction, also with plain commit. A
+   * rollback frees the key. While another transaction has the key, the begin waits up to the
+   * client's connect timeout, and then throws a retryable RefusedException.
+   *
+   * @param key has 1 to 255 bytes
+   * @param body identifies the request, in at most 4096 bytes. The same key with another body is
+   *     refused with the reason IDEMPOTENCY_KEY_REUSED.
+   * @throws IllegalArgumentException for an empty key, which would protect nothing
+   */
+  public ExtendedOptions withIdempotencyKey(String key, byte[] body) {
+    if (key == null || key.isEmpty()) {
+      throw new IllegalArgumentException("idempotencyKey must not be empty");
+    }
+    return new ExtendedOptions(
+        base, level, new IdempotencyKey(key, Base64.getEncoder().encodeToString(body)));
+  }
+}
