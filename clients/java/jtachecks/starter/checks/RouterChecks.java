@@ -6,6 +6,7 @@ import static checks.SpringChecks.expectAdvice;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Message;
 import io.github.gaveltx.Options;
@@ -19,15 +20,19 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.slf4j.bridge.SLF4JBridgeHandler;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
@@ -73,6 +78,12 @@ final class RouterChecks extends Checks {
     return router.getConnection();
   }
 
+  /** Spring Boot installs the same bridge for the warnings of gavel-jta. */
+  @BeforeAll
+  static void bridgeLogging() {
+    SLF4JBridgeHandler.install();
+  }
+
   @AfterEach
   void clearThread() throws Exception {
     Shards.KEY.remove();
@@ -116,6 +127,46 @@ final class RouterChecks extends Checks {
       jta.commit();
       assertEquals("a", where(entry));
     }
+  }
+
+  /** Database B stands in for a logical replica, which also has its own identity. */
+  @Test
+  void queryForAnotherDatabaseIsRefusedOnlyWithStrictPools() throws Exception {
+    DataSource router = jta.dataSource("bank_a", new Shards(connect(A), connect(B)));
+    jta.begin();
+    write(take(router, "a"), entry);
+    Shards.KEY.set("b");
+    JdbcTemplate replica = new JdbcTemplate(router);
+    expectWarning("logical replica", () -> assertEquals(
+        1, replica.queryForList("SELECT 1 FROM ledger WHERE transfer = ?", entry).size()));
+    expectAdvice(CURE, () -> replica.execute("DELETE FROM conflict"));
+    take(router, "a").createStatement().execute("DELETE FROM conflict WHERE false");
+    jta.commit();
+    assertEquals("a", where(entry));
+
+    jta.begin(ExtendedOptions.of(Options.over().withReadOnly(true)));
+    take(router, "a").createStatement().execute("SELECT 1");
+    take(router, "b").prepareCall("{call now()}").execute();
+    jta.setStrictPools(true);
+    expectAdvice(CURE, () -> replica.execute("SELECT 1"));
+  }
+
+  @Test
+  void routerWithoutUnwrapWarnsOrIsRefused() {
+    DataSource opaque = new DriverManagerDataSource() {
+      private final Map<String, DataSource> pools = Map.of("a", connect(A), "b", connect(B));
+
+      @Override
+      public Connection getConnection() throws SQLException {
+        return pools.get(Shards.KEY.get()).getConnection();
+      }
+    };
+    Shards.KEY.set("a");
+    Consumer<ApplicationContext> use = context -> template(context).executeWithoutResult(status ->
+        new JdbcTemplate(context.getBean(GavelJta.class).dataSource("bank_a", opaque))
+            .execute("SELECT 1"));
+    lenient.run(context -> expectWarning("hides its choice", () -> use.accept(context)));
+    strict.run(context -> expectAdvice("hides its choice", () -> use.accept(context)));
   }
 
   @Test

@@ -25,8 +25,11 @@ final class Connections {
   private final Map<EnlistingDataSource, Connection> joined = new ConcurrentHashMap<>();
   /** The target of each pool at its join. The lock guards this field and the next. */
   private final Map<EnlistingDataSource, DataSource> joinedTargets = new HashMap<>();
-  /** The target of each pool when the program took the connection of its first statement. */
-  private final Map<EnlistingDataSource, DataSource> firstChoices = new HashMap<>();
+  /**
+   * The targets of each pool when the program took the connections of its statements. Each target
+   * has one of its statements, which is a write if any write ran at another target.
+   */
+  private final Map<EnlistingDataSource, Map<DataSource, String>> choices = new HashMap<>();
   /** Held during a join. A connection may have been handed to another thread. */
   private final ReentrantLock joining = new ReentrantLock();
   /** The open savepoints, the outermost first. */
@@ -49,7 +52,9 @@ final class Connections {
     try {
       Connection connection = joined.get(source);
       if (connection == null) {
-        joinedTargets.put(source, source.routes.findTarget());
+        DataSource target = source.routes.findTarget();
+        source.routes.checkVisible(target);
+        joinedTargets.put(source, target);
         connection = transaction.join(source.resource(), source.pool);
         // All work at this database is younger than the open savepoints.
         for (Mark mark : marks) {
@@ -89,11 +94,16 @@ final class Connections {
       Connection connection = join(source);
       DataSource target = joinedTargets.get(source);
       source.routes.checkSameDatabase(connection, target, source.routes.findTarget(), sql);
+      Map<DataSource, String> used = choices.computeIfAbsent(source, unused -> new HashMap<>());
+      if (chosen != null && used.putIfAbsent(chosen, sql) != null && chosen != target
+          && Routes.mayWrite(sql)) {
+        used.put(chosen, sql);
+      }
       // A single early choice does not count: Hibernate takes a connection before the key is set.
-      DataSource first = firstChoices.putIfAbsent(source, chosen);
-      if (first != null && first != chosen) {
-        source.routes.checkSameDatabase(connection, target, first, sql);
-        source.routes.checkSameDatabase(connection, target, chosen, sql);
+      if (used.size() > 1) {
+        for (Map.Entry<DataSource, String> use : used.entrySet()) {
+          source.routes.checkSameDatabase(connection, target, use.getKey(), use.getValue());
+        }
       }
       return connection;
     } finally {

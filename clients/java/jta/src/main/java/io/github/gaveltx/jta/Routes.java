@@ -1,6 +1,9 @@
 package io.github.gaveltx.jta;
 
+import java.lang.reflect.Field;
 import java.lang.reflect.Method;
+import java.lang.reflect.ParameterizedType;
+import java.lang.reflect.Type;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
@@ -10,11 +13,11 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -29,11 +32,13 @@ import javax.sql.DataSource;
  */
 final class Routes {
   private static final int MAX_WRAPPERS = 16;
+  private static final String CURE = "wrap each pool of the router in "
+      + "GavelJta.dataSource(name, pool), and do not make the router a resource";
   /** The pool of a standby that is down may block for longer than the transaction's timeout. */
   private static final long PROBE_NANOS = TimeUnit.SECONDS.toNanos(2);
-  /** Matches a text that the program may have meant for a standby. */
+  /** Matches a text that the program may have meant for a replica. */
   private static final Pattern QUERY = Pattern.compile("(?is)(?:[\\s(]|/\\*.*?\\*/|--[^\\n]*)*+"
-      + "(?:SELECT|WITH|SHOW)\\b(?!.*\\b(?:INTO|UPDATE|DELETE)\\b)");
+      + "(?:SELECT|WITH|SHOW|SET|VALUES|TABLE)\\b(?!.*\\b(?:INTO|UPDATE|DELETE)\\b)");
   /** The last method belongs to Spring's DelegatingDataSource. */
   private static final Set<String> GETTERS =
       Set.of("determineTargetDataSource", "determineDataSource", "getTargetDataSource");
@@ -41,24 +46,60 @@ final class Routes {
   private static final ClassValue<Optional<Method>> GETTER = new ClassValue<>() {
     @Override
     protected Optional<Method> computeValue(Class<?> source) {
-      return Stream.<Class<?>>iterate(source, Objects::nonNull, Class::getSuperclass)
+      return listClasses(source)
           .flatMap(type -> GETTERS.stream().flatMap(name -> findMethod(type, name))).findFirst();
+    }
+  };
+
+  /** Whether a class has fields for several pools. */
+  private static final ClassValue<Boolean> HAS_POOLS = new ClassValue<>() {
+    @Override
+    protected Boolean computeValue(Class<?> source) {
+      try {
+        return listClasses(source).flatMap(type -> Stream.of(type.getDeclaredFields()))
+            .mapToInt(Routes::countPools).sum() > 1;
+      } catch (LinkageError | TypeNotPresentException e) {
+        return false; // The fields of a pool may refer to libraries that are not installed.
+      }
     }
   };
 
   /** A background attempt to identify a target. Queries wait for it until the deadline. */
   private record Probe(FutureTask<Database> result, long deadlineNanos) {}
 
+  private final GavelJta manager;
   private final String resource;
   private final DataSource pool;
   private final Map<DataSource, Database> databases =
       Collections.synchronizedMap(new WeakHashMap<>());
   private final Map<DataSource, Probe> probes = Collections.synchronizedMap(new WeakHashMap<>());
-  private final AtomicBoolean hasSkippedCheck = new AtomicBoolean();
+  private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
-  Routes(String resource, DataSource pool) {
+  Routes(GavelJta manager, String resource, DataSource pool) {
+    this.manager = manager;
     this.resource = resource;
     this.pool = pool;
+  }
+
+  private static Stream<Class<?>> listClasses(Class<?> source) {
+    return Stream.iterate(source, Objects::nonNull, Class::getSuperclass);
+  }
+
+  /** A container of pools counts as two. */
+  private static int countPools(Field field) {
+    Class<?> type = field.getType();
+    boolean isContainer = field.getGenericType() instanceof ParameterizedType generic
+        && Stream.of(Map.class, Iterable.class, ThreadLocal.class)
+            .anyMatch(container -> container.isAssignableFrom(type))
+        && Stream.of(generic.getActualTypeArguments()).anyMatch(Routes::isPool);
+    if (isContainer || isPool(type.getComponentType())) {
+      return 2;
+    }
+    return isPool(type) ? 1 : 0;
+  }
+
+  private static boolean isPool(Type type) {
+    return type instanceof Class<?> known && DataSource.class.isAssignableFrom(known);
   }
 
   private static Stream<Method> findMethod(Class<?> type, String name) {
@@ -100,9 +141,21 @@ final class Routes {
   }
 
   /**
-   * Throws unless the connection from the first target has the data of the wanted target. An
-   * unknown target costs one of its connections. Either target may be null. A query may run if the
-   * wanted target cannot be reached, because that target may be a standby.
+   * Reports a result of {@link #findTarget} that is itself a router. Only a second connection could
+   * show the choice of that router, and borrowing one can deadlock a full pool.
+   */
+  void checkVisible(DataSource target) throws SQLException {
+    if (target != null && HAS_POOLS.get(target.getClass())) {
+      refuseOrWarn("has several pools and hides its choice, so all statements of a transaction "
+          + "would use the first pool: " + CURE + ". For a primary and its replicas, add a method "
+          + "determineTargetDataSource() to " + target.getClass().getName());
+    }
+  }
+
+  /**
+   * Checks that the connection from the first target has the data of the wanted target. An unknown
+   * target costs one of its connections. Either target may be null. A query may run in any case,
+   * because a logical replica looks like any other database, and a standby may be down.
    */
   void checkSameDatabase(Connection joined, DataSource first, DataSource wanted, String sql)
       throws SQLException {
@@ -115,22 +168,52 @@ final class Routes {
       own = Database.read(joined);
       databases.put(first, own);
     }
-    Database other = databases.containsKey(wanted) || !QUERY.matcher(sql).lookingAt()
+    boolean mayWrite = mayWrite(sql);
+    Database other = databases.containsKey(wanted) || mayWrite
         ? identifyTarget(wanted)
         : probeTarget(wanted);
-    if (other != null && !own.hasDataOf(other)) {
+    if (other == null || own.hasDataOf(other)) {
+      return;
+    }
+    if (manager.hasStrictPools() || mayWrite && !Database.isReadOnly(joined)) {
       probes.remove(wanted);
       databases.remove(first); // A failover may have outdated either entry.
       databases.remove(wanted);
-      throw new SQLFeatureNotSupportedException("the DataSource of " + resource + " now routes "
-          + "to another database, but a resource is one database: wrap each pool of the router "
-          + "in GavelJta.dataSource(name, pool), and do not make the router a resource", "25000");
+      throw newRefusal("now routes to another database, but a resource is one database: " + CURE);
+    }
+    warnOnce("routes a query to another database; gavel assumes a logical replica, and runs the "
+        + "query on the transaction's first connection. If the data differs, " + CURE, null);
+  }
+
+  static boolean mayWrite(String sql) {
+    return !QUERY.matcher(sql).lookingAt();
+  }
+
+  private void refuseOrWarn(String problem) throws SQLException {
+    if (manager.hasStrictPools()) {
+      throw newRefusal(problem);
+    }
+    warnOnce(problem, null);
+  }
+
+  private SQLException newRefusal(String problem) {
+    return new SQLFeatureNotSupportedException(describe(problem), "25000");
+  }
+
+  private void warnOnce(String problem, Throwable cause) {
+    if (warnings.add(problem)) {
+      System.getLogger("io.github.gaveltx")
+          .log(System.Logger.Level.WARNING, describe(problem), cause);
     }
   }
 
-  /** Reports whether a query has run although its target was unknown. */
+  private String describe(String problem) {
+    return "the DataSource of " + resource + " " + problem;
+  }
+
+  /** Reports whether a query has run although its target was unknown or another database. */
   boolean hasSkippedCheck() {
-    return hasSkippedCheck.get();
+    return !warnings.isEmpty();
   }
 
   /** Returns null if the target does not answer in time. */
@@ -139,11 +222,8 @@ final class Routes {
     try {
       return probe.result().get(probe.deadlineNanos() - System.nanoTime(), TimeUnit.NANOSECONDS);
     } catch (ExecutionException | TimeoutException e) {
-      if (!hasSkippedCheck.getAndSet(true)) {
-        System.getLogger("io.github.gaveltx").log(System.Logger.Level.WARNING, "the DataSource of "
-            + resource + " routes to a pool that cannot be reached; gavel assumes a standby, and "
-            + "runs its queries on the transaction's first connection", e);
-      }
+      warnOnce("routes to a pool that cannot be reached; gavel assumes a standby, and runs its "
+          + "queries on the transaction's first connection", e);
       return null;
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
