@@ -18,7 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// side is a column of the table in docs/operations/availability.md: what happens, and which
+// side is a column of the table in docs/reference/failover.md: what happens, and which
 // coordinator a client reaches after it.
 type side struct {
 	title  string
@@ -100,7 +100,7 @@ func TestPartition(t *testing.T) {
 // readTable reads the first table below the heading, without the line that follows its first.
 func readTable(t *testing.T) (rows [][]string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operations/availability.md")
+	page, err := os.ReadFile("../../docs/reference/failover.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +118,7 @@ func readTable(t *testing.T) (rows [][]string) {
 			return rows
 		}
 	}
-	t.Fatal("docs/operations/availability.md has no table of partitions that a text follows")
+	t.Fatal("docs/reference/failover.md has no table of partitions that a text follows")
 	return nil
 }
 

@@ -106,7 +106,7 @@ func TestDocumentedRemovalOfALog(t *testing.T) {
 		}
 	}
 	defer s.finish(false, prepared)
-	remove := testdb.DocumentedSQL(t, "../../../docs/operations/maintenance.md", "USE gavel")
+	remove := testdb.DocumentedSQL(t, "../../../docs/reference/tables.md", "USE gavel")
 	for statement := range strings.Lines(strings.Replace(remove, "LOG", old.String(), 1)) {
 		s.run(statement)
 	}
@@ -159,7 +159,7 @@ func TestDocumentedRemovalOfTheRightAndTheHorizon(t *testing.T) {
 		s.run(fmt.Sprintf("INSERT INTO gavel.resolver (log, db, epoch, instance) "+
 			"VALUES (%d, 1, 1, '')", log))
 	}
-	remove := testdb.DocumentedSQL(t, "../../../docs/operations/maintenance.md", "SET @log")
+	remove := testdb.DocumentedSQL(t, "../../../docs/reference/tables.md", "SET @log")
 	for statement := range strings.Lines(
 		strings.Replace(remove, "TXID", txn.NewID(old, 5).String(), 1)) {
 		s.run(statement)

@@ -14,7 +14,7 @@ import (
 
 func documented(t *testing.T, begin string) string {
 	t.Helper()
-	return testdb.DocumentedSQL(t, "../../../docs/operations/maintenance.md", begin)
+	return testdb.DocumentedSQL(t, "../../../docs/reference/tables.md", begin)
 }
 
 // withMarkers makes a database with markers, whose owner is the role other: it cannot see when the

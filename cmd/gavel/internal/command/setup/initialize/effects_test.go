@@ -184,7 +184,7 @@ func TestTLSSettingsOfTheEnvironmentAreStored(t *testing.T) {
 func TestDocumentedLoginCanVerifyASwitchover(t *testing.T) {
 	s := newSite(t, "10")
 	s.init(s.resource("orders"), "--application=app", "--apply").Want(t, exit.OK)
-	page, err := os.ReadFile("../../../../../../docs/operations/security.md")
+	page, err := os.ReadFile("../../../../../../docs/reference/credentials.md")
 	if err != nil {
 		t.Fatal(err)
 	}
