@@ -68,7 +68,8 @@ func Command(io ui.IO) *cobra.Command {
 	input.DurationVar(fs, &o.warnAge, "warn-age", health.WarnAge, "warning threshold for the age "+
 		"of a prepared branch")
 	input.DurationVar(fs, &o.critAge, "crit-age", 5*time.Minute, "critical threshold for the age "+
-		"of a prepared branch")
+		"of a prepared branch; without either age flag, the verdict's "+
+		health.CriticalAge.String()+" applies")
 	fs.IntVar(&o.warnUsed, "warn-used", health.WarnSlots, "warning threshold for prepared slots "+
 		"in use, in percent")
 	fs.IntVar(&o.critUsed, "crit-used", health.CriticalSlots, "critical threshold for prepared "+
