@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 
-import { Gavel, retryable, sqlstate } from "@gavel-tx/client";
+import { Gavel, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 import { closers, openPool } from "./libraries/common.js";
@@ -169,3 +169,31 @@ test("a local level across databases and a late table lock cause warnings", asyn
   await run(() => a.run("LOCK TABLE seat IN SHARE MODE"), { globalIsolation: "strict" });
   assert.deepEqual(warnings.map((text) => /each database alone|follows the snapshot/.exec(text)?.[0]), ["each database alone", "follows the snapshot"]);
 });
+
+test("a conflict is retried although the function throws its own error", async (t) => {
+  const { a, run } = await openBank(t, { globalIsolation: "none" });
+  const countAttempts = async (code, options = {}) => {
+    const work = t.mock.fn(() => a.run(`SELECT refuse('${code}')`).catch(() => Promise.reject(new RangeError("busy", options))));
+    await assert.rejects(run(work, { retries: 1 }), RangeError);
+    return work.mock.callCount();
+  };
+  assert.deepEqual([await countAttempts("40001"), await countAttempts("40P01"), await countAttempts("55P03")], [2, 2, 1]);
+  assert.equal(await countAttempts("40001", { cause: new InDoubtError("a separate transaction may have committed", {}) }), 1);
+});
+
+for (const mode of ["production", "localCommits", "begin"]) {
+  test(`${mode}: an inner transaction is readOnly only within a reader`, async (t) => {
+    const { gavel, a, run, read, increment, readBalances } = await openBank(t);
+    const report = (work) => run(work, { readOnly: true });
+    process.env.NODE_ENV = "test";
+    await gavel.testing[mode]?.();
+    try {
+      if (mode !== "begin") await assert.rejects(report(() => a.run(increment)), (error) => sqlstate(error) === "25006");
+      await assert.rejects(run(() => report(() => a.run(increment))), /cannot turn on readOnly/);
+      assert.equal(await report(() => run(() => report(() => read(a.db)))), 0);
+    } finally {
+      await gavel.testing.rollback();
+    }
+    assert.deepEqual(await readBalances(), [0, 0]);
+  });
+}

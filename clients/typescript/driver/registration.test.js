@@ -75,13 +75,13 @@ test("register does not refuse the background work of an earlier transaction", a
   await later();
 });
 
-test("a hook on Knex's executionPromise waits for the outcome, and can query", async (t) => {
+test("a hook on the executionPromise of a joined Knex waits for the outcome, and can query", async (t) => {
   const [{ db, run }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
   const gavel = new Gavel().register({ bank_a: db });
   const hooks = [];
-  const work = (last) => gavel.transaction(banks, () => db.transaction(async (trx) => {
-    hooks.push(trx.executionPromise.then(() => run(increment).then(() => "commit")).catch(() => "rollback").finally(() => undefined));
-    trx.executionPromise.then(() => undefined);
+  const work = (last) => gavel.transaction(banks, (tx) => db.transaction(async (trx) => {
+    const { executionPromise } = /** @type {import("knex").Knex.Transaction} */ (await tx.join("bank_a"));
+    hooks.push(gavel.detached(() => executionPromise.then(() => run(increment).then(() => "commit"), () => "rollback")));
     await trx.raw(increment);
   }).then(last));
   await assert.rejects(work(fail), RangeError);
@@ -101,13 +101,14 @@ test("an awaited executionPromise of Knex waits only for its inner transaction",
     await next;
     await fail();
   }), RangeError);
-  assert.match(warnings.join(), /awaited executionPromise/);
+  assert.match(warnings.join(), /executionPromise.*tx.join/);
   assert.deepEqual(await readBalances(), [0, 0]);
 });
 
-test("Knex's executionPromise can be awaited through then, catch, finally and Promise.all", async (t) => {
+test("Knex's executionPromise can be awaited through then, catch, finally, Promise.all and a wrapper", async (t) => {
   const [{ db }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
   const forms = [(p) => p.then(() => 1), (p) => p.catch(fail), (p) => p.finally(() => 1), (p) => Promise.all([p]), async (p) => p];
+  forms.push((p) => new Promise((resolve, reject) => p.then(() => resolve(1), reject)));
   await new Gavel().register({ bank_a: db }).transaction(banks, async () => {
     for (const form of forms) {
       const trx = await db.transaction();
@@ -116,29 +117,6 @@ test("Knex's executionPromise can be awaited through then, catch, finally and Pr
     }
   });
   assert.deepEqual(await readBalances(), [forms.length, 0]);
-});
-
-test("a hook of Knex can query although the program awaits it after the commit", async (t) => {
-  const [{ db, run }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
-  const { hook } = await new Gavel().register({ bank_a: db }).transaction(banks, () => db.transaction(async (trx) =>
-    ({ hook: trx.executionPromise.then(() => run(increment)).then(() => run(increment)) })));
-  await hook;
-  assert.deepEqual(await readBalances(), [2, 0]);
-});
-
-test("a transaction that waits for a hook of Knex gets advice at its timeout", async (t) => {
-  const [{ db }, warnings] = [await openLibrary(t, "knex"), recordWarnings(t)];
-  const gavel = new Gavel({ plainCommit: true }).register({ bank_a: db });
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  await assert.rejects(gavel.transaction([], async () => {
-    const trx = await db.transaction();
-    const ended = new Promise((resolve, reject) => trx.executionPromise.then(() => resolve(1), reject));
-    await trx.commit();
-    t.mock.timers.tick(30_000);
-    t.mock.timers.reset();
-    await ended;
-  }), { reason: "TRANSACTION_EXPIRED" });
-  assert.match(warnings.join(), /not its hook/);
 });
 
 test("Sequelize's null joins with a warning without useCLS", async (t) => {

@@ -98,7 +98,8 @@ export interface TransactionOptions {
   globalIsolation?: GlobalIsolation;
   /**
    * Makes writes fail with SQLSTATE 25006. The transaction then has no conflicts, and commits nothing. It needs the
-   * `globalIsolation` "repeatable read", "strict" or "serializable". An inner transaction keeps the outer mode. Defaults to false.
+   * `globalIsolation` "repeatable read", "strict" or "serializable". Within a transaction that may write, it causes a
+   * TypeError. Defaults to false.
    */
   readOnly?: boolean;
   /** Commits or rolls back independently of any transaction around the call. Defaults to false. */
@@ -250,7 +251,7 @@ export class Gavel {
     const isTest = this.#test.isOn;
     const runAttempts = (run: (canRetry: boolean) => Promise<T | undefined>) =>
       isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
-    if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey));
+    if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey, readOnly));
     const { locks } = currentContext();
     const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
@@ -264,7 +265,7 @@ export class Gavel {
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, globalIsolation, readOnly,
         hasRetries: Boolean(options.retries), canRetry, isTest, resources,
       }, begun);
-      const ambient = new Ambient(attempt, isolation, idempotencyKey);
+      const ambient = new Ambient(attempt, isolation, idempotencyKey, readOnly);
       try {
         return await attempt.run(ambient, () => work(findHandle(ambient)));
       } catch (error) {
@@ -346,7 +347,7 @@ export class Gavel {
   }
 
   /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
-  #findOuter({ globalIsolation = "none", idempotencyKey }: TransactionOptions & IdempotencyOptions): Ambient | undefined {
+  #findOuter({ globalIsolation = "none", idempotencyKey, readOnly }: TransactionOptions & IdempotencyOptions): Ambient | undefined {
     const outer = Ambient.current();
     if (this.#policy.ignoresOuter(outer)) return undefined;
     const { locals = [] } = currentContext();
@@ -369,6 +370,9 @@ export class Gavel {
     }
     if (!includesLevel(outer.attempt.settings.globalIsolation, globalIsolation) && !this.#test.isOn) {
       throw outer.fail(new TypeError("an inner transaction cannot turn on globalIsolation; pass it to the outer transaction"));
+    }
+    if (readOnly && !outer.isReadOnly) {
+      throw outer.fail(new TypeError("an inner transaction cannot turn on readOnly; pass it to the outer transaction"));
     }
     if (idempotencyKey !== undefined && idempotencyKey !== outer.idempotencyKey) {
       throw outer.fail(new TypeError("an inner transaction cannot have its own idempotencyKey; pass it to the outer transaction"));

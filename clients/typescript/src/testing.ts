@@ -93,10 +93,10 @@ export class Fixture extends Ambient {
     await this.attempt.discard();
   }
 
-  override runInner<T>(work: () => Promise<T>, isolation: string | undefined, idempotencyKey?: string): Promise<T> {
+  override runInner<T>(work: () => Promise<T>, isolation: string | undefined, idempotencyKey?: string, isReadOnly?: boolean): Promise<T> {
     repairPatches();
     const queue = innerQueue.getStore() ?? this.#queue;
-    const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey);
+    const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey, isReadOnly);
     const result = queue.tail.then(async () => runBlock(await this.begin(), async () => {
       const run = async () => await work();
       const value = await innerQueue.run({ tail: Promise.resolve() }, () => runWith({ ambient }, run));

@@ -2,6 +2,8 @@ import { shareState } from "./shared.js";
 
 // The AbortedErrors that have taken the prototype of a library's error.
 const reclassified = shareState("reclassifiedErrors", new WeakSet());
+// The errors that a function has thrown after a conflict had ended its transaction.
+const conflicts = shareState("conflictErrors", new WeakSet());
 // The exported name of each error class in each copy of the package, by prototype.
 const classNames = shareState("errorClassNames", new WeakMap<object, string>());
 
@@ -134,11 +136,19 @@ export function sqlstate(error: unknown): string {
 
 /**
  * Reports whether work that ended with this error may succeed if it is done again. It takes the errors of this package
- * and those of the database, such as a deadlock, also if a library has wrapped them.
+ * and those of the database, such as a deadlock, also if a library has wrapped them. The application's own error is
+ * retryable if its transaction has rolled back after a serialization failure or deadlock.
  */
 export function retryable(error: unknown): boolean {
   const found = unwrapError(error);
-  return typeof found === "string" ? isRetryable("", found) : found.retryable;
+  return typeof found === "string" ? isRetryable("", found) || conflicts.has(error as object) : found.retryable;
+}
+
+/** Records the SQLSTATE that has rolled back the transaction of an error. A program may throw one object repeatedly. */
+export function recordRollbackCause(error: unknown, code: string): void {
+  if (typeof error !== "object" || error === null) return;
+  if (["40001", "40P01"].includes(code)) conflicts.add(error);
+  else conflicts.delete(error);
 }
 
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */

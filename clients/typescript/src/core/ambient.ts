@@ -11,7 +11,9 @@ export class Ambient implements Router {
   /** It is false within a test's fixture, where nothing commits. */
   protected readonly hasOutcome: boolean = true;
 
-  constructor(readonly attempt: Attempt, readonly isolation: string | undefined, readonly idempotencyKey?: string) {}
+  constructor(
+    readonly attempt: Attempt, readonly isolation: string | undefined, readonly idempotencyKey?: string, readonly isReadOnly = false,
+  ) {}
 
   static current(): Ambient | undefined {
     return currentContext().ambient as Ambient | undefined;
@@ -37,7 +39,6 @@ export class Ambient implements Router {
       begin: async (isolation) => await this.begin(isolation),
       refuseUnjoined: () => this.refuseUnjoined(resource),
       deferHook: (hook) => this.hasOutcome && this.isOpen && attempt.hooks.push(hook) > 0,
-      race: (promise) => attempt.state.race(promise),
       runSeparately: (work, isolation) => attempt.settings.runSeparately(resource, work, isolation),
     };
   }

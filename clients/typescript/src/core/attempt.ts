@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
 
 import {
-  AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError, retryable, sqlstate,
+  AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError,
+  recordRollbackCause, retryable, sqlstate,
 } from "../base/errors.js";
 import { repairPatches } from "../base/patch.js";
 import { formatDuration } from "../base/time.js";
@@ -287,6 +288,8 @@ export class Attempt {
     if (this.#joined.size > 1 && this.settings.isolation === "serializable" && this.settings.globalIsolation === "none") warnOfLocalLevel();
     const answer = this.#enlisted.get(resource);
     if (answer) branch.assign(answer);
+    // The test mode has no snapshots that could make the branch read-only.
+    if (this.state.isTest && this.settings.readOnly) branch.assign({ branch: 0, resource, preparedName: "gavel_test", readOnly: true });
     return branch;
   }
 
@@ -450,6 +453,9 @@ export class Attempt {
     const isStrayCommit = [thrown, failure].every((error) => sqlstate(error) === state.driver.sqlstates.strayCommit);
     const isRemoteConflict = state.isCallFailure && retryable(failure);
     const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
+    if (!(state.failure instanceof HeuristicError)) {
+      recordRollbackCause(outcome, state.databaseErrors.findCause(outcome)?.sqlstate ?? sqlstate(failure));
+    }
     const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
     // Only this process could ask for the commit, so the outcome does not depend on the answer.
     const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#collectRollbackVotes()) : undefined;

@@ -44,8 +44,6 @@ export interface Route {
   refuseUnjoined(): Error;
   /** Runs a hook at the outcome, and reports whether it will. A test's fixture and an ended transaction take no hooks. */
   deferHook(hook: (outcome: Outcome) => unknown): boolean;
-  /** Waits for a promise, and throws as soon as the transaction fails. */
-  race<T>(promise: Promise<T>): Promise<T>;
   /** Runs a function in a separate transaction of the same client. */
   runSeparately<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T>;
 }

@@ -5,7 +5,7 @@ import { shareState } from "../base/shared.js";
 import type { Admit, Lease, PgClient } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
-import { deferExecutionPromise } from "./knex-hooks.js";
+import { watchExecutionPromise } from "./knex-hooks.js";
 import type { InnerTransaction } from "./knex-hooks.js";
 import { borrowClient } from "./pg.js";
 import { findRoute, markLocal, watchClient } from "./route.js";
@@ -90,7 +90,7 @@ function patchClientClass(prototype: Knex["client"]): void {
     // A transaction on a given connection, such as a branch's own transaction, is no inner transaction.
     const route = config?.connection ? undefined : keys.map(findRoute).find(Boolean);
     return transaction(markLocal(keys, (trx: InnerTransaction) => {
-      if (route) deferExecutionPromise(trx, route);
+      if (route) watchExecutionPromise(trx, route);
       return run(trx);
     }));
   });
