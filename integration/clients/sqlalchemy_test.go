@@ -21,7 +21,8 @@ func runSessionTests(t *testing.T, seeds string) {
 			CREATE TABLE IF NOT EXISTS session_invoice (LIKE session_order INCLUDING ALL);
 			CREATE OR REPLACE FUNCTION add_order(id int) RETURNS int LANGUAGE sql AS
 				'INSERT INTO session_order VALUES (id) RETURNING id';
-			GRANT ALL ON session_order, session_invoice TO app`)
+			CREATE OR REPLACE VIEW session_added AS SELECT add_order(9) AS id;
+			GRANT ALL ON session_order, session_invoice, session_added TO app`)
 	}
 	if err := c.failure(); err != nil {
 		t.Fatal(err)

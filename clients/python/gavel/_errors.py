@@ -10,6 +10,8 @@ log = logging.getLogger("gavel")
 
 #: The lock has a newer holder, or a holder from another log, as after an adoption.
 LOCK_LOST_STATES = ("LOCKL", "LOCKO")
+#: The attribute of an application's exception that stands for a conflict. Exceptions allow no weak references.
+CONFLICT_MARK = "_gavel_is_conflict"
 # Why a coordinator rolls back although the work may succeed a moment later.
 _RETRYABLE_REASONS = ("VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED")
 
@@ -144,11 +146,12 @@ def is_from_close(error: BaseException) -> bool:
 def retryable(error: BaseException) -> bool:
     """Reports whether work that ended with this error may succeed if it is done again.
 
-    It takes the errors of this package and those of the database, such as a deadlock.
+    It takes the errors of this package and those of the database, such as a deadlock. The application's own exception
+    is retryable if it has left a block that has rolled back after a serialization failure or deadlock.
     """
     if isinstance(error, Error):
         return error.retryable
-    return is_retryable("", sqlstate(error))
+    return CONFLICT_MARK in getattr(error, "__dict__", ()) or is_retryable("", sqlstate(error))
 
 
 def is_retryable(reason: str, code: str) -> bool:

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import copy
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -91,6 +92,8 @@ class Scope:
         #: The error code of the last statement that has failed.
         self.last_sqlstate = ""
         self.database_errors = DatabaseErrors()
+        #: The exception that was being handled when the block began. Python chains it to the block's exceptions.
+        self.earlier_error = sys.exc_info()[1]
         #: Set if some of the work may have committed alone.
         self.hazard: Heuristic | None = None
         #: All claims by the id of their targets, also the released ones.

@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import TypeVar
 
-from .._errors import retryable
+from .._errors import CONFLICT_MARK, Committed, Heuristic, InDoubt, retryable, sqlstate
+from .._scope import Scope
 
 T = TypeVar("T")
 
@@ -22,6 +23,27 @@ _has_attempts_left: ContextVar[bool] = ContextVar("gavel_has_attempts_left", def
 def will_retry(error: BaseException | None) -> bool:
     """Reports whether the caller's work runs again if it ends with this error."""
     return error is not None and _has_attempts_left.get() and retryable(error)
+
+
+def mark_conflict(error: BaseException, scope: Scope) -> None:
+    """Makes a block's exception retryable if a conflict has caused it, and nothing can have committed."""
+    vars(error).pop(CONFLICT_MARK, None)  # The mark may come from another transaction.
+    if scope.may_have_committed or scope.hazard or retryable(error) or not isinstance(error, Exception):
+        return
+    chain: list[BaseException] = [error]
+    for link in chain:
+        for cause in link.__cause__, link.__context__:
+            if cause is not None and all(cause is not known for known in (scope.earlier_error, *chain)):
+                chain.append(cause)
+    if any(isinstance(link, (Committed, Heuristic, InDoubt)) for link in chain):
+        return
+    codes = set(map(sqlstate, chain))
+    if scope.has_failed():
+        codes.add(sqlstate(scope.error()))
+    if failure := scope.database_errors.find_cause(None):
+        codes.add(failure.sqlstate)
+    if codes & {"40001", "40P01"}:
+        vars(error)[CONFLICT_MARK] = True
 
 
 def retry(attempt: Callable[[], T], retries: int) -> T:

@@ -20,6 +20,7 @@ from .._transport.service import TransactionService
 from .commit import Committer
 from .nesting import InnerBlock, find_outer, refuse_discarded_context
 from .options import Options
+from .retries import mark_conflict
 from .snapshots import SnapshotCommitter
 
 C = TypeVar("C")
@@ -84,6 +85,8 @@ class Transaction:
             return
         try:
             committer = self._require_blocking()
+            if error is not None:
+                mark_conflict(error, committer.scope)
             if not committer.active:
                 committer.scope.leave()  # Another thread may have ended the transaction.
                 self._awaits_exit = False
@@ -357,6 +360,8 @@ class AsyncTransaction:
 
     async def _exit_block(self, error: BaseException | None) -> None:
         committer = self._committer
+        if error is not None and not self._inner:
+            mark_conflict(error, committer.scope)
         if self._inner and error is not None:
             self._inner.end(error)
         elif not (committer.active or self._inner):

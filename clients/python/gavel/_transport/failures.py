@@ -51,6 +51,10 @@ class DatabaseErrors:
     def record_success(self, resource: str) -> None:
         self._unrecovered.pop(resource, None)
 
+    def is_unrecovered(self, resource: str) -> bool:
+        """Reports whether the resource's last statement has failed."""
+        return resource in self._unrecovered
+
     @contextlib.contextmanager
     def watch_connect(self, resource: str) -> Iterator[None]:
         """Records the error of a block that takes a connection, unless it is a refusal of this package."""

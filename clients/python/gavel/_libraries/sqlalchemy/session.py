@@ -79,13 +79,12 @@ class Session(orm.Session):
         outer = self._gavel_watch
         watch = self._gavel_watch = StatementWatch(statement)
         try:
-            result = super()._execute_internal(statement, *args, **kwargs)
-            watch.poll()
+            with watch.enclose():
+                result = super()._execute_internal(statement, *args, **kwargs)
+            watch.follow_stream(result)
             return result
         finally:
             self._gavel_watch = outer
-            if (block := _get_block(self)) and watch.has_written:
-                block.record_write()
 
 
 class _SharedTransaction:
@@ -165,7 +164,7 @@ class _Transaction(orm.SessionTransaction):
             connection = self._connect(bind, execution_options)
             self.shared.check()
         if self.shared.block and (watch := cast(Session, self.session)._gavel_watch):
-            watch.add_connection(connection, self.shared.block.scope)
+            watch.add_connection(connection, self.shared.block)
         return connection
 
     def _connect(self, bind: Any, given: Any) -> Connection:

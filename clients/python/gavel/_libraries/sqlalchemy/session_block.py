@@ -49,11 +49,21 @@ class BlockSession(Adapter):
         return adapter
 
     def record_write(self) -> None:
-        self.has_written = True
-        self._writes += 1
+        if not self.scope.owner.options.read_only:
+            self.has_written = True
+            self._writes += 1
 
     def count_other_writes(self) -> int:
-        return sum(a._writes for a in self.scope.owner.adapters if isinstance(a, BlockSession) and a is not self)
+        return sum(other._writes for other in self._list_others())
+
+    def needs_write_check(self) -> bool:
+        """Reports whether a query could write, and that write could change the result of close() or of a savepoint."""
+        if not self.scope.open or self.scope.owner.options.read_only:
+            return False
+        return not self.has_written or any(other.session.in_nested_transaction() for other in self._list_others())
+
+    def _list_others(self) -> list[BlockSession]:
+        return [a for a in self.scope.owner.adapters if isinstance(a, BlockSession) and a is not self]
 
     def record_commit(self, inserted: Iterable[Any], updated: Iterable[Any], deleted: Iterable[Any]) -> None:
         self.has_written, self.awaits_outcome = False, True

@@ -1,20 +1,25 @@
-"""Finds out whether a session's statement has written. The database is asked only if the statement does not tell."""
+"""Finds out whether a session's statement has written. Any query may call a function, so the database is asked."""
 
 from __future__ import annotations
 
+import contextlib
 import re
+from collections.abc import Iterator
 from typing import Any
 
-from sqlalchemy.engine import Connection
+from sqlalchemy.engine import Connection, CursorResult, Result
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import functions, visitors
 from sqlalchemy.sql.expression import TextClause
 
+from ..._errors import sqlstate
 from ..._postgres.writes import WriteDetector
-from ..._scope import Scope
+from . import private_names
 from .adapters import find_branch
 from .pools import run_from_library
+from .session_block import BlockSession
 
-_QUERY = re.compile(r"(?:[\s(]|--.*\n|/\*[^*]*\*/)*(?:SELECT|WITH|SHOW|SET)\b[^;]*(?:;\s*)?", re.I)
+_QUERY = re.compile(r"(?:[\s(]|--.*\n|/\*[^*]*\*/)*(?:SELECT|WITH|(?P<setting>SHOW|SET))\b[^;]*(?:;\s*)?", re.I)
 
 
 class StatementWatch:
@@ -23,37 +28,72 @@ class StatementWatch:
     def __init__(self, statement: Any) -> None:
         while getattr(statement, "element", None) is not None:  # from_statement() and columns() wrap a statement.
             statement = statement.element
-        elements = list(visitors.iterate(statement)) if _is_query(statement) else []
-        calls = " ".join(map(_get_unknown_sql, elements)).lower()
-        # A notification changes no row.
-        self.has_written = not elements or "pg_notify" in calls or any(getattr(e, "is_dml", False) for e in elements)
-        self._needs_poll = not self.has_written and ("(" in calls or "into" in calls)
-        self._detectors: dict[Connection, tuple[WriteDetector, bool]] = {}
+        text = _QUERY.fullmatch(statement.text) if isinstance(statement, TextClause) else None
+        is_query = text or getattr(statement, "is_select", False) or isinstance(statement, functions.Function)
+        self._is_write = not is_query or any(map(_is_known_write, visitors.iterate(statement)))
+        # A check would take the snapshot before SET TRANSACTION.
+        self._is_setting = bool(text and text["setting"])
+        self._blocks: dict[Connection, BlockSession] = {}
+        self._detectors: dict[Connection, WriteDetector] = {}
 
-    def add_connection(self, connection: Connection, scope: Scope) -> None:
+    def add_connection(self, connection: Connection, block: BlockSession) -> None:
         """Must come before the statement uses the connection."""
-        if self._needs_poll and connection not in self._detectors and (branch := find_branch(connection)):
-            detector = WriteDetector(branch)
-            self._detectors[connection] = detector, scope.asynchronous
-            run_from_library(detector.poll(), scope.asynchronous)
+        self._blocks[connection] = block
+        if self._is_write:
+            block.record_write()
+        elif self._is_setting or connection in self._detectors or not block.needs_write_check():
+            return
+        elif (branch := find_branch(connection)) and block.scope.database_errors.is_unrecovered(branch.resource):
+            block.record_write()  # The check would fail, and a rollback to a savepoint resets this record.
+        elif branch:
+            self._detectors[connection] = WriteDetector(branch)
+            run_from_library(self._detectors[connection].poll(), block.scope.asynchronous)
 
-    def poll(self) -> None:
-        """Updates `has_written` after the statement has run."""
-        for detector, asynchronous in self._detectors.values():
-            self.has_written |= run_from_library(detector.poll(), asynchronous)
+    @contextlib.contextmanager
+    def enclose(self) -> Iterator[None]:
+        """Records the writes of the statement, or of one fetch from its stream."""
+        for connection, block in self._blocks.items():
+            self.add_connection(connection, block)
+        try:
+            yield
+        except Exception as error:
+            if not (isinstance(error, DBAPIError) or sqlstate(error)):  # The server undoes a failed statement.
+                self._record_writes()
+            raise
+        self._record_writes()
+
+    def follow_stream(self, result: object) -> None:
+        """The server runs a streamed query while the program fetches its rows."""
+        raw = getattr(result, "raw", result) if isinstance(result, Result) else None
+        if isinstance(raw, CursorResult) and raw.cursor is not None:
+            private_names.EXECUTION_CONTEXT.require(raw.context)
+            if raw.context._is_server_side:
+                cursor: Any = _WatchedCursor(raw.cursor, self)
+                raw.cursor = cursor
+
+    def _record_writes(self) -> None:
+        while self._detectors:
+            connection, detector = self._detectors.popitem()
+            block = self._blocks[connection]
+            if run_from_library(detector.poll(), block.scope.asynchronous):
+                block.record_write()
 
 
-def _is_query(statement: Any) -> bool:
-    if isinstance(statement, TextClause):
-        return _QUERY.fullmatch(statement.text) is not None
-    return bool(getattr(statement, "is_select", False)) or isinstance(statement, functions.Function)
+class _WatchedCursor:
+    """SQLAlchemy has no event for a fetch."""
+
+    def __init__(self, cursor: object, watch: StatementWatch) -> None:
+        self._cursor, self._watch = cursor, watch
+
+    def __getattr__(self, name: str) -> Any:
+        member = getattr(self._cursor, name)
+        return self._watch.enclose()(member) if name.startswith("fetch") else member
 
 
-def _get_unknown_sql(element: Any) -> str:
-    """Returns literal SQL, or the start of a call. The library's own functions, such as count, only read."""
-    if isinstance(element, functions.FunctionElement):
-        is_known = isinstance(element, functions.GenericFunction) and type(element).__module__ == functions.__name__
-        return "" if is_known else f"{getattr(element, 'name', '')}("
+def _is_known_write(element: Any) -> bool:
+    """A notification changes no row, so the database cannot report it."""
     if isinstance(element, TextClause):
-        return element.text
-    return str(element.name) if getattr(element, "is_literal", False) else ""
+        return "pg_notify" in element.text.lower()
+    if isinstance(element, functions.Function) or getattr(element, "is_literal", False):
+        return "pg_notify" in str(element.name).lower()
+    return bool(getattr(element, "is_dml", False))
