@@ -407,7 +407,7 @@ final class SpringChecks extends Checks {
   @Test
   void wrongSettingsStopTheStart() {
     Map<String, Map<String, Object>> all = Map.of(
-        "at least one database", Map.of(),
+        "at least one database", Map.of("gavel.jta", "false"),
         "either url or data-source", Map.of("gavel.resources.a.username", "app"),
         "No bean named", Map.of("gavel.resources.a.data-source", "missing"),
         "only with spring-test", Map.of("gavel.resources.a.url", A, "gavel.test-mode", "true"),
