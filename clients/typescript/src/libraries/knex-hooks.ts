@@ -5,6 +5,7 @@ import type { Route } from "../core/context.js";
 
 export interface InnerTransaction {
   readonly executionPromise: Promise<unknown>;
+  isCompleted(): boolean;
 }
 
 /** Warns if the program has used the promise, and that promise has resolved for work that does not commit. */
@@ -17,6 +18,8 @@ export function watchExecutionPromise(trx: InnerTransaction, route: Route): void
   );
   const get = () => {
     set(ended);
+    // After commit(), the caller only waits for that statement, as MikroORM does.
+    if (trx.isCompleted()) return ended;
     route.deferHook(({ kind }) => {
       // Knex reports a rejection to the program.
       if (kind !== "committed") void ended.then(warn, () => undefined);
