@@ -19,8 +19,9 @@ import (
 //	bank_b  [ work   ][ prepare   ]───────[ commit, 19 tries …
 //	log                           [ decision ]
 //
-// A thin line is a branch that is prepared, whose rows stay locked. Between two moments the drawing
-// is as wide as the logarithm of the time: milliseconds can be seen beside minutes.
+// A thin line is a branch that is prepared, whose rows stay locked. A timeline of up to
+// maxLinearTime is drawn to scale. In a longer timeline, each interval has a logarithmic width, so
+// milliseconds stay visible next to minutes.
 
 // The sizes of the drawing, in its own units.
 const (
@@ -36,6 +37,8 @@ const (
 	charWidth = 6.9
 	// timeResolution is the time that is about as wide as nothing.
 	timeResolution = 2 * time.Microsecond
+	// maxLinearTime is the longest timeline that is drawn to scale.
+	maxLinearTime = time.Second
 	// maxNameLen bounds the names of tracks.
 	maxNameLen = 16
 )
@@ -155,7 +158,7 @@ func layoutTimeline(d txn.Details) timeline {
 	}
 	tracks := diagnosis.Tracks(d)
 	moments := stepBoundaries(d, tracks)
-	xOf := newLogScale(moments)
+	xOf := newScale(moments)
 	for _, one := range tracks {
 		l := layoutTrack(one, xOf)
 		if one.Branch.Branch != 0 {
@@ -187,12 +190,15 @@ func stepBoundaries(d txn.Details, tracks []diagnosis.Track) []time.Duration {
 	return slices.Compact(all)
 }
 
-// newLogScale returns a function that says where a moment is in the drawing.
-func newLogScale(moments []time.Duration) func(time.Duration) float64 {
+// newScale returns a function that says where a moment is in the drawing.
+func newScale(moments []time.Duration) func(time.Duration) float64 {
 	sums := make([]float64, len(moments))
 	for i := 1; i < len(moments); i++ {
 		gap := float64(moments[i]-moments[i-1]) / float64(timeResolution)
-		sums[i] = sums[i-1] + math.Log2(1+gap)
+		if moments[len(moments)-1] > maxLinearTime {
+			gap = math.Log2(1 + gap)
+		}
+		sums[i] = sums[i-1] + gap
 	}
 	all := max(sums[len(sums)-1], 1)
 	return func(t time.Duration) float64 {

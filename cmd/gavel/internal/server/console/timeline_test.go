@@ -48,6 +48,14 @@ func TestTimelineKeepsTheOrder(t *testing.T) {
 	}
 }
 
+func TestShortTimelineIsDrawnToScale(t *testing.T) {
+	const ms = time.Millisecond
+	xOf := newScale([]time.Duration{0, ms, 2 * ms, 20 * ms, 40 * ms})
+	if first, second := xOf(20*ms)-xOf(0), xOf(40*ms)-xOf(20*ms); first != second {
+		t.Errorf("two intervals of 20 ms have the widths %v and %v", first, second)
+	}
+}
+
 // TestTimelineOfManySteps: the times above the lines have room, and no steps make no drawing.
 func TestTimelineOfManySteps(t *testing.T) {
 	d := stuck(1)
