@@ -282,7 +282,8 @@ func (c heldCoordinator) OpenSnapshots(
 	ctx context.Context, r txn.SnapshotRequest,
 ) (txn.SnapshotLease, error) {
 	if h := c.stage.hold.Load(); h.isHolding() {
-		defer time.AfterFunc(probeTimeout, h.release).Stop()
+		// The first call must also connect, which takes longer than probeTimeout.
+		defer time.AfterFunc(10*probeTimeout, h.release).Stop()
 	}
 	return c.Coordinator.OpenSnapshots(ctx, r)
 }
