@@ -22,6 +22,9 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-addresses", check: atEachMySQL(mysqlAddresses), only: "jdbc"},
 		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: "jdbc"},
 		{name: "mysql-session", check: atEachMySQL(mysqlSession), only: "bare-jdbc"},
+		{name: "mysql-metadata-locks", check: atEachMySQL(mysqlMetadataLocks), only: "bare-jdbc"},
+		{name: "mysql-reuse-in-doubt", check: atEachMySQL(mysqlReuseInDoubt), only: "bare-jdbc"},
+		{name: "mysql-killed-after-decision", check: mysqlKilledAfterDecision, only: "jdbc"},
 		// It changes the server's settings, so only one library can run it.
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
 		{name: "mysql-reader", check: mysqlReader},
@@ -194,18 +197,19 @@ func mysqlLostPrepare(c *trial, bank string) {
 // mysqlSession: a connection that stays open has its earlier settings, and no lock of the branch.
 func mysqlSession(c *trial, bank string) {
 	isClean := local(bank, sql(bank, "SELECT 1 / CAST(@@autocommit AND RELEASE_ALL_LOCKS() = 0 "+
-		"AND @@wait_timeout = @@global.wait_timeout AS int)"))
+		"AND NOT @@pseudo_slave_mode AND @@wait_timeout = @@global.wait_timeout AS int)"))
 	isKept := local(bank, sql(bank, "SELECT 1 / CAST(@mark = '"+c.account+"' AS int)"))
 	mark := sql(bank, "SET @mark = '"+c.account+"'")
 	o := c.attemptOnly(ignore(c.transferThen(mark, fail)), isClean, isKept)
 	c.expect(o, "the session after a rollback", ok)
 	c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
-	if c.mysql[bank].product == "mysql" {
-		c.expect(c.attemptOnly(isKept), "the session after a commit", ok)
-		c.openAccount()
-		attach := local(bank, sql(bank, "SET xa_detach_on_prepare = OFF"))
-		c.expectCommit(c.attemptOnly(attach, c.transferThen()))
+	c.expect(c.attemptOnly(isKept), "the session after a commit", ok)
+	c.openAccount()
+	attach := "SET xa_detach_on_prepare = OFF"
+	if c.mysql[bank].product == "mariadb" {
+		attach = "CREATE TEMPORARY TABLE scratch SELECT 1"
 	}
+	c.expectCommit(c.attemptOnly(local(bank, sql(bank, attach)), c.transferThen()))
 	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
 	c.expect(c.attemptOnly(isNew), "the session after an attached branch", ok)
 

@@ -42,7 +42,8 @@ func TestSampledMySQL(t *testing.T) {
 	sample := strings.Fields(`commits error-ignored prepare-fails stray-commit ended-by-hand
 		deadlock mysql-refusals mysql-alone killed-after-prepare`)
 	isChosen := func(l *library, b behaviour) bool {
-		return l.name == "jdbc" && slices.Contains(sample, b.name)
+		return l.name == "jdbc" && slices.Contains(sample, b.name) ||
+			l.name == "bare-jdbc" && b.name == "mysql-session"
 	}
 	newMixedWorld(t, "mariadb-mysql").runRows(t, mysqlContract(), isChosen)
 }
@@ -62,6 +63,9 @@ func mysqlMutants() []mutant {
 		javaPooled("retries", "MysqlErrors", "1020, ", "", "led to 1 attempts"),
 		javaClient("mysql-session", branch, "setWaitTimeout(server.waitTimeout());", "",
 			"the session after a rollback"),
+		javaClient("mysql-reuse-in-doubt", branch, "mode = 1", "mode = 0", "the next work"),
+		javaClient("mysql-metadata-locks", branch, "attached.\n    query(COMMIT);", "", "1205"),
+		javaClient("mysql-session", branch, `.contains("0")`, " != null", "an attached branch"),
 		javaPooled("mysql-settings", branch, "checkCanPrepare(current);", "", "a crash could lose"),
 		javaPooled("deadlock", branch, "server == null ?", "true ?", "deadline exceeded"),
 	}

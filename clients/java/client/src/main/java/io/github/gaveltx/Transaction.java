@@ -125,7 +125,7 @@ public final class Transaction implements AutoCloseable {
   /**
    * Makes a connection a part of the transaction. At PostgreSQL, that includes its uncommitted
    * work. A connection to MySQL or MariaDB must have no open transaction, and may be closed at the
-   * end. At MariaDB, every prepared branch closes its connection.
+   * end, as after an error.
    *
    * <p>Use the returned connection for the work. Its {@code close} does nothing, its {@code commit}
    * and {@code rollback} fail the transaction, and it refuses statements after the end. The given

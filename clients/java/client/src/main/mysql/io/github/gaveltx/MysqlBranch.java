@@ -27,6 +27,7 @@ final class MysqlBranch extends Branch {
   /** These names admit a connection whose wrappers cannot unwrap. */
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
   private static final int XID_FORMAT = 0x47564C31;
+  private static final String COMMIT = "COMMIT AND NO CHAIN NO RELEASE";
   /** The groups are the gtrid and the bqual. Neither needs escaping. */
   private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
   private static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
@@ -48,6 +49,8 @@ final class MysqlBranch extends Branch {
   private volatile SQLException firstError;
   /** The session has no branch, user lock or setting of this class. */
   private volatile boolean isClean;
+  /** The session has pseudo_slave_mode on. */
+  private boolean isInReplayMode;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
 
@@ -125,7 +128,7 @@ final class MysqlBranch extends Branch {
       position = row.get(row.size() - 1);
       checkCanPrepare(server);
     }
-    query("COMMIT AND NO CHAIN NO RELEASE");
+    query(COMMIT);
   }
 
   private List<String> readIdentity() throws SQLException {
@@ -245,6 +248,7 @@ final class MysqlBranch extends Branch {
     }
     checkCanPrepare(current);
     String number = insertRow();
+    boolean detaches = current.isMariaDb() ? enterReplayMode() : current.detaches();
     query("XA END " + xid);
     state = State.ENDED;
     try {
@@ -253,13 +257,40 @@ final class MysqlBranch extends Branch {
       disconnect(); // The branch may be prepared. Without a vote, the coordinator rolls it back.
       throw e;
     }
-    if (current.detaches()) {
+    if (detaches) {
       resetSession();
     } else {
       disconnect(); // No other session can finish the branch while this session exists.
     }
     return Map.of("xid", number, "identity", current.identity(system),
         "position", Map.of("timeline", 1, "lsn", position));
+  }
+
+  /**
+   * Makes MariaDB's XA PREPARE detach the branch, as during the replay of a binary log. Returns
+   * false if the session must be closed instead.
+   *
+   * <p>The session cannot keep the branch until the decision. The coordinator kills a session that
+   * it has seen with a decided branch, and the pool may have lent that session again by then.
+   */
+  private boolean enterReplayMode() {
+    try {
+      // A temporary table would belong both to the branch and to the session's next transaction.
+      if (query("SHOW SESSION STATUS LIKE 'Com_create_temporary_table'").contains("0")) {
+        query("SET SESSION pseudo_slave_mode = 1");
+        isInReplayMode = true;
+      }
+    } catch (SQLException e) {
+      warn("cannot detach its branch, and will be closed", e);
+    }
+    return isInReplayMode;
+  }
+
+  private void leaveReplayMode() throws SQLException {
+    // COMMIT frees the session's metadata locks. It fails if the branch is still attached.
+    query(COMMIT);
+    query("SET SESSION pseudo_slave_mode = 0");
+    isInReplayMode = false;
   }
 
   private MysqlServer checkCanCommit() throws SQLException {
@@ -327,6 +358,9 @@ final class MysqlBranch extends Branch {
   /** The branch has ended, so an error here costs only the connection. */
   private void resetSession() {
     try {
+      if (isInReplayMode) {
+        leaveReplayMode();
+      }
       server.checkUnchanged(MysqlServer.parse(
           query("SELECT " + MysqlServer.COLUMNS + ", RELEASE_LOCK(" + name + ")")));
       setWaitTimeout(server.waitTimeout());

@@ -35,6 +35,10 @@ record MysqlServer(String version, long serverId, String database, String sessio
         row.get(6).equals("1"), row.get(7).equals("1"), Long.parseLong(row.get(8)));
   }
 
+  boolean isMariaDb() {
+    return version.contains("MariaDB");
+  }
+
   /** Combines the number in gavel.identity with the server_id, as the coordinator does. */
   Map<String, String> identity(long system) {
     return Map.of("system", Long.toUnsignedString(system ^ serverId * 0x9E37_79B9_7F4A_7C15L),
