@@ -122,6 +122,8 @@ func connectionBehaviours() []behaviour {
 
 		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},
+		{name: "changed-identity", check: changedIdentity, only: oneOfEach,
+			needsCurrentCoordinator: true},
 		{name: "unknown-database", check: unknownDatabase, feature: true,
 			needsCurrentCoordinator: true},
 		{name: "moved-database", check: movedDatabase, only: transports,

@@ -277,6 +277,8 @@ func javaConnectionMutants() []mutant {
 		javaPooled("round-trips", "Guard", "branch.hasWritten = true;", "", "round trips"),
 		javaPooled("session-reset", "Sql", "slot.finisher()", `""`, orphan),
 		javaPooled("session-reset", "PlanCache", `"26000"`, `""`, "after DISCARD ALL"),
+		javaPooled("changed-identity", "PlanCache", "slot.identity().equals(verifiedIdentity)",
+			"true", "another identity was accepted"),
 		javaPooled("unknown-database", "Sql", registered, `marker, ""`, orphan),
 		javaPooled("moved-database", "Sql", registered, `marker, ""`, orphan),
 	}

@@ -16,7 +16,7 @@ var postgresOnly = map[string]string{
 	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
 		plain-in-doubt has-work database-outage`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
-		session-reset failure-reports`,
+		session-reset changed-identity failure-reports`,
 	"a prepared branch has no owner":                   "no-finisher",
 	"the row is about PostgreSQL's errors":             "cannot-prepare",
 	"the row has its own route to PostgreSQL":          "silent-database",

@@ -132,6 +132,22 @@ func unknownDatabase(c *trial) {
 	c.expectNoOrphan(unregistered)
 }
 
+// changedIdentity: a connection has passed the check for one identity, and then gets another.
+func changedIdentity(c *trial) {
+	c.warmUp()
+	c.changeBranch(func(branch object) {
+		branch["at"].(object)["identity"].(object)["database"] = 1
+	})
+	// A failed check must not count as a passed check.
+	for range 2 {
+		if o := c.attemptOnly(transaction(c.debit, c.credit)); o.SQLState != "3D000" {
+			c.errorf("another identity was accepted: %+v", o)
+		}
+	}
+	c.awaitFree(banks[:]...)
+	c.expectChanges(0, 0)
+}
+
 // movedDatabase: behind pgbouncer, one connection gets a new session, and then another database.
 func movedDatabase(c *trial) {
 	alias := newName()

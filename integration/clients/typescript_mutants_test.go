@@ -12,7 +12,7 @@ func typeScriptMutants() []mutant {
 	const service, coordinators = "dist/transport/service.js", "dist/transport/coordinators.js"
 	const gavel, credentials = "dist/gavel.js", "dist/transport/credentials.js"
 	const advance = "this.#current = (index + 1)"
-	const registered, finisher = "registeredIdentity(branch), ", `branch.owner?.finisher ?? "");`
+	const registered, finisher = "registeredIdentity(branch), ", `branch.owner?.finisher ?? "",`
 	return []mutant{
 		{behaviour: "commits", library: "pg", file: attempt,
 			old: "await this.#prepareBranches();", new: "",
@@ -37,7 +37,7 @@ func typeScriptMutants() []mutant {
 			old: "throw sql.explainPrepareError(", new: "return void (",
 			says: "does not name the registered database"},
 		{behaviour: "no-finisher", library: "pg", file: statements,
-			old: finisher, new: `"");`,
+			old: finisher, new: `"",`,
 			says: "changed by -30 and +30, want +0 and +0"},
 		{behaviour: "read-only-resource", library: "pg", file: statements,
 			old: `statements.push("SET TRANSACTION READ ONLY")`, new: "",
@@ -203,7 +203,7 @@ func typeScriptMutants() []mutant {
 			old: "mustPrepare = this.#hasWritten || ", new: "mustPrepare = ",
 			says: "round trips"},
 		{behaviour: "session-reset", library: "pg-client", file: statements,
-			old: finisher, new: `"");`,
+			old: finisher, new: `"",`,
 			says: "stays prepared"},
 		{behaviour: "session-reset", library: "pg-client", file: "dist/postgres/plans.js",
 			old: `tag === "DISCARD ALL"`, new: "false",
@@ -211,6 +211,9 @@ func typeScriptMutants() []mutant {
 		{behaviour: "moved-database", library: "pg-client", file: branch,
 			old: "await this.#isDirect()", new: "true",
 			says: "SQLState:26000"},
+		{behaviour: "changed-identity", library: "pg-client", file: "dist/postgres/plans.js",
+			old: " && this.#verifiedIdentity === registered", new: "",
+			says: "another identity was accepted"},
 		{behaviour: "unknown-database", library: "pg", file: statements,
 			old: registered, new: `"", `,
 			says: "stays prepared"},

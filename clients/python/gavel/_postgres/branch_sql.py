@@ -81,31 +81,36 @@ RUN_TRIGGERS = (
     "SET CONSTRAINTS ALL IMMEDIATE"
 )
 
-#: Takes the role that must own the prepared branch.
+#: Precedes CHECK_BLOCK. Takes the role that must own the branch.
 SET_OWNER = (
     "SELECT pg_catalog.set_config('role', $1, true)"
 )
 
-#: Takes marker, registered identity and finisher. Returns xid, identity and timeline.
+#: Takes marker, registered, finisher, owner, verified. Returns xid, identity, timeline.
 CHECK = (
-    "SELECT pg_catalog.pg_current_xact_id()::text, identity, CASE WHEN "
-    "pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' ELSE "
+    "SELECT pg_catalog.pg_current_xact_id()::text, COALESCE(NULLIF($2::text, ''), "
+    "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
+    "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
+    "-2))), CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' "
+    "ELSE "
     "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, "
     "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "
     "$1::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work "
-    "before', true, true, '') IS NULL WHEN $2::text <> '' AND $2::text <> identity THEN "
-    "pg_catalog.has_database_privilege(pg_catalog.concat('the connection leads to ', "
-    "identity, ', and ', $2::text, ' is registered'), 'connect') WHEN $3::text <> '' AND NOT "
-    "pg_catalog.pg_has_role($3::text::name, current_user, CASE WHEN "
-    "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
-    "'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the coordinator could "
-    "not finish the branch', 'usage') END, pg_catalog.set_config('client_min_messages', "
-    "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE "
+    "before', true, true, '') IS NULL WHEN CASE WHEN $2::text <> '' AND "
+    "pg_catalog.pg_backend_pid()::text <> $5::text THEN "
+    "pg_catalog.has_database_privilege('the connection leads to ' || "
+    "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
+    "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
+    "-2)), $2::text) || ', and ' || $2::text || ' is registered', 'connect') END THEN NULL "
+    "WHEN CASE WHEN $4::text <> '' THEN pg_catalog.set_config('role', $4::text, true) IS "
+    "NULL END THEN NULL WHEN $3::text <> '' AND NOT pg_catalog.pg_has_role($3::text::name, "
+    "current_user, CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 "
+    "THEN 'SET' ELSE 'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the "
+    "coordinator could not finish the branch', 'usage') END, "
+    "pg_catalog.set_config('client_min_messages', 'warning', true) || "
+    "pg_catalog.set_config('synchronous_commit', CASE "
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
-    "'remote_apply' ELSE 'on' END, true) FROM "
-    "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
-    "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)) "
-    "AS identity"
+    "'remote_apply' ELSE 'on' END, true)"
 )
 
 #: Allows PREPARE or COMMIT.
@@ -126,14 +131,14 @@ POSITION = (
 
 #: The body of a DO that is CHECK and CLOSE_GUARD for a list that the program runs.
 CHECK_BLOCK = (
-    "DECLARE identity text := "
-    "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
+    "DECLARE mismatch text := 'the connection leads to ' || "
+    "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
     "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
-    "-2)); BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "
-    "$1::text) THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', "
-    "ERRCODE = 'GV001'; END IF; IF ($2::text <> '' AND $2::text <> identity) THEN RAISE "
-    "USING MESSAGE = pg_catalog.concat('the connection leads to ', identity, ', and ', "
-    "$2::text, ' is registered'), ERRCODE = '3D000'; END IF; IF ($3::text <> '' AND NOT "
+    "-2)), $2::text) || ', and ' || $2::text || ' is registered'; BEGIN IF "
+    "(pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) THEN RAISE "
+    "USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = 'GV001'; "
+    "END IF; IF ($2::text <> '' AND mismatch IS NOT NULL) THEN RAISE USING MESSAGE = "
+    "mismatch, ERRCODE = '3D000'; END IF; IF ($3::text <> '' AND NOT "
     "pg_catalog.pg_has_role($3::text::name, current_user, CASE WHEN "
     "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
     "'MEMBER' END)) THEN RAISE USING MESSAGE = 'the role of the coordinator could not finish "
@@ -298,7 +303,7 @@ CHECK_SNAPSHOT = (
     "pg_catalog.pg_current_snapshot()::text <> $1"
 )
 
-#: Returns the mark for a serializable branch's vote. It precedes SET_OWNER.
+#: Returns the mark for a serializable branch's vote. It precedes CHECK.
 INSERT_MARK = (
     "SELECT gavel.insert_mark(false)"
 )

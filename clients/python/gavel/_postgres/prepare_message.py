@@ -29,7 +29,7 @@ READ_RESULT = (
 
 def save_check(request: PrepareRequest) -> str:
     """Returns the statement that replaces CHECK."""
-    return fill(_SAVE_CHECK if request.mark_index is None else _SAVE_CHECK_AND_MARK, *request.check_arguments)
+    return fill(_SAVE_CHECK if request.mark_index is None else _SAVE_CHECK_AND_MARK, *request.check_arguments, "")
 
 
 def parse_result(row: Row, warnings: list[str]) -> PrepareResult:

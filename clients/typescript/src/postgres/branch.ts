@@ -10,7 +10,7 @@ import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence } from "../transport/api.js";
 import { findAdvice, otherLevel, tooLate, warnOfLateLock } from "./advice.js";
 import * as text from "./branch-sql.js";
-import { Guard } from "./guard.js";
+import { bindConnection, Guard } from "./guard.js";
 import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, textOf } from "./pg.js";
@@ -117,13 +117,13 @@ export class Branch implements Owner {
 
   /** Returns the lease's connection, bound to this branch. */
   handle(): PgClient {
-    return this.#bindConnection(this.lease.connection);
+    return bindConnection(this.lease.connection, this);
   }
 
   /** Returns the client below all libraries, bound to this branch. */
   client(): PgClient {
     if (!this.guard) throw new TypeError(`the join at ${this.resource} has not ended; await tx.join first`);
-    return this.#bindConnection(this.guard.client as unknown as PgClient);
+    return bindConnection(this.guard.client as unknown as PgClient, this);
   }
 
   accept(query: Query): void {
@@ -177,8 +177,11 @@ export class Branch implements Owner {
       this.isReader = !mustPrepare && (needsMark ? !this.#isUsed : await this.#sealReader());
       if (this.isReader) return;
       this.working = formatDuration(performance.now() - this.#joinedAt);
-      const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker, needsMark));
+      const registered = sql.registeredIdentity(this.#branch);
+      const verified = this.#session.plans.isVerified(registered) ? String(this.guard?.client.processID) : "";
+      const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker, needsMark, verified));
       if (error) throw sql.explainPrepareError(this.#branch, error, tags.length, needsMark);
+      this.#session.plans.recordIdentity(registered);
       const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
       if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
       if (needsMark) this.mark = sql.parseMark(rows);
@@ -245,18 +248,6 @@ export class Branch implements Owner {
 
   get #keepsSnapshot(): boolean {
     return !this.#level.startsWith("read ");
-  }
-
-  #bindConnection(connection: PgClient): PgClient {
-    return new Proxy(connection, {
-      get: (target, key) => {
-        const value: unknown = Reflect.get(target, key);
-        if (typeof value !== "function" || key === "constructor") return value;
-        // The end of the transaction releases the client. Later, `release` would be that of its next user.
-        if (key === "release") return () => undefined;
-        return (...args: unknown[]) => runWith({ sender: this }, (): unknown => value.apply(target, args));
-      },
-    });
   }
 
   #enqueueStep<T>(step: () => Promise<T>): Promise<T> {

@@ -4,12 +4,26 @@ import { shareState } from "../base/shared.js";
 import { markHandled } from "../base/time.js";
 import { currentContext, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
+import type { PgClient } from "../core/lease.js";
 import { takeProbe } from "./locate.js";
 import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
 import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
 
 const guards = shareState("guards", new WeakMap<Client, Guard>());
+
+/** Returns a handle whose statements the guard gives to one branch. */
+export function bindConnection(connection: PgClient, sender: Owner): PgClient {
+  return new Proxy(connection, {
+    get: (target, key) => {
+      const value: unknown = Reflect.get(target, key);
+      if (typeof value !== "function" || key === "constructor") return value;
+      // The end of the transaction releases the client. Later, `release` would be that of its next user.
+      if (key === "release") return () => undefined;
+      return (...args: unknown[]) => runWith({ sender }, (): unknown => value.apply(target, args));
+    },
+  });
+}
 
 /**
  * Decides whose statement a client of pg gets. It stays with the client from its first join, because the statements of

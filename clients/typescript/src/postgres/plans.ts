@@ -10,8 +10,7 @@ import type { Statement } from "./statements.js";
 const minTransactions = 3;
 const unknownStatement = "26000";
 const cachedTexts = [
-  "BEGIN", text.DECLARE_GUARD, text.OPEN, text.OPEN_UNTAGGED, text.RUN_TRIGGERS, text.SET_OWNER, text.CHECK, text.CLOSE_GUARD,
-  text.POSITION,
+  "BEGIN", text.DECLARE_GUARD, text.OPEN, text.OPEN_UNTAGGED, text.RUN_TRIGGERS, text.CHECK, text.CLOSE_GUARD, text.POSITION,
 ];
 // A name depends on its text, because two versions of this package may use one session.
 const names = new Map(cachedTexts.map((sql) => [sql, `gavel_${createHash("sha256").update(sql).digest("hex").slice(0, 12)}`]));
@@ -20,6 +19,7 @@ const names = new Map(cachedTexts.map((sql) => [sql, `gavel_${createHash("sha256
 export class PlanCache {
   isEnabled = false;
   #transactions = 0;
+  #verifiedIdentity: string | undefined;
   readonly #prepared = new Set<string>();
 
   constructor(connection: Connection) {
@@ -37,6 +37,16 @@ export class PlanCache {
   /** Counts a transaction, and reports whether it is time to check that the connection is direct. */
   countTransaction(): boolean {
     return ++this.#transactions === minTransactions;
+  }
+
+  /** Records the registered identity that CHECK has accepted. */
+  recordIdentity(registered: string): void {
+    if (this.isEnabled) this.#verifiedIdentity = registered;
+  }
+
+  /** Reports whether the connection is direct, and CHECK has accepted this identity on it. */
+  isVerified(registered: string): boolean {
+    return this.isEnabled && this.#verifiedIdentity === registered;
   }
 
   /** Returns the messages that run statements, without a Sync. */

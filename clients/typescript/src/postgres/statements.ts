@@ -102,17 +102,21 @@ export function checkBranch({ preparedName }: Marker): string {
   return wrapBlock(fillText(text.CHECK_MARKER_BLOCK, preparedName));
 }
 
-/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows, and `parseMark` the first. */
-export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: boolean): Statement[] {
-  const check = bindCheck(text.CHECK, branch, marker);
-  return [...beforeCheck(branch, needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
+/**
+ * Returns the statements that prepare a branch. `parseEvidence` reads their last two rows, and `parseMark` the first.
+ * `verified` is the process id of a backend that is known to be in the registered database, or "".
+ */
+export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: boolean, verified: string): Statement[] {
+  const check = bindCheck(text.CHECK, branch, marker, branch.owner?.role ?? "", verified);
+  return [...beforeCheck(needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
 /** Returns the statements with which the program ends a branch on its own connection. */
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
   const check = wrapBlock(inlineValues(bindCheck(text.CHECK_BLOCK, branch, branch)));
-  return [...beforeCheck(branch).map(inlineValues), check, fillText(text.PREPARE, branch.preparedName)];
+  const setOwner = branch.owner?.role ? [fillText(text.SET_OWNER, branch.owner.role)] : [];
+  return [text.RUN_TRIGGERS, ...setOwner, check, fillText(text.PREPARE, branch.preparedName)];
 }
 
 const featureNotSupported = "0A000";
@@ -138,7 +142,7 @@ export function explainPrepareError(
   branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number, needsMark: boolean,
 ): Error {
   const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
-  const before = beforeCheck(branch, needsMark);
+  const before = beforeCheck(needsMark);
   const markCure = before[completed] === text.INSERT_MARK && markCures[cause.code ?? ""];
   if (markCure) return reword(cause.code ?? "", `${cause.message} (for globalIsolation "serializable", ${markCure})`);
   if (cause.code === featureNotSupported && completed > before.length) {
@@ -205,12 +209,12 @@ function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 
-function beforeCheck({ owner }: BranchAnswer, needsMark = false): Statement[] {
-  return [text.RUN_TRIGGERS, ...(needsMark ? [text.INSERT_MARK] : []), ...(owner?.role ? [bindValues(text.SET_OWNER, owner.role)] : [])];
+function beforeCheck(needsMark: boolean): string[] {
+  return needsMark ? [text.RUN_TRIGGERS, text.INSERT_MARK] : [text.RUN_TRIGGERS];
 }
 
-function bindCheck(template: string, branch: BranchAnswer, marker: Marker): Statement {
-  return bindValues(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
+function bindCheck(template: string, branch: BranchAnswer, marker: Marker, ...more: string[]): Statement {
+  return bindValues(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "", ...more);
 }
 
 function fillFence(template: string, { name, token }: Fence): string {

@@ -18,5 +18,5 @@ var isolating = []Constant{
 	{Name: "CHECK_SNAPSHOT", Text: CheckSnapshot,
 		Doc: "Takes the text of the imported snapshot, and fails if the snapshot differs."},
 	{Name: "INSERT_MARK", Text: `SELECT gavel.insert_mark(false)`,
-		Doc: "Returns the mark for a serializable branch's vote. It precedes SET_OWNER."},
+		Doc: "Returns the mark for a serializable branch's vote. It precedes CHECK."},
 }

@@ -73,9 +73,10 @@ const (
 	hasEnded     = marker + ` IS DISTINCT FROM $1::text`
 	endedMessage = `'a COMMIT or ROLLBACK has ended the work before'`
 
-	isWrongDatabase      = `$2::text <> '' AND $2::text <> identity`
-	wrongDatabaseMessage = `pg_catalog.concat('the connection leads to ', identity,
-		', and ', $2::text, ' is registered')`
+	hasRegistered = `$2::text <> ''`
+	// wrongDatabaseMessage is NULL in the registered database.
+	wrongDatabaseMessage = `'the connection leads to ' || NULLIF(` + Identity + `, $2::text)
+		|| ', and ' || $2::text || ' is registered'`
 
 	cannotFinish = `$3::text <> '' AND NOT pg_catalog.pg_has_role($3::text::name, current_user, ` +
 		SetRolePrivilege + `)`
@@ -86,16 +87,22 @@ const (
 // error, and a DO block is compiled each time. So each failed check looks up an object that does
 // not exist, and the kind of the object determines the SQLSTATE.
 //
-// The identity is read each time. That costs a few microseconds, and needs no cache that a pooler
-// could invalidate.
-var check = `SELECT pg_catalog.pg_current_xact_id()::text, identity, ` + Timeline + `, CASE
+// The arms of the CASE run in order, so the finisher is checked against the new owner.
+//
+// Reading the identity opens a file. A backend cannot change its database, so the backend with the
+// process id $5 skips that read. Roles, settings and the timeline are read each time.
+var check = `SELECT pg_catalog.pg_current_xact_id()::text,
+	COALESCE(NULLIF($2::text, ''), ` + Identity + `), ` + Timeline + `, CASE
 	WHEN ` + hasEnded + `
 		THEN pg_catalog.cursor_to_xmlschema(` + endedMessage + `, true, true, '') IS NULL
-	WHEN ` + isWrongDatabase + `
-		THEN pg_catalog.has_database_privilege(` + wrongDatabaseMessage + `, 'connect')
+	WHEN CASE WHEN ` + hasRegistered + ` AND pg_catalog.pg_backend_pid()::text <> $5::text
+		THEN pg_catalog.has_database_privilege(` + wrongDatabaseMessage + `, 'connect') END
+		THEN NULL
+	WHEN CASE WHEN $4::text <> '' THEN pg_catalog.set_config('role', $4::text, true) IS NULL END
+		THEN NULL
 	WHEN ` + cannotFinish + `
 		THEN pg_catalog.has_schema_privilege(` + cannotFinishMessage + `, 'usage')
-	END, ` + EnforceSettings(true) + ` FROM ` + Identity + ` AS identity`
+	END, ` + EnforceSettings(true)
 
 // raiseIf returns a PL/pgSQL statement.
 func raiseIf(condition, message, sqlState string) string {
@@ -113,18 +120,18 @@ var preparing = []Constant{
 			AND ` + isolation + ` <> 'serializable'`},
 	{Name: "RUN_TRIGGERS", Doc: "Runs deferred triggers, as the application's role.",
 		Text: RunTriggers},
-	{Name: "SET_OWNER", Bindable: true, Doc: "Takes the role that must own the prepared branch.",
+	{Name: "SET_OWNER", Doc: "Precedes CHECK_BLOCK. Takes the role that must own the branch.",
 		Text: `SELECT pg_catalog.set_config('role', $1, true)`},
 	{Name: "CHECK", Bindable: true, Text: check,
-		Doc: "Takes marker, registered identity and finisher. Returns xid, identity and timeline."},
+		Doc: "Takes marker, registered, finisher, owner, verified. Returns xid, identity, timeline."},
 	{Name: "CLOSE_GUARD", Doc: "Allows PREPARE or COMMIT.", Text: `CLOSE gavel_guard`},
 	{Name: "PREPARE", Doc: "Takes the prepared name.", Text: `PREPARE TRANSACTION $1`},
 	{Name: "POSITION", Doc: "Returns the WAL position.", Text: Position},
 	{Name: "CHECK_BLOCK",
 		Doc: "The body of a DO that is CHECK and CLOSE_GUARD for a list that the program runs.",
-		Text: `DECLARE identity text := ` + Identity + `; BEGIN` +
+		Text: `DECLARE mismatch text := ` + wrongDatabaseMessage + `; BEGIN` +
 			raiseIf(hasEnded, endedMessage, stateEndedInBlock) +
-			raiseIf(isWrongDatabase, wrongDatabaseMessage, stateWrongDatabase) +
+			raiseIf(hasRegistered+` AND mismatch IS NOT NULL`, `mismatch`, stateWrongDatabase) +
 			raiseIf(cannotFinish, cannotFinishMessage, "42501") +
 			`IF ` + hasGuard + ` THEN EXECUTE 'CLOSE gavel_guard'; END IF;
 			PERFORM ` + EnforceSettings(true) + `; END`},

@@ -36,7 +36,6 @@ from .plans import PlanCache
 # Indexing is much faster than calling the enum.
 _STATUSES = tuple(Status)
 _FATAL_ERROR = pq.ExecStatus.FATAL_ERROR
-_POSITION = fill(POSITION)
 _ACCESS_MODES = {None: [], True: ["READ ONLY"], False: ["READ WRITE"]}
 _DEFERRABLE_MODES = {None: [], True: ["DEFERRABLE"], False: ["NOT DEFERRABLE"]}
 
@@ -160,15 +159,17 @@ class PsycopgDriver(Driver):
             if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
                 warnings.append(notice.message_primary or "")
 
-        check = fill(CHECK, *request.check_arguments)
-        statements = [*request.setup, check, CLOSE_GUARD, request.statement, _POSITION]
-        if self._has_plans:
-            statements = list(map(self._plans.rewrite, statements))
+        plans, registered = self._plans, request.check_arguments[1]
+        is_verified = self._has_plans and plans.verified_identity == registered
+        build = plans.fill if self._has_plans else fill
+        check = build(CHECK, *request.check_arguments, str(self._connection.pgconn.backend_pid) if is_verified else "")
+        statements = [*request.setup, check, CLOSE_GUARD, request.statement, build(POSITION)]
         self._connection.add_notice_handler(collect)
         try:
             results = await self._send_query(statements, should_pause=should_pause)
         finally:
             self._connection.remove_notice_handler(collect)
+        plans.verified_identity = registered if self._has_plans else ""
         mark = "" if request.mark_index is None else _read_row(results[request.mark_index])[0]
         return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings, mark)
 

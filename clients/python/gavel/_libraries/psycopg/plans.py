@@ -8,16 +8,17 @@ SQL-level PREPARE, so only a direct connection uses it.
 from __future__ import annotations
 
 import itertools
+from collections.abc import Iterable
 from typing import Any
 
-from ..._postgres.branch_sql import CHECK, OPEN, OPEN_UNTAGGED, POSITION, SET_OWNER
-from ..._postgres.quoting import Filled
+from ..._postgres.branch_sql import CHECK, OPEN, OPEN_UNTAGGED, POSITION
+from ..._postgres.quoting import Filled, fill, literal
 from ..compatibility import PrivateNames
 
 # Without these names, as before psycopg 3.2, no plans are cached.
 _CACHE = PrivateNames("psycopg", optional=["_prepared", "_names", "_to_flush"])
 
-_KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, SET_OWNER, CHECK, POSITION)}
+_KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, CHECK, POSITION)}
 # A connection that lives for only a few transactions would not gain from preparing.
 _MIN_USES = 5
 
@@ -31,16 +32,25 @@ class PlanCache:
         self._cache: Any = getattr(connection, "_prepared", None)
         self.is_enabled = hasattr(self._cache, "_names") and hasattr(self._cache, "_to_flush")
         self._uses = dict.fromkeys(_KEYS, 0)
+        #: The registered identity that CHECK has last accepted on the direct connection.
+        self.verified_identity = ""
+
+    def fill(self, template: str, *values: str) -> str:
+        """Returns an EXECUTE if the template is prepared, or else the full statement."""
+        return self._build_execute(template, map(literal, values)) or fill(template, *values)
 
     def rewrite(self, statement: str) -> str:
         """Returns an equivalent EXECUTE if the statement is prepared, or else the statement."""
-        if not (self.is_enabled and isinstance(statement, Filled) and statement.template in _KEYS):
+        if not (isinstance(statement, Filled) and statement.template in _KEYS):
             return statement
-        if name := self._cache._names.get(_KEYS[statement.template]):
-            arguments = f"({', '.join(statement.literals)})" if statement.literals else ""
-            return f"EXECUTE {name.decode()}{arguments}"
-        self._uses[statement.template] += 1
-        return statement
+        return self._build_execute(statement.template, statement.literals) or statement
+
+    def _build_execute(self, template: str, literals: Iterable[str]) -> str | None:
+        if name := self._cache._names.get(_KEYS[template]):
+            arguments = ", ".join(literals)
+            return f"EXECUTE {name.decode()}({arguments})" if arguments else f"EXECUTE {name.decode()}"
+        self._uses[template] += 1
+        return None
 
     def find_due(self) -> dict[str, str]:
         """Returns the templates to prepare now, by their new names."""

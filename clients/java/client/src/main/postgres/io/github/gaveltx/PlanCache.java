@@ -1,9 +1,9 @@
 package io.github.gaveltx;
 
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
-import java.util.stream.Stream;
 
 /**
  * Caches the plans of the prepare message for one physical connection.
@@ -18,6 +18,8 @@ final class PlanCache {
   private static final String PREFIX = "gavel_" + UUID.randomUUID().toString().substring(24);
   private static final String CHECK = PREFIX + "_check";
   private static final String POSITION = PREFIX + "_position";
+  private static final String RUN_CHECK = "EXECUTE " + CHECK + "($1, $2, $3, $4, $5)";
+  private static final String RUN_POSITION = "EXECUTE " + POSITION;
   private static final String SAVEPOINT = "SAVEPOINT gavel_plans";
   private static final String UNKNOWN_STATEMENT = "26000";
   /** A connection that lives for only a few transactions would not gain from preparing. */
@@ -25,20 +27,27 @@ final class PlanCache {
 
   private long uses;
   private boolean hasPlans;
+  /** The registered identity that the prepared CHECK has last accepted, or null. */
+  private Json verifiedIdentity;
 
   /** Runs statements, and prepares the branch. The last two rows are for {@link Sql#evidence}. */
   List<List<String>> prepareBranch(Session session, List<String> first, Slot slot, String marker)
       throws SQLException {
     if (++uses == MIN_USES && session.allowsPlans() && session.isDirect()) {
-      session.query("PREPARE " + CHECK + "(text, text, text, text) AS " + BranchSql.CHECK
+      session.query("PREPARE " + CHECK + " AS " + BranchSql.CHECK
           + ";PREPARE " + POSITION + " AS " + BranchSql.POSITION);
       hasPlans = true;
     }
-    List<String> start = concatTexts(first, List.of(BranchSql.RUN_TRIGGERS));
+    List<String> texts = new ArrayList<>(first);
+    texts.add(BranchSql.RUN_TRIGGERS);
     if (hasPlans && session.allowsPlans()) {
+      String verified = slot.identity().equals(verifiedIdentity) ? session.getAnnouncedPid() : "";
+      texts.add(SAVEPOINT);
+      texts.addAll(Sql.prepare(slot, marker, verified, RUN_CHECK, RUN_POSITION));
       try {
-        return session.queryDurably(concatTexts(concatTexts(start, List.of(SAVEPOINT)),
-            Sql.prepareWithPlans(slot, marker, CHECK, POSITION)));
+        List<List<String>> rows = session.queryDurably(texts);
+        verifiedIdentity = slot.identity();
+        return rows;
       } catch (SQLException e) {
         if (!UNKNOWN_STATEMENT.equals(e.getSQLState()) || Session.isFromFunction(e)) {
           throw e;
@@ -47,13 +56,10 @@ final class PlanCache {
         if (!session.hasFailed()) {
           throw e; // Only the second plan is missing, and the transaction has ended.
         }
-        start = List.of("ROLLBACK TO " + SAVEPOINT);
+        texts = new ArrayList<>(List.of("ROLLBACK TO " + SAVEPOINT));
       }
     }
-    return session.queryDurably(concatTexts(start, Sql.prepare(slot, marker)));
-  }
-
-  private static List<String> concatTexts(List<String> first, List<String> second) {
-    return Stream.concat(first.stream(), second.stream()).toList();
+    texts.addAll(Sql.prepare(slot, marker));
+    return session.queryDurably(texts);
   }
 }

@@ -103,8 +103,11 @@ final class Session {
 
   /** Reports whether the connection has its own session. A pooler invents a process id. */
   boolean isDirect() throws SQLException {
-    String process = query("SELECT pg_catalog.pg_backend_pid()").get(0);
-    return process.equals(Integer.toString(driver.getBackendPID()));
+    return query("SELECT pg_catalog.pg_backend_pid()").get(0).equals(getAnnouncedPid());
+  }
+
+  String getAnnouncedPid() {
+    return Integer.toString(driver.getBackendPID());
   }
 
   /** Reports whether SQL in this database can write to other systems. */

@@ -20,7 +20,6 @@ final class Sql {
   private static final String OPEN_UNTAGGED =
       BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_UNTAGGED_JDBC.text();
   private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
-  private static final String SET_OWNER_CALL = BranchSql.SET_OWNER.substring("SELECT ".length());
 
   private Sql() {}
 
@@ -89,29 +88,19 @@ final class Sql {
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
   static List<String> prepare(Slot slot, String marker) {
-    String check = withCheck(BranchSql.CHECK, slot, marker);
-    String end = endBranch(slot) + BranchSql.POSITION;
-    return slot.owner().isEmpty()
-        ? List.of(check, end)
-        : List.of(inlineArgs(BranchSql.SET_OWNER, slot.owner()), check, end);
+    return prepare(slot, marker, "", BranchSql.CHECK, BranchSql.POSITION);
   }
 
   /**
-   * Is {@link #prepare} with the names of prepared statements. The server evaluates arguments
-   * first, so an unused fourth argument of the check sets the owner.
+   * Also takes the texts that run CHECK and POSITION.
+   *
+   * @param verified is the process id of a backend in the registered database, or ""
    */
-  static List<String> prepareWithPlans(Slot slot, String marker, String check, String position) {
-    String setOwner = slot.owner().isEmpty() ? "NULL" : inlineArgs(SET_OWNER_CALL, slot.owner());
-    return List.of("EXECUTE " + check + withCheck("($1, $2, $3, ", slot, marker) + setOwner + ")",
-        endBranch(slot) + "EXECUTE " + position);
-  }
-
-  private static String withCheck(String text, Slot slot, String marker) {
-    return inlineArgs(text, marker, registered(slot), slot.finisher());
-  }
-
-  private static String endBranch(Slot slot) {
-    return BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";";
+  static List<String> prepare(
+      Slot slot, String marker, String verified, String check, String position) {
+    return List.of(
+        inlineArgs(check, marker, registered(slot), slot.finisher(), slot.owner(), verified),
+        BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
   }
 
   /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
