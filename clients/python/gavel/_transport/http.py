@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import http.client
+import io
 import os
 import re
 import select
@@ -13,6 +14,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
+from typing import Any, cast
 from urllib.parse import SplitResult, quote, urlsplit
 
 from .credentials import TLS, Certificates
@@ -23,6 +25,7 @@ _CONNECT_TIMEOUT = 3.0
 # The alerts of a server that does not accept the client's certificate. The server has not read the request.
 _CERTIFICATE_ALERTS = ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")
 
+_READ_SIZE = 8192
 _OTHER_HEADERS = rb"(?:(?!Content-Length|Transfer-Encoding|Connection)[^\r\n]+\r\n)*"
 # The head of a coordinator's usual response. http.client parses all others, which takes several times as long.
 _SIMPLE_HEAD = re.compile(
@@ -90,7 +93,7 @@ class Attempt:
                 _shut_down(self._socket)
 
     def close_inherited(self) -> None:
-        """Closes a forked child's copy of the socket. `close` would wait for the reader, a thread of the parent."""
+        """Closes a forked child's copy of the socket. Its reader is a thread of the parent."""
         if self._socket is not None:
             with contextlib.suppress(OSError):  # It is closed already.
                 os.close(self._socket.detach())
@@ -196,16 +199,32 @@ def _shut_down(sock: socket.socket) -> None:
         socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
 
+class _StartedResponse(io.RawIOBase):
+    """Gives http.client the bytes that were already received, and then the rest from the socket."""
+
+    def __init__(self, sock: socket.socket, received: bytes) -> None:
+        self._socket, self._received = sock, io.BytesIO(received)
+
+    def makefile(self, mode: str) -> io.BufferedIOBase:
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self._received.readinto(buffer) or self._socket.recv_into(buffer)
+
+
 def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple[int, bytes, bool]:
     """Returns the status, the body, and whether the connection can be reused."""
-    with http.client.HTTPResponse(sock) as response:
-        received = response.fp.peek()
-        if attempt:
-            attempt.set_socket(None)
-            attempt.is_tracked = attempt.id.encode() in received
-        head = _SIMPLE_HEAD.match(received)
-        if head and head.end() + int(head[1]) == len(received):
-            return 200, received[head.end() :], True
+    received = sock.recv(_READ_SIZE)
+    if attempt:
+        attempt.set_socket(None)
+        attempt.is_tracked = attempt.id.encode() in received
+    head = _SIMPLE_HEAD.match(received)
+    if head and head.end() + int(head[1]) == len(received):
+        return 200, received[head.end() :], True
+    with http.client.HTTPResponse(cast(socket.socket, _StartedResponse(sock, received))) as response:
         response.begin()
         # After an interim response, the next call would read the final response to this call.
         return response.status, response.read(), response.status >= 200 and not response.will_close
