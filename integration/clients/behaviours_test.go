@@ -122,7 +122,7 @@ func connectionBehaviours() []behaviour {
 
 		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},
-		{name: "changed-identity", check: changedIdentity, only: oneOfEach,
+		{name: "changed-identity", check: changedIdentity, only: transports,
 			needsCurrentCoordinator: true},
 		{name: "unknown-database", check: unknownDatabase, feature: true,
 			needsCurrentCoordinator: true},

@@ -23,7 +23,8 @@ from .._postgres.driver import (
 )
 from .._postgres.guard import Send, intercept
 from .._postgres.opening import Lead, read_lead
-from .._postgres.prepare_message import READ_RESULT, parse_result, save_check
+from .._postgres.plans import PlanCache
+from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._scope import is_claimed
 from .compatibility import PrivateNames, require_version
 
@@ -84,7 +85,13 @@ class AsyncpgDriver(Driver):
         return [value or "" for value in rows[0].values()]
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
+        return await self._protocol.plans.open_branch(self, statements, self._send_guard)
+
+    async def _send_guard(self, statements: Sequence[str]) -> bool:
         return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
+
+    def get_announced_pid(self) -> int:
+        return int(self._connection.get_server_pid())
 
     async def commit(self, statements: Sequence[str]) -> None:
         warnings: list[str] = []
@@ -112,12 +119,14 @@ class AsyncpgDriver(Driver):
         async def receive(data: bytes) -> None:
             row.extend(data)
 
-        # In a message of several statements, the library discards all rows except the output of COPY.
-        copy = f"COPY ({READ_RESULT}) TO STDOUT"
-        message = "; ".join([*request.setup, save_check(request), CLOSE_GUARD, request.statement, copy])
+        async def send(first: list[str]) -> None:
+            # In a message of several statements, the library discards all rows except the output of COPY.
+            message = "; ".join([*first, CLOSE_GUARD, request.statement, f"COPY ({READ_RESULT}) TO STDOUT"])
+            await self._protocol.send_directly("copy_out", message, receive, None)
+
         self._connection.add_log_listener(collect)
         try:
-            await self._protocol.send_directly("copy_out", message, receive, None)
+            await send_with_check(request, self._protocol.plans, send)
         finally:
             self._connection.remove_log_listener(collect)
         return parse_result(row.decode().split("\t"), warnings)
@@ -183,6 +192,7 @@ class _GuardedProtocol:
         # A strong reference would keep a connection open that the program has dropped.
         self._connection = weakref.ref(connection)
         self._operations = 0
+        self.plans = PlanCache()
 
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._protocol, name)

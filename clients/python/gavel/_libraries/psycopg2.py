@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Any
@@ -28,7 +29,8 @@ from .._postgres.driver import (
 )
 from .._postgres.guard import Kind, intercept, note_hidden_reads
 from .._postgres.opening import Lead, read_lead
-from .._postgres.prepare_message import READ_RESULT, parse_result, save_check
+from .._postgres.plans import PlanCache
+from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._tasks import pause, run_blocking, run_in_thread
 from .compatibility import require_version
 
@@ -47,6 +49,8 @@ _MAX_NOTICES = 50
 
 # libpq keeps the text of a connection's last error until its next call. That is the only trace of a hidden SET.
 _MARK = "gavel's mark"
+
+_plans: weakref.WeakKeyDictionary[object, PlanCache] = weakref.WeakKeyDictionary()
 
 
 def _drop_logs(notices: list[str]) -> list[str]:
@@ -74,6 +78,7 @@ class Psycopg2Driver(Driver):
         if connection.async_:
             raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
         self._connection = connection
+        self._plans = _plans.get(connection) or _plans.setdefault(connection, PlanCache())
         self.allows_hidden_calls = not isinstance(connection, GuardedConnection)
         self._read_only: bool | None = connection.readonly
         # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
@@ -109,6 +114,18 @@ class Psycopg2Driver(Driver):
         with extensions.cursor(self._connection) as cursor:
             cursor.execute("; ".join(statements))
             return [value or "" for value in cursor.fetchall()[0]]
+
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        return await self._plans.open_branch(self, statements, super().set_guard)
+
+    async def undo_begin(self) -> None:
+        if self._connection.status == extensions.STATUS_READY:
+            await super().undo_begin()
+        else:  # The library must send its BEGIN again.
+            extensions.connection.rollback(self._connection)
+
+    def get_announced_pid(self) -> int:
+        return int(self._connection.get_backend_pid())
 
     async def submit(self, statement: str) -> None:
         with self._connection.cursor() as cursor:
@@ -167,11 +184,11 @@ class Psycopg2Driver(Driver):
                 self.close()
 
     async def _send_prepare(self, request: PrepareRequest) -> PrepareResult:
-        statements = [*request.setup, save_check(request), _SEND_SEPARATOR, CLOSE_GUARD, request.statement, READ_RESULT]
+        rest = [_SEND_SEPARATOR, CLOSE_GUARD, request.statement, READ_RESULT]
         notices: list[str] = []
         before, self._connection.notices = self._connection.notices, notices
         try:
-            row = await self.fetch(statements)
+            row = await send_with_check(request, self._plans, lambda first: self.fetch([*first, *rest]))
         finally:
             self._connection.notices = before
         separator = next((i for i, text in enumerate(notices) if f"{_SEPARATOR}\n" in text), -1)

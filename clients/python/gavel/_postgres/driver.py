@@ -83,6 +83,14 @@ class Driver(abc.ABC):
     async def begin(self) -> list[str]:
         """Returns the statements that begin a transaction with the connection's settings. The caller must send them."""
 
+    async def undo_begin(self) -> None:
+        """Rolls back, so the statements of `begin` can be sent again."""
+        await self.execute(["ROLLBACK"])
+
+    @abc.abstractmethod
+    def get_announced_pid(self) -> int:
+        """Returns the process id that the server or a pooler has sent at the start of the connection."""
+
     @contextlib.asynccontextmanager
     async def interpose(self) -> AsyncIterator[None]:
         """Returns a block in which the other methods work although a call of the program has the connection."""

@@ -146,12 +146,12 @@ class TestPsycopg(Connected):
 
         a, b = self.pair(psycopg.connect, autocommit=True)
         b.prepare_threshold = None
-        self.assertEqual(warm_up_and_count_plans(), [4, 0])
+        self.assertEqual(warm_up_and_count_plans(), [3, 0])
         with gavel.transaction(*NAMES) as tx:
             tx.join("bank_a", a).execute(self.debit)
             with a.transaction(force_rollback=True):  # The library sends DEALLOCATE ALL after it.
                 a.execute(self.debit)
-        self.assertEqual(warm_up_and_count_plans(), [4, 0])
+        self.assertEqual(warm_up_and_count_plans(), [3, 0])
         a.pgconn.exec_(b"DISCARD ALL")  # The library does not see it.
         self.transfer(a, b)
         self.assertEqual(self.changes(), (-60, 30))

@@ -31,7 +31,7 @@ from ..._postgres.opening import Lead, read_lead
 from ..._postgres.quoting import fill
 from ..._tasks import pause, run_blocking
 from ..compatibility import PrivateNames, require_version
-from .plans import PlanCache
+from .plans import PsycopgPlans
 
 # Indexing is much faster than calling the enum.
 _STATUSES = tuple(Status)
@@ -75,9 +75,7 @@ class PsycopgDriver(Driver):
             connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
         elif not isinstance(connection.wait, _Wait):
             raise TypeError("another library has replaced `wait` of the connection: join one without it")
-        self._plans: PlanCache = connection.wait.plans
-        # The branch has begun with a cached plan, which shows that the session still has its plans.
-        self._has_plans = False
+        self._plans: PsycopgPlans = connection.wait.plans
 
     def status(self) -> Status:
         pgconn = self._connection.pgconn
@@ -110,27 +108,13 @@ class PsycopgDriver(Driver):
         return _read_row((await self._send_query(statements))[-1])
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
-        # A plan that the program has deallocated unseen is noticed here, where the branch can still begin again.
-        if self._plans.is_enabled and self.status() is Status.IDLE:
-            if due := self._plans.find_due():
-                await self._prepare_plans(due)
-            opening = self._plans.rewrite(statements[-1])
-            try:
-                results = await self._send_query([*statements[:-1], opening])
-                self._has_plans = opening is not statements[-1]
-                return not results[-1].get_value(0, 0).startswith(b"read ")
-            except errors.InvalidSqlStatementName:
-                self._plans.disable()
-                await self._send_query(["ROLLBACK"])
-        return await super().set_guard(statements)
+        return await self._plans.open_branch(self, statements, self._send_guard)
 
-    async def _prepare_plans(self, templates: dict[str, str]) -> None:
-        # A pooler announces an invented process id.
-        if await self.fetch(["SELECT pg_catalog.pg_backend_pid()"]) != [str(self._connection.pgconn.backend_pid)]:
-            self._plans.disable()
-            return
-        await self._send_query([f"PREPARE {name} AS {template}" for name, template in templates.items()])
-        self._plans.add(templates)
+    async def _send_guard(self, statements: Sequence[str]) -> bool:
+        return not (await self._send_query(statements))[-1].get_value(0, 0).startswith(b"read ")
+
+    def get_announced_pid(self) -> int:
+        return int(self._connection.pgconn.backend_pid)
 
     async def submit(self, statement: str) -> None:
         cursor = self._connection.execute(statement, prepare=False)
@@ -159,17 +143,19 @@ class PsycopgDriver(Driver):
             if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
                 warnings.append(notice.message_primary or "")
 
-        plans, registered = self._plans, request.check_arguments[1]
-        is_verified = self._has_plans and plans.verified_identity == registered
-        build = plans.fill if self._has_plans else fill
-        check = build(CHECK, *request.check_arguments, str(self._connection.pgconn.backend_pid) if is_verified else "")
-        statements = [*request.setup, check, CLOSE_GUARD, request.statement, build(POSITION)]
+        # The library notices a DEALLOCATE ALL within the branch, and the opening notices an earlier loss.
+        plans = self._plans
+        planned = plans.build_check(CHECK, request) if plans.was_used else None
+        check = planned or fill(CHECK, *request.check_arguments, "")
+        position = plans.rewrite(POSITION) if plans.was_used else POSITION
+        statements = [*request.setup, check, CLOSE_GUARD, request.statement, position]
         self._connection.add_notice_handler(collect)
         try:
             results = await self._send_query(statements, should_pause=should_pause)
         finally:
             self._connection.remove_notice_handler(collect)
-        plans.verified_identity = registered if self._has_plans else ""
+        if planned:
+            plans.record_check(request)
         mark = "" if request.mark_index is None else _read_row(results[request.mark_index])[0]
         return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings, mark)
 
@@ -258,7 +244,7 @@ class _Wait:
     def __init__(self, connection: Any) -> None:
         # A strong reference would keep a connection open that the program has dropped.
         self._connection = weakref.ref(connection)
-        self.plans = PlanCache(connection)
+        self.plans = PsycopgPlans(connection)
 
     async def _intercept_operation(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
         connection: Any = self._connection()
