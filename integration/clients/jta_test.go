@@ -54,17 +54,7 @@ func TestStarterContract(t *testing.T) {
 }
 
 // starterTrips: the starter and Hibernate add no round trips to those of the client.
-func starterTrips(c *trial) {
-	p, loads := c.usePlainCommit(), 0
-	if slices.Contains(c.library.has, defersWrites) {
-		loads = 1 // Hibernate loads the account before it updates it.
-	}
-	trips := 2 + loads
-	// The first branch opens without an id, so its tag is a separate statement.
-	c.expectCost(p, "a transfer", transaction(c.debit, c.credit),
-		2*trips, 2*(maxStatements+loads)+1)
-	c.expectCost(p, "a plain commit", single(c.debit), trips, maxPlainStatements+loads)
-}
+func starterTrips(c *trial) { c.boundCosts(add(bankA, c.account, -1), add(bankB, c.account, 1)) }
 
 // peers returns the class path of the comparisons, without gavel.
 func (s jtaSuite) peers(t *testing.T, profiles string) []string {

@@ -4,7 +4,6 @@ package clients
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"sync"
 
@@ -13,32 +12,41 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 )
 
-// The limits for a branch with one statement of the application, which they include.
-const (
-	maxTrips           = 3
-	maxStatements      = 10
-	maxPlainStatements = 7
-)
+// cost is what a transaction sends to the databases, including the application's statements.
+// sqlBytes grows if a large statement loses its cached plan.
+type cost struct{ trips, statements, messages, sqlBytes int }
 
-// extraCosts has what a driver adds to these limits. asyncpg reads the isolation level from a
-// command tag. psycopg2 sends its own BEGIN, and must end a transaction to update its state.
-var extraCosts = map[string]struct{ trips, statements, plainTrips, plainStatements int }{
-	"asyncpg":  {statements: 1, plainStatements: 1},
-	"psycopg2": {trips: 3, statements: 4, plainTrips: 2, plainStatements: 1},
+// maxCosts has the costs of a transfer and of a plain commit, with one UPDATE for each branch.
+//
+// A branch has nine statements. All drivers except psycopg and pg add a savepoint. asyncpg reads
+// the isolation level from a command tag. psycopg2 sends its own BEGIN, and must end a transaction
+// to update its state. The starter's first branch opens without an id, so its tag is a separate
+// statement. Hibernate loads an account before it updates the account.
+var maxCosts = map[string]struct{ transfer, plain cost }{
+	"psycopg":        {cost{6, 18, 12, 1100}, cost{3, 7, 6, 300}},
+	"asyncpg":        {cost{6, 22, 6, 2000}, cost{3, 8, 3, 450}},
+	"psycopg2":       {cost{12, 28, 12, 2000}, cost{5, 8, 5, 400}},
+	"pg-client":      {cost{6, 18, 40, 300}, cost{3, 7, 9, 150}},
+	"jdbc":           {cost{6, 20, 72, 900}, cost{3, 7, 18, 100}},
+	"template-boot4": {cost{4, 21, 70, 900}, cost{2, 7, 15, 100}},
+	"jta-boot4":      {cost{6, 23, 76, 900}, cost{3, 8, 18, 100}},
+	"jpa-boot3":      {cost{6, 23, 76, 900}, cost{3, 8, 18, 100}},
 }
 
-// warmRuns is more than the runs after which a driver prepares a statement.
-const warmRuns = 8
+// After warmRuns, a client has prepared all its statements.
+const warmRuns = 12
 
-// roundTrips bounds the cost of a transaction on connections that have been used before.
+// boundCosts runs transactions on connections that have been used before.
+func (c *trial) boundCosts(debit, credit step) *proxy.Postgres {
+	p, limits := c.usePlainCommit(), maxCosts[c.library.name]
+	c.expectCost(p, "a transfer", transaction(debit, credit), limits.transfer)
+	c.expectCost(p, "a plain commit", single(debit), limits.plain)
+	return p
+}
+
+// roundTrips bounds the cost of a transaction, and wants its branches prepared in parallel.
 func roundTrips(c *trial) {
-	p := c.usePlainCommit()
-	debit, credit := c.update(bankA, -1), c.update(bankB, 1)
-	extra := extraCosts[c.library.name]
-	c.expectCost(p, "a transfer", transaction(debit, credit),
-		2*(maxTrips+extra.trips), 2*(maxStatements+extra.statements))
-	c.expectCost(p, "a plain commit", single(debit),
-		maxTrips+extra.plainTrips, maxPlainStatements+extra.plainStatements)
+	p := c.boundCosts(c.update(bankA, -1), c.update(bankB, 1))
 	if c.failure() != nil {
 		return
 	}
@@ -57,21 +65,24 @@ func roundTrips(c *trial) {
 	c.expectMove("a transfer with a slow PREPARE")
 }
 
-// expectCost takes the cheapest of several runs, because a pool may check its connection.
-func (c *trial) expectCost(p *proxy.Postgres, what string, tx step, wantTrips, wantStatements int) {
-	trips, statements := math.MaxInt, math.MaxInt
-	for range warmRuns {
+// expectCost wants one run within the limit. In other runs, the client may still prepare its
+// statements, or a pool may check its connection.
+func (c *trial) expectCost(p *proxy.Postgres, what string, tx step, limit cost) {
+	var got cost
+	for range 2 * warmRuns {
 		p.TakeCounts()
+		p.TakeRequests()
 		c.expect(c.attemptOnly(tx), what, ok)
-		t, s := p.TakeCounts()
-		trips, statements = min(trips, t), min(statements, s)
+		got.trips, got.statements = p.TakeCounts()
+		got.messages, got.sqlBytes = p.TakeRequests()
+		if got.trips <= limit.trips && got.statements <= limit.statements &&
+			got.messages <= limit.messages && got.sqlBytes <= limit.sqlBytes {
+			c.t.Logf("%s: %s takes %+v", c.library.name, what, got)
+			return
+		}
 	}
-	c.t.Logf("%s: %s takes %d round trips and %d statements",
-		c.library.name, what, trips, statements)
-	if trips > wantTrips || statements > wantStatements {
-		c.errorf("%s takes %d round trips and %d statements, want at most %d and %d",
-			what, trips, statements, wantTrips, wantStatements)
-	}
+	c.errorf("%s takes too many round trips or too much SQL: %+v, want at most %+v",
+		what, got, limit)
 }
 
 // warmUp fills what the client and the driver cache for each connection.

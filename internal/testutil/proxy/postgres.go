@@ -17,7 +17,8 @@ import (
 type Postgres struct {
 	*Relay
 
-	trips, statements atomic.Int64
+	trips, statements  atomic.Int64
+	messages, sqlBytes atomic.Int64
 
 	armed struct {
 		sync.Mutex
@@ -40,6 +41,12 @@ func ListenPostgres(target string) (*Postgres, error) {
 // call. A round trip starts with the first request after a reply.
 func (p *Postgres) TakeCounts() (trips, statements int) {
 	return int(p.trips.Swap(0)), int(p.statements.Swap(0))
+}
+
+// TakeRequests returns how many messages the clients have sent since the last call, and the size of
+// the messages that the server had to parse as SQL.
+func (p *Postgres) TakeRequests() (messages, sqlBytes int) {
+	return int(p.messages.Swap(0)), int(p.sqlBytes.Swap(0))
 }
 
 // maxArmed bounds the faults that wait for their message.
@@ -268,6 +275,9 @@ func (t *statementTracker) trackSQL(m message) (string, error) {
 
 // inspectRequest looks at what a client asks for.
 func (p *Postgres) inspectRequest(l *link, t *statementTracker, m message) error {
+	if p.messages.Add(1); m.kind == 'Q' || m.kind == 'P' {
+		p.sqlBytes.Add(int64(len(m.body)))
+	}
 	sql, err := t.trackSQL(m)
 	if err != nil {
 		return fmt.Errorf("proxy: a message %q: %w", m.kind, err)
