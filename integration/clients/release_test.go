@@ -17,17 +17,10 @@ import (
 // previousRelease is version 0.3.0.
 const previousRelease = "bc893add"
 
-func extractRelease(t *testing.T) (tree string) {
-	tree = t.TempDir()
-	languages.Output(t, "sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`,
-		root, previousRelease, tree)
-	return tree
-}
-
 // TestReleasedClients runs the contract of the previous release, with its clients and drivers,
 // against the coordinator of this tree.
 func TestReleasedClients(t *testing.T) {
-	tree := extractRelease(t)
+	tree := languages.ExtractCommit(t, root, previousRelease)
 	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
@@ -69,7 +62,8 @@ func TestReleasedSpringChecks(t *testing.T) {
 // TestReleasedCoordinator runs the clients of this tree against the previous release.
 func TestReleasedCoordinator(t *testing.T) {
 	gavel := filepath.Join(t.TempDir(), "gavel")
-	languages.Output(t, "go", "build", "-C", extractRelease(t), "-o", gavel, "./cmd/gavel")
+	tree := languages.ExtractCommit(t, root, previousRelease)
+	languages.Output(t, "go", "build", "-C", tree, "-o", gavel, "./cmd/gavel")
 	t.Setenv(testdb.GavelVariable, gavel)
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		return l.can(b) && l.isIn(oneOfEach) && !b.needsCurrentCoordinator

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -100,10 +101,7 @@ func buildApp(t *testing.T, tree string) string {
 }
 
 func buildPreviousApp(t *testing.T) string {
-	tree := t.TempDir()
-	testproc.MustRun(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`,
-		root, previousRelease, tree))
-	return buildApp(t, tree)
+	return buildApp(t, languages.ExtractCommit(t, root, previousRelease))
 }
 
 func TestAdoptionFencesThePreviousRelease(t *testing.T) {

@@ -1,16 +1,15 @@
 //go:build integration || soak
 
+// The long storm also compiles this file within version 0.4.0 of this package.
+
 package reads_test
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"math/rand/v2"
+	"log"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,164 +20,142 @@ import (
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/integration/cycles"
-	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/txn"
 )
 
-// appenderVariable makes the test binary an appender. It holds an applicationConfig as JSON.
+// appenderVariable holds an appenderConfig as JSON. It makes the test binary an appender.
+//
+// An appender is a process, in any language, that reads an appenderRequest from each line of its
+// input. It runs the requests concurrently, each as one attempt of a serializable transaction.
 const appenderVariable = "GAVEL_TEST_APPENDER"
 
-// A list is either an array in one row, or one row for each value. Only predicate locks protect the
-// second kind, which has no unique index. The filler rows spread the lists over many index pages.
-const (
-	appenderSchema = `CREATE TABLE arrays (key int, name text, vals int8[],
-			PRIMARY KEY (key, name) WITH (fillfactor = 10));
-		CREATE TABLE entries (key int, name text, place int, value int8);
-		CREATE INDEX ON entries (key) WITH (fillfactor = 10);
-		INSERT INTO arrays SELECT generate_series(-2147483647, 2147483647, 400000), '';
-		INSERT INTO entries SELECT key, name FROM arrays; ANALYZE`
-	readArraySQL = `SELECT coalesce((SELECT to_json(vals) FROM arrays WHERE key = hashtext($1)
-		AND name = $1), '[]')::text`
-	appendArraySQL = `INSERT INTO arrays VALUES (hashtext($1), $1, ARRAY[$2::int8])
-		ON CONFLICT (key, name) DO UPDATE SET vals = arrays.vals || excluded.vals RETURNING '[]'`
-	readEntriesSQL = `SELECT coalesce(json_agg(value ORDER BY place), '[]')::text FROM entries
-		WHERE key = hashtext($1) AND name = $1`
-	appendEntrySQL = `INSERT INTO entries SELECT hashtext($1), $1, count(*), $2::int8 FROM entries
-		WHERE key = hashtext($1) AND name = $1 RETURNING '[]'`
+type appenderConfig struct {
+	// GRPC and HTTP list the coordinators, with commas.
+	GRPC, HTTP string
+	// DSNs and JDBC have the address of each database.
+	DSNs, JDBC    map[string]string
+	TimeoutMillis int64
+	// Only Go has these options.
+	UsesWatchers, UsesDatabaseSQL bool
+}
 
-	appenderClients = 3
-	// activeLists are in use at a time. They are replaced every second, which keeps them short.
-	activeLists = 48
-)
+type appenderRequest struct {
+	Worker int
+	// Databases is empty for the form without names.
+	Databases []string
+	ReadOnly  bool
+	Plan      txn.Plan
+	Calls     []appenderCall
+}
 
-// appenderReport is a line of an appender's output. A transaction is reported before its commit,
-// with an unknown outcome, and again after it.
+// appenderCall has the arguments of the SQL function run_op.
+type appenderCall struct {
+	Database, List string
+	Value          int
+}
+
+// appenderReport is a line of an appender's output.
 type appenderReport struct {
-	cycles.Txn
-	// Fault is an error that no injected fault explains.
-	Fault string
+	Worker int
+	// State is "committing" before the commit. A request's last report has "committed", "aborted",
+	// "in doubt", or "fault" for an error that no injected fault explains.
+	State string
+	// Results has the result of each call if State is "committing".
+	Results         []string
+	SQLState, Error string
 }
 
-// appender runs random serializable transactions until it is killed.
 type appender struct {
-	client *client.Client
-	// databases is nil if the client uses watchers.
-	databases []client.ReadOption
-	queryRow  [2]func(ctx context.Context, sql string, args ...any) pgx.Row
+	client    *client.Client
+	databases map[string]client.ReadOption
 }
 
-// runAppender returns only with an error. Every third process uses database/sql, and every other
-// process uses watchers.
+// withoutIsolator hides the methods that version 0.4.0 lacks, so a client uses watchers.
+func withoutIsolator(d client.Decider) client.Decider {
+	return struct {
+		client.Decider
+		client.Rollbacker
+		client.Snapshotter
+	}{d, d.(client.Rollbacker), d.(client.Snapshotter)}
+}
+
+// runAppender returns only with an error.
 func runAppender() error {
-	var conf applicationConfig
+	var conf appenderConfig
 	if err := json.Unmarshal([]byte(os.Getenv(appenderVariable)), &conf); err != nil {
 		return err
 	}
-	conn, err := remote.Dial(conf.Coordinators)
+	conn, err := remote.Dial(conf.GRPC)
 	if err != nil {
 		return err
 	}
 	var decider client.Decider = conn
-	usesWatchers := conf.Number%2 == 0
-	if usesWatchers {
+	if conf.UsesWatchers {
 		decider = withoutIsolator(conn)
 	}
-	// The timeout limits how long the prepared branches of a killed process block the others.
-	a := &appender{client: client.New(decider, client.GlobalIsolation(conf.Level),
-		client.Timeout(2*time.Second))}
-	for i, name := range []string{"bank_a", "bank_b"} {
-		pool, err := pgxpool.New(context.Background(), conf.DSNs[i])
+	timeout := client.Timeout(time.Duration(conf.TimeoutMillis) * time.Millisecond)
+	a := &appender{client.New(decider, timeout), map[string]client.ReadOption{}}
+	for name, dsn := range conf.DSNs {
+		pool, err := pgxpool.New(context.Background(), dsn)
 		if err != nil {
 			return err
 		}
-		native := pgxtx.New(name, pool)
-		var named client.ReadOption = native
-		a.queryRow[i] = native.QueryRow
-		if conf.Number%3 == 0 {
-			db := sqltx.New(name, stdlib.OpenDBFromPool(pool), sqltx.PostgreSQL)
-			a.queryRow[i] = func(ctx context.Context, sql string, args ...any) pgx.Row {
-				return db.QueryRowContext(ctx, sql, args...)
-			}
-			named = db
-		}
-		if !usesWatchers {
-			a.databases = append(a.databases, named)
+		if conf.UsesDatabaseSQL {
+			a.databases[name] = sqltx.New(name, stdlib.OpenDBFromPool(pool), sqltx.PostgreSQL)
+		} else {
+			a.databases[name] = pgxtx.New(name, pool)
 		}
 	}
-	failed := make(chan error)
-	for i := range appenderClients {
-		go func() { failed <- a.runClient(conf.Number*appenderClients + i) }()
-	}
-	return <-failed
-}
-
-func (a *appender) runClient(number int) error {
-	r, out := rand.New(rand.NewPCG(testmain.Seed(), uint64(number))), json.NewEncoder(os.Stdout)
-	for id := number << 32; ; id++ {
-		report := appenderReport{Txn: cycles.Txn{Name: fmt.Sprint("T", id), Ops: drawOps(r, id)}}
-		options := planOptions(allPlans[r.IntN(len(allPlans))], "bank_a")
-		isReader := !slices.ContainsFunc(report.Ops, func(op cycles.Op) bool { return !op.Read })
-		if isReader && r.IntN(2) == 0 {
-			options = append(options, client.ReadOnly())
-		}
-		if r.IntN(2) == 0 {
-			options = append(options, client.GlobalIsolation(client.Serializable, a.databases...))
-		}
-		err := a.client.InTx(context.Background(), func(ctx context.Context) error {
-			for i := range report.Ops {
-				if err := a.runOp(ctx, &report.Ops[i]); err != nil {
-					return err
-				}
-			}
-			return out.Encode(report)
-		}, options...)
-		_, isAborted := errors.AsType[*client.AbortedError](err)
-		switch {
-		case err == nil:
-			report.Outcome = cycles.Committed
-		case isAborted:
-			report.Outcome = cycles.Aborted
-		case !errors.Is(err, client.ErrInDoubt):
-			report.Fault = err.Error()
-		}
-		if err := out.Encode(report); err != nil {
+	for requests := json.NewDecoder(os.Stdin); ; {
+		var r appenderRequest
+		if err := requests.Decode(&r); err != nil {
 			return err
 		}
-		if err != nil && !isConflict(err) {
-			pause.For(context.Background(), 50*time.Millisecond) // A server needs the CPU to start.
+		go a.serveRequest(r)
+	}
+}
+
+func (a *appender) serveRequest(r appenderRequest) {
+	report := appenderReport{Worker: r.Worker, State: "committed"}
+	if err := a.runTransaction(r); err != nil {
+		report.State, report.Error = "fault", err.Error()
+		if aborted, ok := errors.AsType[*client.AbortedError](err); ok {
+			report.State, report.SQLState = "aborted", aborted.SQLState
+		} else if errors.Is(err, client.ErrInDoubt) {
+			report.State = "in doubt"
 		}
 	}
+	if err := json.NewEncoder(os.Stdout).Encode(report); err != nil {
+		log.Fatal(err)
+	}
 }
 
-// drawOps returns up to two appends, in an order that cannot deadlock, and one to three reads.
-func drawOps(r *rand.Rand, value int) (ops []cycles.Op) {
-	second := time.Now().Unix()
-	name := func(i int) string {
-		return fmt.Sprintf("%s.%s%d_%d", databaseOf(i), []string{"array", "entries"}[i/2%2], i,
-			second)
+func (a *appender) runTransaction(r appenderRequest) error {
+	var named []client.ReadOption
+	for _, name := range r.Databases {
+		named = append(named, a.databases[name])
 	}
-	for _, i := range slices.Sorted(slices.Values(r.Perm(activeLists)[:r.IntN(3)])) {
-		ops = append(ops, cycles.Op{List: name(i), Value: value})
+	options := append(planOptions(r.Plan, "bank_a"),
+		client.GlobalIsolation(client.Serializable, named...))
+	if r.ReadOnly {
+		options = append(options, client.ReadOnly())
 	}
-	for range 1 + r.IntN(3) {
-		ops = slices.Insert(ops, r.IntN(len(ops)+1),
-			cycles.Op{List: name(r.IntN(activeLists)), Read: true})
-	}
-	return ops
+	return a.client.InTx(context.Background(), func(ctx context.Context) error {
+		results := make([]string, len(r.Calls))
+		for i, call := range r.Calls {
+			if err := a.queryRow(ctx, call).Scan(&results[i]); err != nil {
+				return err
+			}
+		}
+		return json.NewEncoder(os.Stdout).Encode(
+			appenderReport{Worker: r.Worker, State: "committing", Results: results})
+	}, options...)
 }
 
-func (a *appender) runOp(ctx context.Context, op *cycles.Op) error {
-	sql, write, args := readEntriesSQL, appendEntrySQL, []any{op.List}
-	if strings.Contains(op.List, "array") {
-		sql, write = readArraySQL, appendArraySQL
+func (a *appender) queryRow(ctx context.Context, call appenderCall) pgx.Row {
+	const sql = "SELECT run_op($1, $2)"
+	if db, ok := a.databases[call.Database].(*sqltx.DB); ok {
+		return db.QueryRowContext(ctx, sql, call.List, call.Value)
 	}
-	if !op.Read {
-		sql, args = write, append(args, op.Value)
-	}
-	var seen string
-	if err := a.queryRow[op.List[0]-'a'](ctx, sql, args...).Scan(&seen); err != nil {
-		return err
-	}
-	return json.Unmarshal([]byte(seen), &op.Seen)
+	return a.databases[call.Database].(*pgxtx.DB).QueryRow(ctx, sql, call.List, call.Value)
 }

@@ -98,7 +98,7 @@ func openBank(t *testing.T) *bank {
 	for i := range b.nodes {
 		dir := t.TempDir()
 		n := &node{binary: binary, args: []string{
-			"coordinator", "--data", log, "--witness", dir, "--http", "127.0.0.1:0",
+			"coordinator", "--data", log, "--witness", dir,
 			"--grace", "500ms", "--sweep", "100ms"}, address: testmain.ReservedAddr(t)}
 		for _, s := range b.sides {
 			n.args = append(n.args, "--resource", s.name+"=env:AT_"+s.name)
@@ -124,7 +124,7 @@ func openBank(t *testing.T) *bank {
 func openBankWithoutStandbys(t *testing.T) *bank {
 	t.Helper()
 	n := &node{binary: testdb.Gavel(t),
-		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0",
+		args: []string{"coordinator", "--data", testdb.Log(t),
 			"--grace", "500ms", "--sweep", "100ms"}}
 	b := &bank{t: t, nodes: [2]*node{n, n}}
 	for i, name := range []string{"bank_a", "bank_b"} {

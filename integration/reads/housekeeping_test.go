@@ -64,7 +64,7 @@ func (s *shop) open(t *testing.T, database string) {
 	}))
 	t.Cleanup(broker.Close)
 	n := &node{binary: testdb.Gavel(t),
-		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0"}}
+		args: []string{"coordinator", "--data", testdb.Log(t)}}
 	schema := slices.Concat([]string{accountSQL}, pgbranch.MarkerSchema("postgres"),
 		pgbranch.FenceSchema("postgres"))
 	if s.outbox {

@@ -26,13 +26,13 @@ import (
 type node struct {
 	binary, journal string
 	args, env       []string
-	address         string
+	address, http   string
 	proc            *testproc.Process
 }
 
 func (n *node) start() (err error) {
 	cmd := testproc.Command(n.env, append([]string{n.binary}, n.args...)...)
-	cmd.Args = append(cmd.Args, "--grpc", n.address)
+	cmd.Args = append(cmd.Args, "--grpc", n.address, "--http", n.http)
 	if n.proc, err = testproc.Launch(cmd, n.journal); err != nil {
 		return err
 	}
@@ -42,7 +42,8 @@ func (n *node) start() (err error) {
 // launch is the first start. The node ends with the test.
 func (n *node) launch(t *testing.T) {
 	t.Helper()
-	n.address, n.journal = testmain.ReservedAddr(t), filepath.Join(t.TempDir(), "log")
+	n.address, n.http = testmain.ReservedAddr(t), testmain.ReservedAddr(t)
+	n.journal = filepath.Join(t.TempDir(), "log")
 	if err := n.start(); err != nil {
 		t.Fatal(err)
 	}

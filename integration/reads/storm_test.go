@@ -4,126 +4,100 @@ package reads_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"io"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/integration/cycles"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // TestShortStormIsSerializable is the gate's share of TestLongStormIsSerializable. It has no
-// failovers.
+// failovers, and only the current Go SDK.
 func TestShortStormIsSerializable(t *testing.T) {
-	s := &storm{bank: openBankWithoutStandbys(t), longestPause: 200 * time.Millisecond}
+	s := &storm{bank: openBankWithoutStandbys(t), clients: newGoClients(),
+		activeLists: 48, longestPause: 200 * time.Millisecond}
 	s.run(faults()[:2], 1, 1000)
 }
 
-// storm runs three appenders under faults, and collects their history.
+func newGoClients() []*stormClient {
+	return []*stormClient{{name: "Go", command: os.Args[:1], workers: 4, namedShare: 0.5},
+		{name: "Go with watchers", command: os.Args[:1], workers: 4, usesWatchers: true}}
+}
+
+// storm runs an appender for each client under faults, and checks their history.
 type storm struct {
 	*bank
+	clients []*stormClient
+	// activeLists are in use at a time. Fewer lists cause more conflicts.
+	activeLists int
+	// localShare of the transactions are confined to one database, which costs less CPU time.
+	localShare   float64
 	longestPause time.Duration
-	conf         applicationConfig
-	appenders    [3]*testproc.Process
-	collectors   sync.WaitGroup
-	commits      atomic.Int64
-	// history is guarded by bank.mu. Its key is the transaction's name.
-	history map[string]cycles.Txn
+
+	round           int
+	strikes         []period
+	goroutines      sync.WaitGroup
+	lastID, commits atomic.Int64
+	// attempts is guarded by bank.mu.
+	attempts []*stormAttempt
 }
 
 // run injects each fault once in each round, and spreads at least the given commits between them.
 func (s *storm) run(serverFaults []fault, rounds, commits int) {
-	s.history = map[string]cycles.Txn{}
-	s.conf = applicationConfig{Level: client.Serializable, Coordinators: s.nodes[0].address}
-	if s.nodes[1] != s.nodes[0] {
-		s.conf.Coordinators += "," + s.nodes[1].address
+	for i := range s.sides {
+		s.exec(i, append(pgbranch.WatchSchema(), stormSchema)...)
 	}
-	for i, side := range s.sides {
-		s.exec(i, append(pgbranch.WatchSchema(), appenderSchema)...)
-		s.conf.DSNs[i] = side.dsn()
+	s.t.Cleanup(s.goroutines.Wait)
+	for _, c := range s.clients {
+		s.startAppender(c)
 	}
-	s.t.Cleanup(s.collectors.Wait)
-	for range s.appenders {
-		s.replaceAppender()
-	}
-	all, struck := append(s.faults(), serverFaults...), map[string]int{}
+	all := append(s.faults(), serverFaults...)
 	share := commits/(rounds*len(all)+1) + 1
-	for i := range rounds * len(all) {
-		s.awaitCommits(share)
-		f := all[i%len(all)]
-		if err := f.strike(s.t.Context(), s.bank, i/len(all)%2); err != nil {
-			s.t.Fatalf("%s: %v", f.name, err)
-		}
-		struck[f.name]++
-	}
 	s.awaitCommits(share)
-	for _, p := range s.appenders {
-		if p.Ended() {
-			s.t.Errorf("an appender has ended: %s", p.Tail())
+	for s.round = range rounds {
+		for _, f := range all {
+			began := time.Now()
+			if err := f.strike(s.t.Context(), s.bank, s.round%2); err != nil {
+				s.t.Fatalf("%s: %v", f.name, err)
+			}
+			ended := time.Now()
+			s.strikes = append(s.strikes, period{began, ended})
+			gap := s.awaitCommits(share)
+			s.t.Logf("%s in %.1f s; %d commits after %.1f s more; longest gap %.1f s", f.name,
+				ended.Sub(began).Seconds(), s.commits.Load(), time.Since(ended).Seconds(),
+				gap.Seconds())
 		}
-		p.Kill()
+		for _, c := range s.clients {
+			before := c.commits.Load()
+			testmain.Await(s.t, "a commit of "+c.name,
+				func() bool { return c.commits.Load() > before })
+		}
 	}
-	s.collectors.Wait()
-	s.t.Logf("%d commits in %d attempts; %s: %v", s.commits.Load(), len(s.history), listed(struck),
-		s.check())
+	for _, c := range s.clients {
+		s.killAppender(c)
+	}
+	s.goroutines.Wait()
+	for _, c := range s.clients {
+		s.checkShare(c)
+	}
+	s.checkHistory()
 }
 
-func (s *storm) awaitCommits(n int) {
+// awaitCommits returns the longest time without a commit.
+func (s *storm) awaitCommits(n int) (gap time.Duration) {
 	for goal := s.commits.Load() + int64(n); s.commits.Load() < goal; {
-		before := s.commits.Load()
+		before, began := s.commits.Load(), time.Now()
 		testmain.Await(s.t, "another commit", func() bool { return s.commits.Load() > before })
+		gap = max(gap, time.Since(began))
 	}
-}
-
-// replaceAppender kills the oldest appender, if there are three, and starts a new one.
-func (s *storm) replaceAppender() {
-	s.conf.Number++
-	slot := &s.appenders[s.conf.Number%len(s.appenders)]
-	if *slot != nil {
-		(*slot).Kill()
-	}
-	conf, errConf := json.Marshal(s.conf)
-	out, in, err := os.Pipe()
-	if err := errors.Join(errConf, err); err != nil {
-		s.t.Fatal(err)
-	}
-	defer in.Close()
-	s.collectors.Go(func() { s.collect(out) })
-	cmd := testproc.Command([]string{appenderVariable + "=" + string(conf)}, os.Args[0])
-	cmd.Stdout = in
-	*slot = testproc.Start(s.t, cmd)
-}
-
-func (s *storm) collect(out io.ReadCloser) {
-	defer out.Close()
-	for reports := json.NewDecoder(out); ; {
-		var r appenderReport
-		switch err := reports.Decode(&r); {
-		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return
-		case err != nil || r.Fault != "":
-			s.t.Errorf("report of an appender: %v %s", err, r.Fault)
-			return
-		case r.Outcome == cycles.Committed:
-			s.commits.Add(1)
-		}
-		s.mu.Lock()
-		s.history[r.Name] = r.Txn
-		s.mu.Unlock()
-	}
+	return gap
 }
 
 func (s *storm) faults() []fault {
@@ -140,7 +114,9 @@ func (s *storm) faults() []fault {
 	}
 	return []fault{
 		{"client killed", func(context.Context, *bank, int) error {
-			s.replaceAppender()
+			c := s.clients[s.round%len(s.clients)]
+			s.killAppender(c)
+			s.startAppender(c)
 			return nil
 		}},
 		{"watchers killed 20 times", func(_ context.Context, _ *bank, i int) error {
@@ -150,7 +126,9 @@ func (s *storm) faults() []fault {
 			}
 			return nil
 		}},
-		paused("client", func(i int) []int { return []int{s.appenders[i].PID()} }),
+		paused("client", func(int) []int {
+			return []int{s.clients[(s.round+1)%len(s.clients)].process.PID()}
+		}),
 		paused("watchers", func(i int) []int { return backends(i, watcherSessions) }),
 		paused("coordinator", func(i int) []int { return []int{s.nodes[i].proc.PID()} }),
 		paused("database", func(i int) []int {
@@ -167,40 +145,4 @@ func signalAll(pids []int, signal syscall.Signal) (all error) {
 		}
 	}
 	return all
-}
-
-// check adds a final read of every list to the history. These reads come after all transactions, so
-// a lost commit is a stale read.
-func (s *storm) check() *cycles.Report {
-	history := slices.Collect(maps.Values(s.history))
-	lists := map[string][]int{}
-	for i := range history {
-		history[i].Began, history[i].Ended = 1, 2
-		for _, op := range history[i].Ops {
-			lists[op.List] = nil
-		}
-	}
-	for _, side := range s.sides {
-		srv := side.primary.Load()
-		testmain.Await(s.t, "nothing is running or prepared at "+side.name, func() bool {
-			return banktest.Scan[bool](s.t, srv, `SELECT count(*) = 0 FROM pg_locks
-				WHERE relation IN ('arrays'::regclass, 'entries'::regclass)`)
-		})
-		maps.Copy(lists, banktest.Scan[map[string][]int](s.t, srv,
-			`SELECT json_object_agg(name, vals) FROM (SELECT name, vals FROM arrays UNION ALL
-				SELECT name, array_agg(value ORDER BY place) FROM entries GROUP BY name) AS list
-			WHERE name <> ''`))
-	}
-	for name, seen := range lists {
-		history = append(history, cycles.Txn{Name: name, Outcome: cycles.Committed, Began: 3,
-			Ended: 4, Ops: []cycles.Op{{List: name, Read: true, Seen: seen}}})
-	}
-	report, err := cycles.Check(history, true)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	for _, a := range report.Shown {
-		s.t.Error("the history is not serializable: ", a)
-	}
-	return report
 }

@@ -79,15 +79,6 @@ var commitSteps = map[string]func(func()) client.Option{
 	"after the votes": afterVotes, "before the decision": beforeDecision,
 }
 
-// withoutIsolator hides the methods that version 0.4.0 lacks, so a client uses watchers.
-func withoutIsolator(d client.Decider) client.Decider {
-	return struct {
-		client.Decider
-		client.Rollbacker
-		client.Snapshotter
-	}{d, d.(client.Rollbacker), d.(client.Snapshotter)}
-}
-
 func (s *stage) newPlayWithWatchers(t *testing.T) *play {
 	t.Helper()
 	s.client = client.New(withoutIsolator(s.decider))
