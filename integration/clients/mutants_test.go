@@ -35,6 +35,17 @@ func (m mutant) apply(dir string) (file string, text []byte, err error) {
 	return file, []byte(strings.Replace(string(text), m.old, m.new, 1)), err
 }
 
+// write changes a copy of the client.
+func (m mutant) write(t *testing.T, dir string) {
+	file, text, err := m.apply(dir)
+	if err == nil {
+		err = os.WriteFile(file, text, 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestEveryBehaviourHasAMutant(t *testing.T) {
 	for _, l := range allLanguages {
 		for _, b := range behaviours() {
@@ -44,8 +55,11 @@ func TestEveryBehaviourHasAMutant(t *testing.T) {
 				t.Errorf("%s has no mutant for %s", l.name, b.name)
 			}
 		}
-		dir := clientFolder(t, l)
-		for _, m := range l.mutants {
+		dir, all := clientFolder(t, l), slices.Clone(l.mutants)
+		for _, m := range isolationMutants(l) {
+			all = append(all, m.asMutant())
+		}
+		for _, m := range all {
 			if _, _, err := m.apply(dir); err != nil {
 				t.Errorf("%s, %s: %v", l.name, m.behaviour, err)
 			}
@@ -72,15 +86,7 @@ func (w *world) killMutant(t *testing.T, language *language, m mutant) {
 	if !found || i < 0 || m.says == "" {
 		t.Fatalf("the mutant lacks its behaviour, library or failure: %+v", m)
 	}
-	d := &drivers{t: t, language: language, edit: func(t *testing.T, dir string) {
-		file, text, err := m.apply(dir)
-		if err == nil {
-			err = os.WriteFile(file, text, 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}}
+	d := &drivers{t: t, language: language, edit: m.write}
 	l := language.libraries[i]
 	err := w.newTrial(l, d.get(t, l), &party{size: 1}, mutantLimit).try(b)
 	if err == nil || !strings.Contains(err.Error(), m.says) {

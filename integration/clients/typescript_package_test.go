@@ -114,11 +114,17 @@ func TestTypeScriptSeams(t *testing.T) { runNodeTests(t, "seams.test.js") }
 func runNodeTests(t *testing.T, file string) {
 	t.Helper()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
+	t.Log(languages.Output(t, append(w.nodeTestCommand(t, dir), dir+"/driver/"+file)...))
+}
+
+// nodeTestCommand prepares a copy of the client, and returns the start of a command for its tests.
+func (w *world) nodeTestCommand(t *testing.T, dir string) []string {
+	t.Helper()
 	languages.LinkNodeLibraries(t, root, dir)
-	t.Log(languages.Output(t, "env", "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
-		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
-		"EXPRESS="+languages.NodeModules(t, root, "stock")+"/express",
-		"node", "--test-reporter=spec", filepath.Join(dir, "driver", file)))
+	return []string{"env", "BANK_A=" + dsn(direct(), bankA), "BANK_B=" + dsn(direct(), bankB),
+		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
+		"EXPRESS=" + languages.NodeModules(t, root, "stock") + "/express",
+		"node", "--test-reporter=spec"}
 }
 
 // TestTypeScriptRunners runs an application's tests in two workers of Jest and of Vitest, and the

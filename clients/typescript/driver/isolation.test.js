@@ -118,6 +118,28 @@ test("the lease ends after the last import, or with the transaction", { timeout:
   await Promise.all([once(events, "ReleaseSnapshots"), gavel.transaction(banks, (tx) => tx.join("bank_a", a.db))]);
 });
 
+test("each level requests its snapshots", async (t) => {
+  const levels = new Set();
+  const url = await startProxies(t, (method, { level }, forward) => {
+    if (method === "OpenSnapshots") levels.add(level.replace("SNAPSHOT_LEVEL_", ""));
+    return forward();
+  });
+  const { a, run, read } = await openBank(t, { url });
+  for (const globalIsolation of ["repeatable read", "strict", "serializable"]) await run(() => read(a.db), { globalIsolation });
+  await run(() => read(a.db), { readOnly: true });
+  assert.deepEqual([...levels], ["REPEATABLE_READ", "STRICT", "SERIALIZABLE", "SERIALIZABLE_READ_ONLY"]);
+});
+
+test("a writer cannot use a read-only resource", async (t) => {
+  const url = await startProxies(t, async (method, _, forward) => {
+    const answer = await forward();
+    const body = await answer.json();
+    if (method === "BeginTransaction" && answer.ok) body.branches[1].readOnly = true;
+    return Response.json(body, { status: answer.status });
+  });
+  await assert.rejects((await openBank(t, { url })).run(fail), /cannot validate reads/);
+});
+
 test("an old coordinator is refused", async (t) => {
   const url = await startProxies(t, async (method, { level }, forward) => {
     if (method === "OpenSnapshots" && level.endsWith("READ_ONLY")) return new Response("", { status: 404 });

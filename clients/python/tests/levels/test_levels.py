@@ -225,6 +225,15 @@ class TestRules(Levels):
             tx.join(NAMES[0]).execute(self.read)
             self.commit_rival(self.transfer)
 
+    def test_each_level_requests_its_snapshots(self) -> None:
+        with mock.patch.object(self.client._coordinators, "call", wraps=self.client._coordinators.call) as calls:
+            for level in SNAPSHOT_LEVELS:
+                self.transact(self.add_balances, global_isolation=level)
+            self.transact(self.add_balances, read_only=True)
+        requested = [call.args[1]["level"] for call in calls.call_args_list if call.args[0] == "OpenSnapshots"]
+        levels = "REPEATABLE_READ", "STRICT", "SERIALIZABLE", "SERIALIZABLE_READ_ONLY"
+        self.assertEqual(requested, [f"SNAPSHOT_LEVEL_{level}" for level in levels])
+
     def test_work_under_a_lock_commits(self) -> None:
         with self.client.lock(self.account):
             self.transact(self.transfer)

@@ -29,6 +29,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.springframework.dao.ConcurrencyFailureException;
@@ -38,18 +39,13 @@ import org.springframework.transaction.interceptor.DefaultTransactionAttribute;
 import shop.Shop;
 
 /** The global isolation levels that import snapshots. */
-final class IsolationChecks extends ShopChecks {
+final class IsolationChecks extends Checks {
   private static final ExtendedOptions BOTH = Options.over("bank_b", "bank_a")
       .withTimeout(Duration.ofMinutes(2)).withGlobalLevel(SERIALIZABLE);
 
   private final Gavel gavel = Gavel.builder().plainCommit(true).build();
   private final DataSource a = new DriverManagerDataSource(A);
   private final DataSource b = new DriverManagerDataSource(B);
-  private final GavelTransactionManager manager = context.getBean(GavelTransactionManager.class);
-
-  IsolationChecks() {
-    super(true);
-  }
 
   private boolean sees(Connection connection) throws SQLException {
     return connection.createStatement()
@@ -61,18 +57,13 @@ final class IsolationChecks extends ShopChecks {
   }
 
   /** Commits a transaction that reads at bank_b and writes at bank_a. */
-  private void commitRival() throws SQLException {
+  private void commitRival(String entry) throws SQLException {
     try (Transaction rival = gavel.begin(BOTH)) {
-      sees(rival.join("bank_b", b));
+      rival.join("bank_b", b).createStatement()
+          .execute("SELECT FROM ledger WHERE transfer = '" + entry + "'");
       write(rival.join("bank_a", a), entry);
       rival.commit();
     }
-  }
-
-  private TransactionStatus beginMethod(String level) {
-    DefaultTransactionAttribute method = new DefaultTransactionAttribute();
-    method.setLabels(List.of("gavel.global-isolation=" + level));
-    return manager.getTransaction(method);
   }
 
   private static void expectConflict(Executable work) {
@@ -87,7 +78,7 @@ final class IsolationChecks extends ShopChecks {
       try (Transaction tx = gavel.begin(BOTH.withGlobalLevel(level))) {
         sees(tx.join("bank_a", a));
         write(tx.join("bank_b", b), entry);
-        commitRival();
+        commitRival(entry);
         if (level == SERIALIZABLE) {
           expectConflict(tx::commit);
         } else {
@@ -103,7 +94,7 @@ final class IsolationChecks extends ShopChecks {
     try (Connection own = a.getConnection();
         Transaction tx = gavel.begin(Options.over("bank_a").withGlobalLevel(SERIALIZABLE))) {
       sees(tx.join("bank_a", own));
-      commitRival();
+      commitRival(entry);
       expectConflict(tx::commit);
     }
     assertEquals("a", where(entry));
@@ -140,27 +131,6 @@ final class IsolationChecks extends ShopChecks {
       assertEquals("25006", assertThrows(
           SQLException.class, () -> gavel.transaction(reading, this::writeBoth)).getSQLState());
     }
-  }
-
-  @Test
-  void springCommitsEntitiesAndFailsWriteSkew() throws SQLException {
-    TransactionStatus method = beginMethod("serializable");
-    bill(shared::persist);
-    manager.commit(beginMethod("repeatable-read"));
-    expectAdvice("lacks global isolation", () -> beginMethod("read-committed"));
-    manager.commit(method);
-    expectBills(1);
-
-    TransactionStatus skewed = beginMethod("serializable");
-    assertNull(shared.createNativeQuery("SELECT max(transfer) FROM ledger WHERE transfer = ?")
-        .setParameter(1, entry).getSingleResult());
-    bill(shared::persist);
-    commitRival();
-    assertThrows(ConcurrencyFailureException.class, () -> manager.commit(skewed));
-    assertEquals("a", where(entry));
-    expectBills(0);
-    ExtendedOptions report = BOTH.withBase(BOTH.base().withReadOnly(true));
-    assertNull(manager.execute(report, s -> shared.find(Shop.Entry.class, entry)));
   }
 
   @Test
@@ -230,5 +200,42 @@ final class IsolationChecks extends ShopChecks {
     }));
     assertTrue(noGrant.getMessage().contains("gavel init"), noGrant.toString());
     assertEquals("", where(entry));
+  }
+
+  /** The other checks need no application, so their mutants start quickly. */
+  @Nested
+  final class WithSpring extends ShopChecks {
+    private final GavelTransactionManager manager = context.getBean(GavelTransactionManager.class);
+
+    WithSpring() {
+      super(true);
+    }
+
+    private TransactionStatus beginMethod(String level) {
+      DefaultTransactionAttribute method = new DefaultTransactionAttribute();
+      method.setLabels(List.of("gavel.global-isolation=" + level));
+      return manager.getTransaction(method);
+    }
+
+    @Test
+    void springCommitsEntitiesAndFailsWriteSkew() throws SQLException {
+      TransactionStatus method = beginMethod("serializable");
+      bill(shared::persist);
+      manager.commit(beginMethod("repeatable-read"));
+      expectAdvice("lacks global isolation", () -> beginMethod("read-committed"));
+      manager.commit(method);
+      expectBills(1);
+
+      TransactionStatus skewed = beginMethod("serializable");
+      assertNull(shared.createNativeQuery("SELECT max(transfer) FROM ledger WHERE transfer = ?")
+          .setParameter(1, entry).getSingleResult());
+      bill(shared::persist);
+      commitRival(entry);
+      assertThrows(ConcurrencyFailureException.class, () -> manager.commit(skewed));
+      assertEquals("a", where(entry));
+      expectBills(0);
+      ExtendedOptions report = BOTH.withBase(BOTH.base().withReadOnly(true));
+      assertNull(manager.execute(report, s -> shared.find(Shop.Entry.class, entry)));
+    }
   }
 }
