@@ -55,6 +55,9 @@ const (
 	stormTimeout = 2 * time.Second
 	// attemptsPerList keeps the lists short: all lists are replaced after that many attempts each.
 	attemptsPerList = 5
+	// hotShare of the transactions use only hotLists lists. A cycle needs two conflicts among the
+	// same transactions, and a uniform choice of lists would rarely cause both.
+	hotShare, hotLists = 0.25, 8
 )
 
 // stormClient is one kind of appender.
@@ -211,6 +214,9 @@ func (s *storm) drawOps(r *rand.Rand, id int) (ops []cycles.Op) {
 		first, step = r.IntN(2), 2
 	}
 	count := s.activeLists / step
+	if r.Float64() < hotShare {
+		count = hotLists / step
+	}
 	name := func(n int) string {
 		i := first + n*step
 		return fmt.Sprintf("%s.%s%d_%d", databaseOf(i), []string{"array", "entries"}[i/2%2], i,
