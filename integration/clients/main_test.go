@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"flag"
 	"log"
 	"os"
 	"strings"
@@ -54,6 +55,10 @@ const schema = testdb.Accounts + `
 func TestMain(m *testing.M) {
 	if os.Getenv(goDriverVariable) != "" {
 		log.Fatal(runGoDriver())
+	}
+	// This test reads only tables, so a change of the manual can be checked without a server.
+	if flag.Parse(); flag.Lookup("test.run").Value.String() == "TestFeatureTable" {
+		os.Exit(m.Run())
 	}
 	testmain.Run(m,
 		testdb.Postgres(&server, pghost.Config{Name: "clients", Settings: map[string]string{

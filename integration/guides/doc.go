@@ -1,4 +1,5 @@
-// Package guides runs the code and the steps of the pages in docs/guides.
+// Package guides runs the code and the steps of the pages in docs/guides, and of the clients'
+// pages in docs/reference.
 //
 // # Quotations
 //

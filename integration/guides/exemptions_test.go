@@ -12,6 +12,7 @@ var exemptions = []exemption{
 	{"http.md", "", 15, "TestHTTPGuideCommits in examples runs the page's commands and settings"},
 	{"java.md", "mvn -f clients/java install", 1,
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
-	{"django.md", "postgis", 1, "it needs GDAL; TestDjangoEngine combines two backends likewise"},
-	{"django.md", "TestDjangoUpstream", 1, "it starts one of gavel's own soak tests"},
+	{"python-client.md", "postgis", 1,
+		"it needs GDAL; TestDjangoEngine combines two backends likewise"},
+	{"python-client.md", "TestDjangoUpstream", 1, "it starts one of gavel's own soak tests"},
 }

@@ -34,15 +34,21 @@ func (r *reader) buildJava(profile string) {
 		"-parameters -d classes */*.java")
 }
 
-func TestJava(t *testing.T) {
-	t.Parallel()
-	r := startDev(t)
+// setJDBCAddresses points the Java guides' URLs and passwords to the banks.
+func (r *reader) setJDBCAddresses() {
+	r.Helper()
 	for _, letter := range []string{"A", "B"} {
 		bank := r.parseURL("BANK_" + letter)
 		r.env[letter], _ = bank.User.Password()
-		r.env["JDBC_"+letter] = languages.JDBC(t, bank.String())
+		r.env["JDBC_"+letter] = languages.JDBC(r, bank.String())
 		r.replace("//"+strings.ToLower(letter)+"/", "//"+bank.Host+"/")
 	}
+}
+
+func TestJava(t *testing.T) {
+	t.Parallel()
+	r := startDev(t)
+	r.setJDBCAddresses()
 	r.startTLSProxy()
 	r.reserveService("http://stock:8080")
 	r.replace("{ … }", "{}")
@@ -55,9 +61,9 @@ func TestJava(t *testing.T) {
 	r.expectAtomic("$JAVA plain.Steps useJta", transferred)
 	r.expect("$JAVA plain.Steps useRouter", transferred)
 	r.expect("$JAVA plain.Steps useHibernate", "order invoice; bob +30")
-	r.expectExcerpts("examples/java/TransferJdbc.java", "{{java.md: gavel.begin}}")
+	r.expectExcerpts("examples/java/TransferJdbc.java", "{{older-modes.md: gavel.begin}}")
 	r.expect("$JAVA -cp '"+languages.Java(t, root)+"' TransferJdbc alice bob 30", transferred,
-		"{{java.md span: moved 30}}")
+		"{{older-modes.md span: moved 30}}")
 
 	const post = "curl -fsS -m 60 -X POST 127.0.0.1:$SERVICE_PORT"
 	// Spring starts slowly on a loaded machine, so each stage has a separate timeout.

@@ -3,6 +3,7 @@ package guides
 import (
 	"io/fs"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,6 +29,18 @@ func readFile(t *testing.T, files fs.FS, name string) string {
 		t.Fatal(err)
 	}
 	return string(content)
+}
+
+// referencePages are the pages of docs/reference whose code is tested like the code of a guide.
+var referencePages = []string{"clients.md", "java-client.md", "kv-store.md", "older-modes.md",
+	"python-client.md", "typescript-client.md", "typescript-hooks.md"}
+
+func readPage(t *testing.T, page string) string {
+	t.Helper()
+	if slices.Contains(referencePages, page) {
+		return readFile(t, docs.Files, "reference/"+page)
+	}
+	return readFile(t, docs.Files, "guides/"+page)
 }
 
 // parseCode returns the fenced and indented blocks of a page, and its code within sentences.
@@ -56,7 +69,7 @@ func parseCode(page string) (blocks, spans []string) {
 func findCode(t *testing.T, match []string) string {
 	t.Helper()
 	page, isSpan, words := match[2], match[3] != "", match[4]
-	found, spans := parseCode(readFile(t, docs.Files, "guides/"+page))
+	found, spans := parseCode(readPage(t, page))
 	if isSpan {
 		found = spans
 	}
@@ -90,23 +103,24 @@ func readQuotedBlocks(t *testing.T) map[string][]string {
 }
 
 func TestEveryBlockIsQuoted(t *testing.T) {
-	pages, err := docs.Files.ReadDir("guides")
+	pages, err := fs.Glob(docs.Files, "guides/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	quoted, exempted := readQuotedBlocks(t), make([]int, len(exemptions))
-	for _, page := range pages {
-		blocks, _ := parseCode(readFile(t, docs.Files, "guides/"+page.Name()))
+	for _, file := range append(pages, referencePages...) {
+		page := path.Base(file)
+		blocks, _ := parseCode(readPage(t, page))
 		for _, block := range blocks {
 			i := slices.IndexFunc(exemptions, func(e exemption) bool {
-				return e.page == page.Name() && strings.Contains(block, e.words)
+				return e.page == page && strings.Contains(block, e.words)
 			})
 			switch {
-			case slices.Contains(quoted[page.Name()], block):
+			case slices.Contains(quoted[page], block):
 			case i >= 0:
 				exempted[i]++
 			default:
-				t.Errorf("no test runs this block of %s; see doc.go:\n%s", page.Name(), block)
+				t.Errorf("no test runs this block of %s; see doc.go:\n%s", page, block)
 			}
 		}
 	}

@@ -30,9 +30,6 @@ func TestPython(t *testing.T) {
 	r.copyProgram("python")
 	offline := "GAVEL_URL=http://" + testmain.RefusingAddr(t) + " "
 
-	r.runTranscript("$CLONE", "{{python.md: $ python}}")
-	r.expectChanges(transferred)
-	r.expectAtomic("python steps.py transfer", transferred)
 	r.expect(offline+"python steps.py use_tls", transferred)
 	r.expectAtomic("python steps.py nest_blocks", transferred)
 	r.expectAtomic("python steps.py use_asyncio", transferred)

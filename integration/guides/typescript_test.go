@@ -19,19 +19,13 @@ func TestTypeScript(t *testing.T) {
 	r.replace("git clone https://github.com/gavel-tx/gavel", `ln -s "$CLONE" gavel`)
 	r.run(`echo {} >package.json; export npm_config_offline=true npm_config_cache=$PWD/cache
 		{{typescript.md: npm install}}
-		ln -s "$LIBRARIES"/* "$STOCK"/{express,@nestjs,rxjs} node_modules
-		cp "$CLONE/examples/node/transfer-pg.mjs" .`)
+		ln -s "$LIBRARIES"/* "$STOCK"/{express,@nestjs,rxjs} node_modules`)
 	r.startTLSProxy()
 	r.reserveService("http://stock")
 	r.replace(`["orders"]`, `["bank_a"]`, "{ stock:", "{ bank_b:")
-	// A loaded machine can exceed the guide's timeout.
-	r.replace("timeout: 5000", "timeout: 50000")
 	r.copyProgram("node")
 	offline := "GAVEL_URL=http://" + testmain.RefusingAddr(t) + " "
 
-	r.runTranscript(".", "{{typescript.md: $ node}}")
-	r.expectChanges(transferred)
-	r.expectAtomic("node transfer.mjs", transferred)
 	r.expect(offline+"node steps.mjs useTLS", transferred)
 	r.expect("node steps.mjs publish", `message reports nightly {"total":2000}`)
 	r.expect("node steps.mjs isolate", "")

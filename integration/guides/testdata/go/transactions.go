@@ -55,7 +55,7 @@ func useReadCommitted(ctx context.Context) error {
 		callers.Go(func() error {
 			return c.InTx(ctx, func(ctx context.Context) error {
 				id, used, amount := "bob", 0, 1
-				// {{isolation.md: FOR UPDATE}}
+				// {{isolation.md: FROM customer}}
 				return nil
 			}, client.Retry(3))
 		})

@@ -22,7 +22,7 @@ async function startService(framework) {
   if (framework !== "fastify") return once(servers[framework].listen(address), "listening");
 
   const fastify = (await import("fastify")).default();
-  // {{typescript-applications.md: fastify.addHook}}
+  // {{typescript-client.md: fastify.addHook}}
   return fastify.post("/reservations", credit).listen(address);
 }
 

@@ -10,7 +10,7 @@ const createClient = () => new Gavel({ plainCommit: true }).register(pools);
 
 const steps = {
   async useTLS() {
-    // {{typescript.md: tls:}}
+    // {{clients.md: tls:}}
     await gavel.register(pools).transaction(["bank_a", "bank_b"], transfer);
   },
   async publish() {
@@ -25,7 +25,7 @@ const steps = {
   },
   async isolate() {
     const gavel = createClient();
-    // {{typescript.md: globalIsolation}}
+    // {{isolation.md: globalIsolation}}
     assert.equal(total, 2000);
   },
   async useOtherDriver() {
@@ -33,12 +33,12 @@ const steps = {
     const client = await poolA.connect();
     const connection = { run: (sql) => client.query(sql) };
     const work = ({ run }) => run(debit);
-    // {{typescript.md: tx.beginStatements}}
+    // {{clients.md: tx.beginStatements}}
     client.release();
   },
   async execute() {
     const gavel = new Gavel();
-    // {{typescript.md: gavel.execute}}
+    // {{clients.md: gavel.execute([}}
   },
   async leave() {
     const gavel = createClient();

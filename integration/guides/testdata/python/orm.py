@@ -3,6 +3,7 @@
 import asyncio
 import sys
 
+import gavel.sqlalchemy
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Mapped, mapped_column, registry, sessionmaker
 from steps import BANK_A, BANK_B
@@ -24,11 +25,16 @@ class Invoice:
 
 URLS = [url.replace("postgres:", "postgresql+psycopg:") for url in (BANK_A, BANK_B)]
 shop, billing = map(create_engine, URLS)
-# {{sqlalchemy.md: import gavel.sqlalchemy}}
+client = gavel.Client(plain_commit=True)
+client.register("bank_a", shop)
+client.register("bank_b", billing)
+Session = sessionmaker(class_=gavel.sqlalchemy.Session, binds={Order: shop, Invoice: billing})
 
 
 def commit() -> None:
-    # {{sqlalchemy.md: or neither}}
+    with Session() as session:
+        session.add_all([Order(), Invoice()])
+        session.commit()
     assert not session.in_transaction()
 
 
@@ -76,7 +82,7 @@ def use_flask() -> None:
 
 def join_plain_session() -> None:
     client, (shop, billing) = gavel.Client(), map(create_engine, URLS)
-    # {{sqlalchemy.md: the same session}}
+    # {{older-modes.md: the same session}}
 
 
 globals()[sys.argv[1]]()

@@ -24,11 +24,6 @@ def create_client() -> gavel.Client:
     return client
 
 
-def transfer() -> None:
-    # {{python.md: import ConnectionPool}}
-    assert not tx.pending
-
-
 def use_tls() -> None:
     a, b = psycopg.connect(BANK_A), psycopg.connect(BANK_B)
 
@@ -36,7 +31,7 @@ def use_tls() -> None:
         tx.join("bank_a", a).execute(DEBIT)
         tx.join("bank_b", b).execute(CREDIT)
 
-    # {{python.md: tls=}}
+    # {{clients.md: tls=}}
 
 
 def nest_blocks() -> None:
@@ -72,7 +67,7 @@ def use_other_driver() -> None:
         if sql == work:
             client.join("bank_b").execute(CREDIT)
 
-    # {{python.md: tx.begin_statements}}
+    # {{clients.md: tx.begin_statements}}
 
 
 def publish() -> None:
@@ -93,17 +88,17 @@ def commit_once() -> None:
 
 def isolate() -> None:
     client = create_client()
-    # {{python-isolation.md: FOR UPDATE}}
+    # {{isolation.md: FROM ledger}}
 
 
 def serialize() -> None:
     client = create_client()
-    # {{python-isolation.md: def withdraw}}
+    # {{isolation.md: def withdraw}}
 
 
 def execute() -> None:
     client = gavel.Client()
-    # {{python.md: client.execute}}
+    # {{clients.md: client.execute}}
 
 
 if __name__ == "__main__":

@@ -44,11 +44,11 @@ public final class Steps {
 
   static void execute() throws Exception {
     Gavel gavel = Gavel.builder().build();
-    // {{java.md: gavel.execute}}
+    // {{clients.md: gavel.execute(Request}}
   }
 
   static void publishUnderLock() throws Exception {
-    Gavel gavel = {{java.md span: Gavel.builder().globalIsolation}}.build();
+    Gavel gavel = {{isolation.md span: Gavel.builder().globalLevel}}.build();
     String topic = "reports";
     String key = "nightly";
     byte[] payload = {'o', 'k'};

@@ -1,2 +1,0 @@
-import { poolA, poolB } from "./pools.cjs";
-// {{typescript.md: import { Gavel }}
