@@ -170,6 +170,28 @@ final class RouterChecks extends Checks {
   }
 
   @Test
+  void twoFieldsMakeARouterOnlyIfTheirPoolsDiffer() throws Exception {
+    class TwoFields extends DriverManagerDataSource {
+      final DataSource real = connect(A);
+      DataSource decorated = new LazyConnectionDataSourceProxy(real);
+
+      @Override
+      public Connection getConnection() throws SQLException {
+        return real.getConnection();
+      }
+    }
+    TwoFields pool = new TwoFields();
+    DataSource source = jta.dataSource("bank_a", pool);
+    jta.setStrictPools(true);
+    jta.begin();
+    write(source.getConnection(), entry);
+    jta.rollback();
+    pool.decorated = connect(B);
+    jta.begin();
+    expectAdvice("hides its choice", () -> write(source.getConnection(), entry));
+  }
+
+  @Test
   void unreachableTargetAllowsOnlyQueries() throws Exception {
     CompletableFuture<Void> poolTimeout = new CompletableFuture<>();
     DataSource down = new DriverManagerDataSource() {

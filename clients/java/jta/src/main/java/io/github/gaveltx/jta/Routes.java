@@ -8,6 +8,8 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLFeatureNotSupportedException;
 import java.util.Collections;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -51,15 +53,17 @@ final class Routes {
     }
   };
 
-  /** Whether a class has fields for several pools. */
-  private static final ClassValue<Boolean> HAS_POOLS = new ClassValue<>() {
+  /** The fields of a class for pools. The list is empty unless they can hold several pools. */
+  private static final ClassValue<List<Field>> POOL_FIELDS = new ClassValue<>() {
     @Override
-    protected Boolean computeValue(Class<?> source) {
+    protected List<Field> computeValue(Class<?> source) {
       try {
-        return listClasses(source).flatMap(type -> Stream.of(type.getDeclaredFields()))
-            .mapToInt(Routes::countPools).sum() > 1;
+        List<Field> fields = listClasses(source)
+            .flatMap(type -> Stream.of(type.getDeclaredFields()))
+            .filter(f -> isContainer(f) || isPool(f.getType()) && f.trySetAccessible()).toList();
+        return fields.size() == 1 && !isContainer(fields.get(0)) ? List.of() : fields;
       } catch (LinkageError | TypeNotPresentException e) {
-        return false; // The fields of a pool may refer to libraries that are not installed.
+        return List.of(); // The fields of a pool may refer to libraries that are not installed.
       }
     }
   };
@@ -85,17 +89,31 @@ final class Routes {
     return Stream.iterate(source, Objects::nonNull, Class::getSuperclass);
   }
 
-  /** A container of pools counts as two. */
-  private static int countPools(Field field) {
+  /** A decorator may have two fields that lead to one pool, so the values decide. */
+  private static boolean hasSeveralPools(DataSource source) throws SQLException {
+    Set<DataSource> pools = new HashSet<>();
+    for (Field field : POOL_FIELDS.get(source.getClass())) {
+      if (isContainer(field)) {
+        return true;
+      }
+      try {
+        if (field.get(source) instanceof DataSource pool) {
+          pools.add(findTarget(pool));
+        }
+      } catch (IllegalAccessException e) {
+        throw new SQLException("could not read " + field, e);
+      }
+    }
+    return pools.size() > 1;
+  }
+
+  private static boolean isContainer(Field field) {
     Class<?> type = field.getType();
-    boolean isContainer = field.getGenericType() instanceof ParameterizedType generic
+    return isPool(type.getComponentType())
+        || field.getGenericType() instanceof ParameterizedType generic
         && Stream.of(Map.class, Iterable.class, ThreadLocal.class)
             .anyMatch(container -> container.isAssignableFrom(type))
         && Stream.of(generic.getActualTypeArguments()).anyMatch(Routes::isPool);
-    if (isContainer || isPool(type.getComponentType())) {
-      return 2;
-    }
-    return isPool(type) ? 1 : 0;
   }
 
   private static boolean isPool(Type type) {
@@ -112,6 +130,10 @@ final class Routes {
 
   /** Returns the pool that would lend the next connection, or null if a router has no target. */
   DataSource findTarget() {
+    return findTarget(pool);
+  }
+
+  private static DataSource findTarget(DataSource pool) {
     DataSource target = pool;
     for (int i = 0; i < MAX_WRAPPERS; i++) {
       DataSource next = findNext(target);
@@ -141,11 +163,11 @@ final class Routes {
   }
 
   /**
-   * Reports a result of {@link #findTarget} that is itself a router. Only a second connection could
-   * show the choice of that router, and borrowing one can deadlock a full pool.
+   * Reports a result of {@link #findTarget()} that is itself a router. Only a second connection
+   * could show the choice of that router, and borrowing one can deadlock a full pool.
    */
   void checkVisible(DataSource target) throws SQLException {
-    if (target != null && HAS_POOLS.get(target.getClass())) {
+    if (target != null && hasSeveralPools(target)) {
       refuseOrWarn("has several pools and hides its choice, so all statements of a transaction "
           + "would use the first pool: " + CURE + ". For a primary and its replicas, add a method "
           + "determineTargetDataSource() to " + target.getClass().getName());
