@@ -120,9 +120,16 @@ func (pair *banks) audit(ctx context.Context, want sums) error {
 		return err
 	}
 	got, err := pair.readSums(ctx)
-	if err == nil && (got != want || prepared > 0) {
-		return fmt.Errorf("%w: the sums must be %+v (got %+v), and %d branches are prepared",
-			bench.ErrAudit, want, got, prepared)
+	if err != nil {
+		return err
 	}
-	return err
+	return got.check(want, prepared)
+}
+
+func (s sums) check(want sums, prepared int) error {
+	if s != want || prepared > 0 {
+		return fmt.Errorf("%w: the sums must be %+v (got %+v), and %d branches are prepared",
+			bench.ErrAudit, want, s, prepared)
+	}
+	return nil
 }

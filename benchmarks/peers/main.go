@@ -1,6 +1,7 @@
 // Command peers compares gavel's clients with Atomikos, Narayana and hand-written two-phase commit.
-// It measures transfers between two PostgreSQL servers. With -recovery, it measures how long a
-// fault blocks other work; docs/internals/blocking.md has the method. It needs Linux.
+// It measures transfers between two servers of PostgreSQL, MariaDB or MySQL. With -recovery, it
+// measures how long a fault blocks other work; docs/internals/blocking.md has the method. It needs
+// Linux.
 //
 //	make bench-peers PEERS_ARGS='-only python -rounds 3'
 //	make bench-recovery PEERS_ARGS='-only owner/paused'

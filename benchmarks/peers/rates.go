@@ -48,6 +48,8 @@ type comparison struct {
 	workers []*worker
 	// sums follow from the transfers that the workers have reported.
 	sums sums
+	// audit checks the databases that the workers are connected to.
+	audit func(context.Context, sums) error
 
 	// samples has one sample for each round.
 	samples map[cell][]sample
@@ -57,9 +59,11 @@ type comparison struct {
 }
 
 func (r *rig) measureRates(ctx context.Context) error {
-	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{}}
+	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{},
+		audit: r.banks.audit}
 	for _, step := range []func(context.Context) error{c.startWorkers, c.warmUpOtherRuntimes,
-		c.warmUpWorkers, c.measureLocal, c.measureApart, c.countStatements, c.writeReport} {
+		c.warmUpWorkers, c.measureLocal, c.measureApart, c.countStatements, c.measureMySQL,
+		c.writeReport} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -106,9 +110,13 @@ func (c *comparison) warmUpOtherRuntimes(ctx context.Context) error {
 // warmShare is the [sample.compilerShare] below which a JVM is warm.
 const warmShare = 0.04
 
-// warmUpWorkers runs all loads of each worker twice. It then keeps running the JVM whose compiler
-// was busiest, until all JVMs are warm or the time is over.
 func (c *comparison) warmUpWorkers(ctx context.Context) error {
+	return c.warmUpLoads(ctx, listLocalLoads()...)
+}
+
+// warmUpLoads runs the loads of each worker twice. It then keeps running the JVM whose compiler
+// was busiest, until all JVMs are warm or the time is over.
+func (c *comparison) warmUpLoads(ctx context.Context, loads ...load) error {
 	deadline := time.Now().Add(c.warmUp)
 	shares := make([]float64, len(c.workers))
 	for pass := 0; ; pass++ {
@@ -121,7 +129,7 @@ func (c *comparison) warmUpWorkers(ctx context.Context) error {
 		}
 		w := c.workers[i]
 		var total sample
-		for _, ld := range listLocalLoads() {
+		for _, ld := range loads {
 			if !w.hasLoad(ld) {
 				continue
 			}
@@ -182,7 +190,7 @@ func (c *comparison) measure(ctx context.Context, w *worker, ld load) (sample, e
 	}
 	s.addCPU(after, 1)
 	s.addCPU(before, -1)
-	if err := c.banks.audit(ctx, c.sums); err != nil {
+	if err := c.audit(ctx, c.sums); err != nil {
 		return s, fmt.Errorf("%s with %s: %w", w.name, ld.title, err)
 	}
 	return s, nil
@@ -256,7 +264,7 @@ func (c *comparison) measureApart(ctx context.Context) error {
 	return err
 }
 
-// countStatements comes last, because a tap slows down its connections.
+// countStatements follows the rates at PostgreSQL, because a tap slows down its connections.
 func (c *comparison) countStatements(ctx context.Context) error {
 	var coordinator tap
 	if err := c.restartCoordinator(ctx, c.routeThrough(&coordinator)); err != nil {
@@ -279,5 +287,5 @@ func (c *comparison) countStatements(ctx context.Context) error {
 		}
 		c.statements[w.name] = counts
 	}
-	return c.banks.audit(ctx, c.sums)
+	return c.audit(ctx, c.sums)
 }

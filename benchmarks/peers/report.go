@@ -21,8 +21,8 @@ committed. Each caller has its own rows. All lines use the same databases, which
 Everything ran on one machine, over TCP without TLS. ` + "`make bench-peers`" + ` repeats the run.
 
 The first table has transfers per second, as the median of %d rounds of %v. The lines ran in a new
-order in each round. After each measurement, the balances matched the reported transfers (%s in
-all), and no branch was prepared.
+order in each round. After each measurement, the balances matched the reported transfers (%s at
+PostgreSQL), and no branch was prepared.
 
 `
 
@@ -31,7 +31,8 @@ Each line has a connection to each database for each caller, up to %d. With "hos
 delays the traffic between the application, the coordinator and each database, so the coordinator
 is on its own host. Narayana's log stays on the application's host. The measured round trip was
 %.2f ms. With "one hot row", all callers make the same transfer, so they wait for the row of its
-first statement.
+first statement. With "MariaDB" and "MySQL", both databases are on servers of that product, and the
+driver is the product's own. Only MySQL writes a binary log, as it does by default.
 
 A ratio compares two rates of the same round. The table has the median, with minimum and maximum in
 brackets. **Below 1, gavel is slower.**
@@ -51,7 +52,8 @@ func (r *rig) addHeader(titles ...string) {
 }
 
 func (c *comparison) writeReport(ctx context.Context) error {
-	loads, titles := append(listLocalLoads(), listDistantLoads()...), []string{"line"}
+	loads := slices.Concat(listLocalLoads(), listDistantLoads(), listMySQLLoads())
+	titles := []string{"line"}
 	for _, ld := range loads {
 		titles = append(titles, ld.title)
 	}
