@@ -138,6 +138,11 @@ var serializableMutants = []mutant{{
 	tests: []test{schedule("RefusesWhatItCannotCover", "called services")},
 }, {
 	name: "WATCHED_ANY_BRANCH", fault: "accepts a branch without a watcher",
-	edits: []edit{{"client/transaction.go", `&& o.Watched {`, `&& o.Watched && !mutant.On() {`}},
+	edits: []edit{{"client/transaction.go", `&& o.Watched {`, `&& o.Watched && !mutant.On() {`},
+		{"client/validation.go", `e.branch.(watchedBranch).SetValidation(`,
+			`if mutant.On() && !hasWatcher(e.branch) {
+				continue
+			}
+			e.branch.(watchedBranch).SetValidation(`}},
 	tests: []test{schedule("RefusesWhatItCannotCover", "read-only resources")},
 }}

@@ -29,7 +29,7 @@ func (b *Branch) SetValidation(isLocal bool, validate func(context.Context, stri
 	b.watcher.SetValidation(isLocal, validate)
 }
 
-// Mark returns the mark after Review, or "".
+// Mark returns the mark after Prepare, or "".
 func (b *Branch) Mark() string { return b.watcher.Mark() }
 
 // CheckReads fails with SQLSTATE 40001 if the branch's reads are stale. Finish must follow.
