@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Limits that apply everywhere. A request that exceeds one is refused with an error that names
-// field and limit, and changes nothing.
+// These limits apply everywhere. A request that exceeds a limit is rejected and changes nothing.
+// The error names the field and the limit.
 const (
 	// MaxBranches is the maximum number of branches of a transaction.
 	MaxBranches = 64
@@ -19,8 +19,8 @@ const (
 	MaxResourceNameLen = 63
 	// MaxPartLen is the maximum length of the name of a transaction's part, in bytes.
 	MaxPartLen = 64
-	// MaxReasonLen is the maximum length of a reason (of a rollback, a refusal, an operator), in
-	// bytes. Longer ones are cut.
+	// MaxReasonLen is the maximum length in bytes of the reason for a rollback, a refusal or an
+	// operator's action. Longer reasons are truncated.
 	MaxReasonLen = 512
 	// DefaultTimeout is the time after which an undecided transaction is rolled back, if its client
 	// sets none.
@@ -37,10 +37,10 @@ type BeginRequest struct {
 	// ID is zero for a new transaction. Otherwise Resources join that transaction, and Timeout,
 	// Label, Key and Body are ignored. A resource that is already enlisted keeps its branch.
 	ID ID
-	// Part, with ID set, names the process that joins. Each part has its own branches, even at a
-	// resource where another part has one. It is empty for the client that began the transaction.
-	// Every other process chooses a unique name of at most MaxPartLen printable bytes. The same
-	// name gets the same branches again.
+	// Part names the process that joins the transaction ID. The client that began the transaction
+	// leaves it empty. Every other process chooses a unique name of at most MaxPartLen printable
+	// bytes. Each part has separate branches, even at the same resource. A request with the same
+	// name returns the same branches.
 	Part string
 	// Resources are the names of the resources to enlist, one branch each. It may be empty.
 	Resources []string
@@ -48,29 +48,29 @@ type BeginRequest struct {
 	Timeout time.Duration
 	// Label is shown to operators: at most MaxLabelLen bytes of printable text.
 	Label string
-	// Key, if not empty, makes the transaction happen once: a second Begin with the same key
-	// returns the first one's transaction. At most MaxKeyLen bytes.
+	// Key is an optional idempotency key of at most MaxKeyLen bytes. A second Begin with the same
+	// key returns the transaction of the first Begin.
 	Key string
-	// Delegate, if not empty, names one of Resources that is to decide the transaction, if the
-	// coordinator agrees: see [Begun]. To enlist more resources in a transaction that already has a
-	// delegate, it must name that delegate. Only the client that decides can do so, because its
-	// marker must cover every branch.
+	// Delegate optionally proposes one of Resources to decide the transaction. [Begun] shows
+	// whether the coordinator has accepted it. If the transaction already has a delegate, a request
+	// for more resources must name that delegate. Only the client that commits the delegate can
+	// enlist more, because its marker must cover every branch.
 	Delegate string
-	// Preparing, with ID set, asks for the slots of branches at Resources, which exist already and
-	// are about to be prepared. The answer comes when each has one. See [Begun.Ask].
+	// Preparing requests prepared slots for the existing branches at Resources, and requires ID.
+	// The call returns when each branch has a slot. See [Begun.Ask].
 	Preparing bool
-	// Body identifies the request that Key belongs to. The same key with another body is refused.
+	// Body identifies the request that Key belongs to. The same key with another body is rejected.
 	// Only a hash of it is stored.
 	Body []byte
-	// Principal is the client that begins the transaction, by the name that it has proven, or empty
-	// where the coordinator does not separate its clients. A key of one client is refused to all
-	// others.
+	// Principal is the authenticated name of the client that begins the transaction. It is empty if
+	// the coordinator has no access rules. After one client has used a Key, other clients cannot
+	// use that key.
 	Principal string
-	// Quota, if not zero, is how many transactions of Principal may run at a time.
+	// Quota limits the concurrent transactions of Principal. Zero means no quota.
 	Quota int
-	// Ahead says that the client begins the transaction before it knows whether it will use it. It
-	// counts from its first use, and is refused when a quarter of a limit is in use. It must have
-	// neither Key nor Delegate.
+	// Ahead prefetches a transaction that the client may use later. The transaction counts only
+	// from its first use. A prefetch is rejected once a quarter of a limit is in use. Key and
+	// Delegate must be empty.
 	Ahead bool
 	// Client is the id with which the client shows that it is alive. If Client is empty, the
 	// coordinator waits for the client until the timeout.
@@ -79,24 +79,27 @@ type BeginRequest struct {
 	ClientAddress string
 }
 
-// Begun is the answer to a BeginRequest. Nothing of it is durable, and a transaction that was only
-// begun leaves no trace, unless it has a Delegate.
+// Begun is the response to a BeginRequest. Unless the transaction has a Delegate, nothing is
+// durable yet, and an unused transaction leaves no record.
 type Begun struct {
 	ID ID
-	// Delegate, if not zero, is the branch that decides. It is never prepared. Once all other
-	// branches have voted Yes or ReadOnly, the client commits it together with a marker that holds
-	// their votes, and then votes Committed for it. The choice of the delegate is durable, with the
-	// branches so far: the transaction stays open until that marker is found, or until one is
-	// written in its place that says that the transaction never commits.
+	// Delegate is the branch that decides the transaction, or zero. That branch is never prepared.
+	// The client waits until all other branches have voted Yes or ReadOnly. It then commits the
+	// delegate together with a marker that holds their votes, and votes Committed for the delegate.
+	//
+	// The choice of the delegate and the branches enlisted so far are durable. The transaction
+	// stays open until the commit marker is found, or until a marker that prevents the commit is
+	// written instead.
 	Delegate BranchNo
-	// Branches are all branches so far of the part that asked, in the order of their numbers. A
-	// branch may be prepared only after it was returned here.
+	// Branches lists all branches that the calling part has enlisted, sorted by number. Prepare a
+	// branch only after the coordinator has returned it.
 	Branches []Enlisted
-	// Ask is set if a server can hold few more prepared transactions. Before it prepares the first
-	// branch, the client then sends a BeginRequest with Preparing, and waits for the answer.
-	// Otherwise a PREPARE may find the server full.
+	// Ask reports whether a server is running out of prepared slots. If so, send a BeginRequest
+	// with Preparing, and wait for its response before you prepare the first branch. Otherwise
+	// PREPARE may fail because the server is full.
 	Ask bool
-	// Validates reports that the coordinator obeys [BranchVote.Mark]. Older coordinators ignore it.
+	// Validates reports whether the coordinator validates [BranchVote.Mark]. Older coordinators
+	// ignore that field.
 	Validates bool
 	// Timeout is the remaining time until the transaction is rolled back if it is undecided.
 	Timeout time.Duration
@@ -115,25 +118,26 @@ type Enlisted struct {
 	// reached, and the transaction must not commit if the branch is on a lower timeline. Older
 	// coordinators set At only with a delegate. Without a delegate, the position has no LSN.
 	At Evidence
-	// Owner is the role that must own the prepared branch. The zero Owner demands nothing.
+	// Owner is the role that must own the prepared branch. The zero Owner allows any role.
 	Owner Owner
-	// ReadOnly: transactions can only read at the resource. The branch must not be prepared, and
+	// ReadOnly reports whether the resource is read-only. Such a branch must not be prepared, and
 	// votes No if it has written.
 	ReadOnly bool
 }
 
-// Owner is who must own a prepared branch, at resources where only the owner may finish it, such as
-// PostgreSQL.
+// Owner names the role that must own a prepared branch. It applies to resources such as PostgreSQL,
+// where only the owner may finish a branch.
 type Owner struct {
-	// Role is the database role that must own the branch. If it is empty, the role that prepares
-	// the branch keeps it.
+	// Role is the database role that must own the branch. If Role is empty, the role that prepares
+	// the branch remains its owner.
 	Role string
 	// Finisher is the role that finishes the branch. It must be a member of the owner, or a
 	// superuser; otherwise no process can finish the branch, and the branch must vote No. Empty
 	// means unknown.
 	Finisher string
-	// Right, if not zero, identifies the right to finish branches that the coordinator has at the
-	// resource. A vote shows that the right was still there: see BranchVote.Right.
+	// Right identifies the coordinator's resolver lock at the resource, or is zero. That lock
+	// permits the coordinator to finish branches. A vote can confirm that the lock was still held;
+	// see [BranchVote.Right].
 	Right uint64
 }
 
@@ -141,12 +145,13 @@ type Owner struct {
 type BranchVote struct {
 	Branch BranchNo
 	Vote   Vote
-	// Evidence proves a Yes. With a No it means that the branch is nevertheless prepared and must
-	// be rolled back.
+	// Evidence proves a Yes vote. Evidence with a No vote means that the branch is prepared anyway,
+	// and must be rolled back.
 	Evidence Evidence
-	// Right is that of Owner.Right, if the coordinator still had it after the branch was prepared,
-	// or zero. It is optional. Where several coordinators share a log, it saves a question to the
-	// log: another coordinator takes the right before it looks for branches, and so finds this one.
+	// Right is the value of [Owner.Right] if the coordinator still held its resolver lock after the
+	// branch was prepared, and otherwise zero. The field is optional. With a shared log, it saves a
+	// round trip to the log. This is safe because the next coordinator takes the lock before it
+	// lists branches, and therefore finds this branch.
 	Right uint64
 	// Reason says why the vote is not Yes. SQLState is the database's error code, if there is one.
 	Reason   string
@@ -163,57 +168,57 @@ type BranchVote struct {
 	Mark string
 }
 
-// CommitRequest asks for the decision. It closes the set of branches. A No vote makes it a
-// rollback.
+// CommitRequest requests the decision. No branch can be enlisted afterwards. Any No vote rolls the
+// transaction back.
 type CommitRequest struct {
 	ID ID
-	// Votes are those of branches that the client prepared. The coordinator prepares branches
-	// without a vote.
+	// Votes has the votes of the branches that the client prepared. The coordinator prepares the
+	// branches that have no vote.
 	Votes []BranchVote
-	// Complete reports whether Votes covers every branch of every part. If any branch then has no
-	// vote, the transaction rolls back: the client does not know that branch.
+	// Complete declares that Votes covers every branch of every part. If any branch has no vote,
+	// the transaction rolls back, because the client is unaware of that branch.
 	Complete bool
-	// Intent announces that the client is preparing the branches now, and will send their votes in
-	// a second request. The coordinator writes the intent to its log in parallel, which is the gain
-	// of the parallel plan. It answers at once, with an unknown outcome. An intent that is lost,
-	// late or refused does no harm. None is written if other parts have branches.
+	// Intent announces that the client is preparing the branches, and will send their votes in a
+	// second request. The call returns immediately with an unknown outcome. The coordinator logs
+	// the intent during the prepares, which makes the parallel plan faster. A lost, late or
+	// rejected intent is harmless. No intent is logged if other parts have branches.
 	Intent bool
 	// Plan is PlanClassic to rule out the parallel plan, or PlanUnset to let the coordinator
 	// choose.
 	Plan Plan
 	Ack  AckLevel
-	// Wait limits how long an AckApplied answer waits for the branches. Defaults to DefaultWait.
+	// Wait limits how long an AckApplied response waits for the branches. Defaults to DefaultWait.
 	Wait time.Duration
-	// GroupSize is how many transactions of the application share this one, or 0 if it is no group.
-	// It is only shown and counted.
+	// GroupSize is the number of members if the transaction is a group, and otherwise 0. It is used
+	// only for display and metrics.
 	GroupSize uint32
 }
 
-// Result is what is known about a transaction. A final decision never changes: a committed
-// transaction stays committed, and a rolled back one stays rolled back. But it may turn out later
-// that another program or an operator ended a branch against the decision. Outcome then changes to
-// a heuristic one.
+// Result has the state and outcome of a transaction. A final decision to commit or roll back never
+// changes. However, Outcome becomes heuristic if the coordinator later finds that another program
+// or an operator ended a branch against the decision.
 type Result struct {
 	ID      ID
 	State   State
 	Outcome Outcome
 	Plan    Plan
 	Label   string
-	// Principal is the client that began the transaction. It is empty where the coordinator does
-	// not separate its clients, and for transactions that ended before the coordinator started.
+	// Principal is the client that began the transaction. It is empty if the coordinator has no
+	// access rules, or if the transaction ended before the coordinator started.
 	Principal string
-	// Age is the time since Begin, as far as this coordinator has seen it.
+	// Age is the time since Begin, as observed by this coordinator.
 	Age      time.Duration
 	Branches []BranchStatus
 	// Reason says why the transaction was rolled back, or what it waits for.
 	Reason string
-	// Cause is why the transaction was rolled back, for programs.
+	// Cause is the machine-readable cause of a rollback.
 	Cause Cause
 	// SQLState is the database's error code that led to Cause, if there is one.
 	SQLState string
 	// Resource is the resource that led to Cause, if there is one.
 	Resource string
-	// Closing is set in StateClosed: who closed the transaction, and why.
+	// Closing names the operator who closed the transaction, and the reason. It is set in
+	// StateClosed.
 	Closing Closing
 }
 
@@ -221,7 +226,7 @@ type Result struct {
 type Closing struct {
 	// Principal names the operator, as far as the coordinator knows.
 	Principal string
-	// Reason is what the operator did about the data.
+	// Reason describes how the operator repaired the data.
 	Reason string
 	// Wall is the time in Unix nanoseconds, by the coordinator's clock. It is only for display.
 	Wall int64
@@ -254,14 +259,14 @@ type BranchStatus struct {
 	Name     Name
 	State    BranchState
 	// Attempts is the number of COMMITs or ROLLBACKs that the coordinator has sent. LastError is
-	// the error of the last one.
+	// the error of the last attempt.
 	Attempts  int
 	LastError string
-	// Failing is the time since the first of its errors, and NextAttempt the time until the next
-	// attempt. They are zero for a branch that has ended or has met no error.
+	// Failing is the time since the branch's first error. NextAttempt is the time until the next
+	// attempt. Both are zero if the branch has ended or has had no error.
 	Failing, NextAttempt time.Duration
-	// NeedsOperator: the resource answers, but the branch stays until an operator has done what
-	// LastError says.
+	// NeedsOperator reports whether the branch waits for an operator although the resource is
+	// reachable. LastError says what to do.
 	NeedsOperator bool
 }
 
@@ -285,21 +290,21 @@ const (
 	CauseShutdown     Cause = "COORDINATOR_SHUTDOWN"
 	CauseLogFull      Cause = "LOG_FULL"
 	CausePrepareLimit Cause = "PREPARE_TIMEOUT"
-	// CauseOverloaded: a resource was at its limit of branches, or of branches that wait for their
-	// commit.
+	// CauseOverloaded means that a resource was at its limit of branches, or of branches that wait
+	// for their commit.
 	CauseOverloaded Cause = "OVERLOADED"
-	// CauseNoSlot: the transaction was refused a prepared slot with [ReasonPrepared], and its
-	// client could only roll back.
+	// CauseNoSlot means that the client had to roll back, because its request for a prepared slot
+	// failed with [ReasonPrepared].
 	CauseNoSlot Cause = "PREPARED_EXHAUSTED"
-	// CauseClientLost: the client died or fell silent before it sent its votes. The SQLSTATE is
-	// [SerializationFailure].
+	// CauseClientLost means that the client died or fell silent before it sent its votes. The
+	// SQLSTATE is [SerializationFailure].
 	CauseClientLost Cause = "CLIENT_LOST"
 )
 
-// Reason is the stable word for why a request was refused. Programs decide by it, not by the text.
+// Reason is the stable code of a refusal. Programs should match the reason instead of the text.
 type Reason string
 
-// The reasons of a refusal. A refused request changed nothing, but for ReasonNotRecorded.
+// The reasons of a refusal. A refused request changed nothing, except with ReasonNotRecorded.
 const (
 	ReasonInvalid        Reason = "INVALID_ARGUMENT"
 	ReasonNotFound       Reason = "TRANSACTION_NOT_FOUND"
@@ -327,24 +332,25 @@ const (
 	ReasonAlreadyDecided Reason = "ALREADY_COMMITTED"
 	ReasonRolledBack     Reason = "ROLLED_BACK"
 	ReasonDenied         Reason = "PERMISSION_DENIED"
-	// ReasonReadExpired: the coordinator no longer knows which transactions have ended since the
-	// token of a read was taken. Start the read again.
+	// ReasonReadExpired means that the coordinator no longer knows which transactions have ended
+	// since the token of a read was taken. Start the read again.
 	ReasonReadExpired Reason = "READ_EXPIRED"
-	// ReasonOtherLog: another log works at the databases of a consistent read, so the read could
-	// show half of one of its transactions.
+	// ReasonOtherLog means that another log uses the databases of a consistent read. The read could
+	// show half of a transaction of that log.
 	ReasonOtherLog Reason = "OTHER_LOG"
-	// ReasonGroup: a request with group has changed nothing, and was not judged by its own
-	// statements. An earlier call with its key may have committed.
+	// ReasonGroup means that a grouped request failed for a reason other than its SQL, and changed
+	// nothing. An earlier call with the same key may have committed, so retry with that key.
 	ReasonGroup Reason = "GROUP_FAILED"
-	// ReasonUnauthenticated: the client proves no name, where the coordinator separates clients.
+	// ReasonUnauthenticated means that the coordinator has access rules, and the client has not
+	// authenticated.
 	ReasonUnauthenticated Reason = "UNAUTHENTICATED"
-	// ReasonNotRecorded: what an operator asked for is done, but the log has not stored the entry
-	// for the audit record yet. Its disk may have stalled.
+	// ReasonNotRecorded means that an operator's request took effect, but the log has not stored
+	// its audit entry yet. The log's disk may have stalled.
 	ReasonNotRecorded Reason = "NOT_ON_RECORD"
-	// ReasonIssuer: the coordinator cannot get the keys by which to check the client's token.
+	// ReasonIssuer means that the coordinator cannot fetch the keys that verify the client's token.
 	ReasonIssuer Reason = "ISSUER_UNREACHABLE"
-	// ReasonLockHeld: a named lock did not become free within the wait. ReasonLockLost: the lock is
-	// no longer the caller's.
+	// ReasonLockHeld means that the wait for a named lock timed out. ReasonLockLost means that the
+	// caller no longer holds the lock.
 	ReasonLockHeld Reason = "LOCK_HELD"
 	ReasonLockLost Reason = "LOCK_LOST"
 )
@@ -396,16 +402,16 @@ func ReasonOf(err error) Reason {
 	return ""
 }
 
-// Fence identifies the log and epoch on whose behalf a participant is called. A participant refuses
-// a fence that is older than the newest it has seen from the same log.
+// Fence identifies the log and epoch of the calling coordinator. A participant rejects the call if
+// it has seen a newer fence from the same log.
 type Fence struct {
 	Log   LogID
 	Epoch Epoch
 	// LSN is the durable end of the coordinator's log at the time of the call.
 	LSN uint64
-	// Low is the lowest sequence whose branches the log may still ask about. All older transactions
-	// have durably ended or wait only for an operator, and no resource had an unfinished branch of
-	// them in its last listing. A resource that stores proofs of how branches ended may remove
-	// those below Low. It only rises; zero means that it is not known.
+	// Low is the lowest sequence number whose branches the coordinator may still ask about. All
+	// older transactions have durably ended, or wait only for an operator. No resource had an
+	// unfinished branch of those transactions in its last listing. A resource may delete its proofs
+	// of outcomes below Low. Low never decreases, and zero means unknown.
 	Low Seq
 }

@@ -1,13 +1,13 @@
 package txn
 
-// Barrier asks the coordinator to let a branch catch up. When it is answered, the branch's database
-// shows every transaction whose changes or released locks the other branches could have seen
-// before the call.
+// Barrier asks the coordinator to wait until a branch's database has caught up. When the call
+// returns, that database shows every transaction whose changes or released locks the other branches
+// could have seen before the call.
 type Barrier struct {
 	ID ID
-	// Branch is about to run a statement. Zero waits for nothing, and precedes the first call of
-	// another process: from then on, the transaction rolls back if a branch of a part votes without
-	// having passed a barrier.
+	// Branch is the branch that is about to run a statement. Send zero before the transaction first
+	// calls another process. Such a barrier does not wait. Afterwards, the transaction rolls back
+	// if a part's branch votes without having passed a barrier.
 	Branch BranchNo
 }
 

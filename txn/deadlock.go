@@ -6,42 +6,44 @@ import (
 	"time"
 )
 
-// The limits of a LockWait. The SDK leaves out the rest, and a deadlock may go unnoticed then.
+// The limits of a LockWait. The SDK omits anything beyond them, so a deadlock may go undetected.
 const (
-	// MaxLockSessions and MaxLockHolders bound the lists of a LockWait.
+	// MaxLockSessions and MaxLockHolders limit the lists of a LockWait.
 	MaxLockSessions = MaxBranches
 	MaxLockHolders  = 16
 	// MaxLockText is the longest description of a lock, in bytes.
 	MaxLockText = 200
 )
 
-// LockWait is a transaction that waits for a lock at a resource, as one of its processes sees it.
+// LockWait describes a transaction's wait for a lock at a resource, as observed by one of its
+// processes.
 type LockWait struct {
 	ID ID
-	// Resource is where it waits, and Lock what for, in words, such as "row (0,1) of acct".
+	// Resource is where the transaction waits. Lock describes the lock, such as "row (0,1) of
+	// acct".
 	Resource, Lock string
-	// Sessions are those that the process has for the transaction. That at Resource is the one that
-	// waits.
+	// Sessions lists the process's database sessions for the transaction. The session at Resource
+	// is the waiting session.
 	Sessions []LockSession
-	// Holders are what keeps the lock from it, the next in its queue first. All are at Resource. If
-	// there is none, the coordinator asks the resource.
+	// Holders lists the holders that block the transaction at Resource, starting with the nearest
+	// in the lock's queue. If the list is empty, the coordinator asks the resource.
 	Holders []LockHolder
-	// Ending reports whether the branch is being prepared or committed. The log may have an intent
-	// then, and much work is done, so others give way first.
+	// Ending reports whether the branch is being prepared or committed. Such a transaction has done
+	// much work and may have an intent in the log, so other victims are preferred.
 	Ending bool
 }
 
-// CutLock makes a description of a lock fit [LockWait].
+// CutLock truncates the description of a lock to fit a [LockWait].
 func CutLock(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), MaxLockText)], "")
 }
 
-// LockSession is a session of a database, by its number there.
+// LockSession identifies a database session by the database's id for it.
 type LockSession struct {
 	Resource string
 	Session  uint32
-	// Age is for how long the transaction has had it. Before that it may have been another
-	// transaction's.
+	// Age is how long the transaction has used the session. Before that, another transaction may
+	// have used the session.
 	Age time.Duration
 }
 
@@ -51,11 +53,11 @@ type LockHolder struct {
 	ID      ID
 }
 
-// Deadlock is the error of a transaction that was rolled back because it and others waited for each
-// other at several databases. Another attempt may succeed.
+// Deadlock is the error of a transaction that was rolled back to resolve a deadlock across
+// databases. A retry may succeed.
 type Deadlock struct {
-	// Waits are the transactions, that which gave way first. Each waits for the next one, and the
-	// last for the first.
+	// Waits lists the transactions, starting with the victim. Each transaction waits for the next,
+	// and the last waits for the first.
 	Waits []LockWait
 }
 
@@ -74,5 +76,5 @@ func (d *Deadlock) Error() string {
 	return b.String()
 }
 
-// SQLState is that of a deadlock within one database.
+// SQLState returns 40P01, the same code as for a deadlock within one database.
 func (*Deadlock) SQLState() string { return "40P01" }

@@ -6,15 +6,15 @@ import (
 	"fmt"
 )
 
-// ErrDecision is wrapped by the error about a marker that holds no valid decision.
+// ErrDecision is wrapped by the error for a marker that holds no valid decision.
 var ErrDecision = errors.New("txn: not a decision")
 
 // decisionVersion is the first byte of every decision.
 const decisionVersion = 1
 
-// AppendDecision appends the content of a marker to b: the votes, with evidence, of all branches
-// except the one that commits with the marker. It panics if a vote is neither Yes nor ReadOnly.
-// Each vote needs at most about 50 bytes.
+// AppendDecision appends the content of a marker to b. A marker has the votes and evidence of all
+// branches except the delegate. Each vote needs at most about 50 bytes. AppendDecision panics if a
+// vote is neither Yes nor ReadOnly.
 func AppendDecision(b []byte, votes []BranchVote) []byte {
 	b = append(b, decisionVersion)
 	b = binary.AppendUvarint(b, uint64(len(votes)))

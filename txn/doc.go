@@ -12,9 +12,9 @@
 //	│ log id, high 48 │ 8 │ log id, low  │10 │ sequence                         │
 //	└─────────────────┴───┴──────────────┴───┴──────────────────────────────────┘
 //
-// So ids of one log sort by age, and the log needs one bit for the outcome of a finished
-// transaction. The share of one database in a transaction is a branch. The database knows it by its
-// prepared name ([Name]).
+// The ids of one log therefore sort by age, and the log needs only one bit for the outcome of a
+// finished transaction. A branch is the work of a transaction in one database. The database stores
+// a prepared branch under its prepared name ([Name]).
 //
 // # Unknown is a value
 //

@@ -1,15 +1,15 @@
 package txn
 
-// Events are transactions that have ended, and those that have run for long, in the order in which
-// that happened.
+// Events lists finished and long-running transactions, in the order of their events.
 type Events struct {
-	// Transactions are as they were at that moment. One that ran for long comes again when it ends.
+	// Transactions has the state of each transaction at its event. A long-running transaction
+	// appears again when it ends.
 	Transactions []Result
-	// Lost is how many events the reader has missed directly before these, because it was too slow.
-	// Those that it has not selected count too.
+	// Lost is the number of events that a slow reader missed just before these events. It includes
+	// events that do not match the reader's filters.
 	Lost int
-	// Restarted reports that the coordinator has started again since the reader's token. It does
-	// not know what ended in between.
+	// Restarted reports whether the coordinator has restarted since the reader's token was issued.
+	// The events in between are then unknown.
 	Restarted bool
 	// Token continues after these events.
 	Token string

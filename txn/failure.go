@@ -16,7 +16,7 @@ type Failure struct {
 	Resource string
 	// SQLState is empty if the error has no code, as after a failed connection.
 	SQLState string
-	// Count is the number of transactions. Begun of them had an id, so the coordinator has counted
-	// them as rolled back by their client.
+	// Count is the number of transactions. Begun is how many of them had an id. The coordinator has
+	// counted the transactions with an id as rolled back by their client.
 	Count, Begun uint32
 }

@@ -17,12 +17,12 @@ type LogID uint64
 // and each epoch begins far above the previous one. The zero Seq means none.
 type Seq uint64
 
-// Epoch is one run of a coordinator on its log. It rises by one, durably, each time the log is
-// opened. Participants refuse a lower epoch than the highest they have seen.
+// Epoch numbers the runs of coordinators on a log. It is durably incremented each time the log is
+// opened. Participants reject an epoch if they have seen a higher epoch.
 type Epoch uint32
 
-// ID identifies a global transaction. It is a UUID (version 8) and prints as one. The zero ID means
-// none. An ID is not a secret, and knowing it grants no rights.
+// ID identifies a global transaction. It is a version 8 UUID, and prints in UUID format. The zero
+// ID means none. An ID is not a secret, and grants no permissions.
 type ID uuid.UUID
 
 const (
@@ -72,7 +72,7 @@ func (id ID) Log() LogID {
 // Seq returns the transaction's sequence number in its log.
 func (id ID) Seq() Seq { return Seq(binary.BigEndian.Uint64(id[8:]) & uint64(MaxSeq)) }
 
-// Valid reports whether a coordinator can have created id.
+// Valid reports whether a coordinator could have created id.
 func (id ID) Valid() bool {
 	return id[6]>>4 == 8 && id[8]>>6 == 2 && id.Log() != 0 && id.Seq() != 0
 }
@@ -86,7 +86,7 @@ func (id ID) String() string { return uuid.UUID(id).String() }
 // MarshalText returns the 36 characters of the id, for JSON and flags.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText reads what MarshalText returned.
+// UnmarshalText parses the output of MarshalText.
 func (id *ID) UnmarshalText(b []byte) error {
 	v, err := ParseID(string(b))
 	if err != nil {

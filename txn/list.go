@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// MaxListLimit is the maximum number of transactions in one list answer.
+// MaxListLimit is the maximum number of transactions in one page.
 const MaxListLimit = 1000
 
-// DefaultListLimit is the number of transactions that a list answer has if its caller sets no
-// limit.
+// DefaultListLimit is the page size if the caller sets no limit.
 const DefaultListLimit = 100
 
-// ErrUnknown is wrapped by every error that leaves the outcome of a transaction open: it may be
-// committed or rolled back, so ask again before you act on it. After any other error of a Commit,
-// the request changed nothing.
+// ErrUnknown is wrapped by every error that leaves a transaction's outcome unknown. The transaction
+// may have committed or rolled back, so ask again before you act. After any other error from
+// Commit, the request changed nothing.
 var ErrUnknown = errors.New("txn: outcome unknown")
 
 // ListRequest selects transactions, in the order of their ids. The zero ListRequest selects the
@@ -24,20 +23,19 @@ var ErrUnknown = errors.New("txn: outcome unknown")
 type ListRequest struct {
 	// States selects transactions in one of these states. Defaults to all.
 	States []State
-	// OlderThan selects transactions that began at least this long ago, or took as long if they
-	// have ended. Defaults to all ages.
+	// OlderThan selects running transactions of at least this age, or finished transactions that
+	// took at least this long. Defaults to all ages.
 	OlderThan time.Duration
 	// Resource selects transactions with a branch at this resource. Defaults to all resources.
 	Resource string
 	// Label selects transactions whose label contains this text. Defaults to all labels.
 	Label string
-	// Finished selects among the transactions that have ended lately, newest first, and not among
-	// those that run. The coordinator has them in memory: see coordinator.Coordinator.Details.
+	// Finished selects recently finished transactions, newest first, instead of running
+	// transactions. The coordinator keeps them in memory; see coordinator.Coordinator.Details.
 	Finished bool
-	// After continues after this transaction, the last one of the previous answer. Defaults to the
-	// beginning.
+	// After is the last transaction of the previous page. Defaults to the start of the list.
 	After ID
-	// Limit is the maximum number of transactions in the answer. Defaults to DefaultListLimit; at
+	// Limit is the maximum number of transactions in the response. Defaults to DefaultListLimit; at
 	// most MaxListLimit.
 	Limit int
 }

@@ -21,8 +21,8 @@ type Name struct {
 	Log    LogID
 	Seq    Seq
 	Branch BranchNo
-	// Decider is zero. It is reserved for the number of a resource that decides. Names that have it
-	// can be parsed, and their branches are left alone.
+	// Decider is reserved for the number of a deciding resource, and is currently zero. Names with
+	// a decider can be parsed, but gavel does not finish their branches.
 	Decider uint16
 }
 
@@ -110,7 +110,7 @@ func ParseName(s string) (Name, error) {
 	return n, nil
 }
 
-// String returns the 12 characters by which prepared names and messages show the log id.
+// String returns the 12-character form of the log id, as used in prepared names and messages.
 func (l LogID) String() string {
 	var b strings.Builder
 	writeFixed(&b, uint64(l), logChars)

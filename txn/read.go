@@ -2,43 +2,45 @@ package txn
 
 // The limits of a consistent read.
 const (
-	// MaxReadResources bounds the databases of one read.
+	// MaxReadResources limits the databases of one read.
 	MaxReadResources = MaxBranches
-	// MaxRunning bounds the list of a [Snapshot].
+	// MaxRunning is the maximum number of running transactions in a [Snapshot].
 	MaxRunning = 10_000
 )
 
-// ReadStart asks for the token of a consistent read over several databases.
+// ReadStart requests the token of a consistent read across databases.
 type ReadStart struct {
-	// Resources are 1 to [MaxReadResources]. A read of one database needs a token only if it is
-	// strict: what was decided may not be applied there yet.
+	// Resources names 1 to [MaxReadResources] databases. A read of one database needs a token only
+	// if the read is strict, because the database may not have applied a decided transaction yet.
 	Resources []string
-	// Hold lets no transaction commit at only some of the resources, from the moment of the answer
-	// until the read is checked, for a second at most.
+	// Hold prevents transactions from committing at only some of the resources. The hold lasts from
+	// the response until the read is checked, and at most one second.
 	Hold bool
 }
 
-// ReadCheck asks whether snapshots belong together.
+// ReadCheck asks whether snapshots are consistent with each other.
 type ReadCheck struct {
-	// Token is from before any of the snapshots was opened. If it is refused, because the
-	// coordinator no longer knows what has happened since, take another one and open all of the
-	// snapshots again.
+	// Token must have been issued before any of the snapshots was opened. The coordinator rejects
+	// the token if it no longer knows what has happened since. In that case, get a new token and
+	// reopen all snapshots.
 	Token string
-	// Snapshots has one for each resource. None: the read is given up, and its hold ends.
+	// Snapshots has one snapshot for each resource. An empty list cancels the read and its hold.
 	Snapshots []Snapshot
-	// Strict asks for every transaction that was decided before the token, and with a transaction
-	// for every one that was decided before it.
+	// Strict requires the snapshots to include every transaction that was decided before the token
+	// was issued. If they include a transaction, they must also include every transaction that was
+	// decided before it.
 	Strict bool
 }
 
-// Snapshot is what a session of a database sees: the transactions that had ended when it was
-// opened, by their numbers at that database.
+// Snapshot describes the transactions that are visible to a database session, by their transaction
+// numbers. These transactions had ended when the snapshot was opened.
 type Snapshot struct {
 	Resource string
 	Identity Identity
 	Timeline uint32
-	// Every transaction with a number below Min has ended, and none from Max on is seen. Running
-	// are those in between that had not ended, ascending.
+	// All transactions with a number below Min have ended. Transactions with a number of Max or
+	// higher are invisible. Running lists the transactions in between that had not ended, in
+	// ascending order.
 	Min, Max uint64
 	Running  []uint64
 }

@@ -1,21 +1,23 @@
 package txn
 
-// ResolveRequest forces the end of branches that recovery leaves to an operator.
+// ResolveRequest commits or rolls back branches that recovery leaves to an operator.
 type ResolveRequest struct {
 	ID ID
-	// Branch is the only branch that is meant. Zero means all that wait for an operator.
+	// Branch selects a single branch. Zero selects all branches that wait for an operator.
 	Branch BranchNo
-	// Commit commits the branches, and otherwise they are rolled back.
+	// Commit is true to commit the branches, and false to roll them back.
 	Commit bool
-	// DryRun only returns what would be done.
+	// DryRun returns the planned actions and changes nothing.
 	DryRun bool
-	// ETag must be that of the last dry run. If anything has changed since, nothing is done.
+	// ETag must be the ETag of the last dry run. If anything has changed since, the request has no
+	// effect.
 	ETag string
 	// ContradictLog accepts actions that contradict the log. The transaction is then heuristic.
 	ContradictLog bool
 	// Principal names the operator, in at most MaxReasonLen bytes of printable text.
 	Principal string
-	// Reason says why, in 1 to MaxReasonLen bytes of printable text. A dry run needs none.
+	// Reason is the operator's reason, in 1 to MaxReasonLen bytes of printable text. It is optional
+	// in a dry run.
 	Reason string
 }
 
@@ -23,11 +25,11 @@ type ResolveRequest struct {
 type Resolution struct {
 	// Actions has one element for each branch.
 	Actions []ResolveAction
-	// ETag stands for the state of the transaction and its open branches before the actions.
+	// ETag identifies the state of the transaction and its open branches before the actions.
 	ETag string
 }
 
-// ResolveAction is what happens to one branch.
+// ResolveAction describes the operation on one branch.
 type ResolveAction struct {
 	Branch   BranchNo
 	Resource string
@@ -37,9 +39,10 @@ type ResolveAction struct {
 	Found string
 	// Contradicts says how the action contradicts the log. It is empty if it does not.
 	Contradicts string
-	// Ordered: an earlier request has ordered this, and the resource has yet to carry it out.
+	// Ordered reports whether an earlier request has ordered this action, and the resource has not
+	// run it yet.
 	Ordered bool
-	// Statement is what the resource is sent, as an operator would write it, and Effect what that
-	// does.
+	// Statement is the statement for the resource, as an operator would write it. Effect describes
+	// its result.
 	Statement, Effect string
 }

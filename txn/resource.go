@@ -2,49 +2,51 @@ package txn
 
 import "time"
 
-// ResourceMode is what an operator lets a resource do.
+// ResourceMode is the operating mode of a resource, which an operator sets.
 type ResourceMode uint8
 
 // The modes of a resource.
 const (
-	// ResourceNormal: transactions may use the resource.
+	// ResourceNormal means that transactions may use the resource.
 	ResourceNormal ResourceMode = iota
-	// ResourceDraining: no transaction gets a new branch there, and those that have one go on.
+	// ResourceDraining rejects new branches. Transactions that already have a branch at the
+	// resource continue.
 	ResourceDraining
-	// ResourcePaused: nothing is sent to the resource either, but for calls that are under way.
-	// Decided branches wait, and transactions that need its vote roll back at their timeout.
+	// ResourcePaused rejects new branches, and starts no more calls to the resource. Decided
+	// branches wait. Transactions that need the resource's vote roll back at their timeout.
 	ResourcePaused
 )
 
-// String returns the mode as lists and messages have it.
+// String returns the mode's name in lists and messages.
 func (m ResourceMode) String() string { return [...]string{"normal", "draining", "paused"}[m] }
 
 // ResourceInfo is the state of a resource, for operators.
 type ResourceInfo struct {
 	Name, Kind string
 	Mode       ResourceMode
-	// Up reports whether the last listing of its prepared branches succeeded. Problem is why it did
-	// not, or why transactions cannot use the resource.
+	// Up reports whether the last listing of the resource's prepared branches succeeded. Problem
+	// explains why the listing failed, or why transactions cannot use the resource.
 	Up      bool
 	Problem string
-	// Prepared is the number of prepared transactions on its server, of PreparedLimit that it
-	// allows; zero means no limit.
+	// Prepared is the number of prepared transactions on the resource's server. PreparedLimit is
+	// the server's limit, or zero for no limit.
 	Prepared, PreparedLimit int
-	// PreparedPeak is the highest Prepared that the coordinator has seen in the time of Watched, or
-	// 0 without a limit. It looks many times a second.
+	// PreparedPeak is the highest value of Prepared during the period Watched, or 0 if the server
+	// has no limit. The coordinator samples Prepared many times a second.
 	PreparedPeak int
 	Watched      time.Duration
-	// InDoubt is the number of prepared branches of this coordinator, and Oldest the age of the
-	// oldest.
+	// InDoubt is the number of this coordinator's prepared branches. Oldest is the age of the
+	// oldest such branch.
 	InDoubt int
 	Oldest  time.Duration
-	// Pending is the number of decided branches that the resource has still to end.
+	// Pending is the number of decided branches that the resource has not finished yet.
 	Pending int
-	// Foreign is the number of its prepared transactions that are not of this coordinator.
+	// Foreign is the number of prepared transactions that do not belong to this coordinator.
 	Foreign int
-	// OtherLogs says which other logs work there, and what that means. It is empty if none does.
+	// OtherLogs describes the other logs that use the resource, and the consequences. It is empty
+	// if there are none.
 	OtherLogs string
-	// Loss says which commits its failovers have lost, or may have lost, until an operator
-	// acknowledges that.
+	// Loss describes the commits that failovers have lost, or may have lost. It is cleared when an
+	// operator acknowledges the loss.
 	Loss string
 }

@@ -5,13 +5,15 @@ import (
 	"unicode/utf8"
 )
 
-// IsPrintable reports whether a character may be in a label, a reason or a name that operators
-// read, and is shown as it is. Such are the characters of any script, all spaces, and the invisible
-// ones that words and emoji are spelled with. Characters that control a terminal, end a line or
-// change the direction of text are not, nor are other invisible ones.
+// IsPrintable reports whether a character is allowed in a label, a reason or a name that operators
+// read. Such a character is displayed unchanged.
 //
-// A character that is newer than Go's tables is printable, unless Unicode has reserved its place
-// for an invisible one. Only requests are checked: a log is replayed whatever its texts are.
+// Printable characters are the characters of any script, all spaces, and the invisible characters
+// that words and emoji need. Terminal controls, line breaks, direction marks and other invisible
+// characters are not printable. A character that is newer than Go's tables is printable, unless
+// Unicode has reserved its code point for an invisible character.
+//
+// Only requests are checked. A log is replayed regardless of its texts.
 func IsPrintable(r rune) bool {
 	const (
 		nonJoiner, joiner = '\u200c', '\u200d'

@@ -5,16 +5,16 @@ import (
 	"encoding/hex"
 )
 
-// Trace is the context of a span, as the W3C standard Trace Context has it. It lets the spans of
-// several processes form one trace. The zero Trace means none.
+// Trace is a span context as defined by W3C Trace Context. It links the spans of several processes
+// into one trace. The zero Trace means none.
 type Trace struct {
-	// ID is the trace, and Span the span of it to which further ones belong.
+	// ID identifies the trace. Span is the parent of further spans.
 	ID   [16]byte
 	Span [8]byte
-	// Flags are those of the standard. The lowest bit says that the trace is recorded.
+	// Flags holds the W3C trace flags. The lowest bit means that the trace is sampled.
 	Flags byte
-	// Local: the coordinator has begun the trace, because its client has sent none. It is not sent
-	// to other processes.
+	// Local reports whether the coordinator started the trace because the client sent no trace. It
+	// is not sent to other processes.
 	Local bool
 }
 
@@ -24,8 +24,8 @@ const traceFlags = 0x03
 // traceparentLen is the length of a traceparent: version, trace, span and flags.
 const traceparentLen = 2 + 1 + 32 + 1 + 16 + 1 + 2
 
-// ParseTrace reads the header traceparent. One that the standard does not allow gives the zero
-// Trace, as if there was none.
+// ParseTrace parses a traceparent header. It returns the zero Trace if the header is missing or
+// invalid.
 func ParseTrace(traceparent string) Trace {
 	h := traceparent
 	if len(h) < traceparentLen || h[2] != '-' || h[35] != '-' || h[52] != '-' {
@@ -71,8 +71,7 @@ func (t Trace) String() string {
 		hex.EncodeToString([]byte{t.Flags})
 }
 
-// TraceID returns the 32 characters by which tracing systems find the trace, or an empty string for
-// the zero Trace.
+// TraceID returns the 32-character trace id, or an empty string for the zero Trace.
 func (t Trace) TraceID() string {
 	if t.IsZero() {
 		return ""
@@ -88,8 +87,8 @@ func (t Trace) Sampled() bool { return t.Flags&1 != 0 }
 
 type traceKey struct{}
 
-// WithTrace returns a context for requests that belong to a span. Coordinators, and clients of
-// them, take the trace from there.
+// WithTrace returns a context for requests that belong to a span. Coordinators and their clients
+// read the trace from the context.
 func WithTrace(ctx context.Context, t Trace) context.Context {
 	return context.WithValue(ctx, traceKey{}, t)
 }

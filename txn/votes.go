@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// ErrVotes is wrapped by the error about bytes that hold no valid votes.
+// ErrVotes is wrapped by the error for bytes that hold no valid votes.
 var ErrVotes = errors.New("txn: not votes")
 
-// MaxVotesLen is the maximum length of what [AppendVotes] writes, in bytes. In base 64 it stays
-// below 8 KiB, a common limit for headers and trailers.
+// MaxVotesLen is the maximum number of bytes that [AppendVotes] writes. In base 64, the result
+// stays below 8 KiB, a common limit for headers and trailers.
 const MaxVotesLen = 6 << 10
 
 const (
@@ -25,9 +25,9 @@ const (
 	maxStateLen = 5
 )
 
-// AppendVotes appends the votes of a transaction to b, with evidence, reasons and error codes, in
-// the form in which one process returns them to another that commits. An empty list of votes is
-// valid. It panics if there are more than [MaxBranches].
+// AppendVotes appends a transaction's votes to b, with their evidence, reasons and error codes. A
+// called process returns its votes to the committing process in this format. An empty list is
+// valid. AppendVotes panics if there are more than [MaxBranches] votes.
 func AppendVotes(b []byte, id ID, votes []BranchVote) []byte {
 	if len(votes) > MaxBranches {
 		panic(fmt.Sprintf("txn: %d votes exceed the limit of a transaction", len(votes)))
@@ -57,9 +57,9 @@ func cut(s string, limit int) string {
 	return strings.ToValidUTF8(s, "")
 }
 
-// ParseVotes is the inverse of [AppendVotes]. The votes share no memory with b, and no branch has
-// two. An error wraps [ErrVotes]; nothing is then known about any branch. Votes of another
-// transaction, for example from a cached answer, are an error too.
+// ParseVotes is the inverse of [AppendVotes]. The result shares no memory with b, and has at most
+// one vote for each branch. An error wraps [ErrVotes], and leaves the state of every branch
+// unknown. Votes of another transaction, for example from a cached response, are an error too.
 func ParseVotes(b []byte, id ID) ([]BranchVote, error) {
 	if len(b) > MaxVotesLen {
 		return nil, fmt.Errorf("%w: must be at most %d bytes (got %d)", ErrVotes, MaxVotesLen,

@@ -3,31 +3,32 @@ package txn
 import "time"
 
 const (
-	// MaxWaitingSessions bounds the sessions of a [Waiting].
+	// MaxWaitingSessions limits the sessions of a [Waiting].
 	MaxWaitingSessions = 20
-	// MaxStatementLen bounds the statement of a [WaitingSession], in characters.
+	// MaxStatementLen limits the statement of a [WaitingSession], in characters.
 	MaxStatementLen = 200
 )
 
-// Waiting is what waits for the prepared branches of a transaction at one resource.
+// Waiting describes the sessions that wait for a transaction's prepared branches at one resource.
 type Waiting struct {
 	Resource string
-	// Total is how many sessions wait, also those that wait for other waiting ones.
+	// Total is the number of waiting sessions, including sessions that wait for other waiting
+	// sessions.
 	Total int
-	// Sessions are those that have waited longest, at most MaxWaitingSessions.
+	// Sessions lists the sessions that have waited longest, at most MaxWaitingSessions.
 	Sessions []WaitingSession
-	// Unknown says why the resource does not tell. It is empty if it does.
+	// Unknown explains why the resource cannot report its waiting sessions. It is empty otherwise.
 	Unknown string
 }
 
 // WaitingSession is a database session that waits for locks.
 type WaitingSession struct {
-	// Session is the database's name for it, such as "pid 4711".
+	// Session is the database's name for the session, such as "pid 4711".
 	Session string
-	// User and Application say whose it is. Application may be empty.
+	// User and Application identify the session's client. Application may be empty.
 	User, Application string
-	// Statement is the beginning of what it runs, or what the database says in its place.
+	// Statement is the start of the session's statement, or the database's placeholder for it.
 	Statement string
-	// Since is how long it has waited.
+	// Since is how long the session has waited.
 	Since time.Duration
 }

@@ -2,23 +2,24 @@ package txn
 
 import "fmt"
 
-// Vote is the answer of a branch to "can you commit?".
+// Vote states whether a branch can commit.
 type Vote uint8
 
 const (
-	// VoteUnknown: it is not known whether the branch is prepared (lost connection, timeout,
-	// restarted participant, a warning in the reply). It counts neither as Yes nor as No.
+	// VoteUnknown means that the branch may or may not be prepared. Causes are a lost connection, a
+	// timeout, a restarted participant, or a warning in the response. This vote counts neither as
+	// Yes nor as No.
 	VoteUnknown Vote = iota
-	// VoteYes: the resource manager itself confirmed that the branch is durably prepared.
+	// VoteYes means that the resource manager itself confirmed that the branch is durably prepared.
 	VoteYes
-	// VoteNo: the branch has ended without effect. Only the process that ran it and saw its end may
-	// vote No, or one that knows that no process can ever vote Yes.
+	// VoteNo means that the branch has ended without effect. A process may vote No only if it ran
+	// the branch and observed its end, or if it knows that no process can ever vote Yes.
 	VoteNo
-	// VoteReadOnly: the branch changed nothing and has ended. It needs no COMMIT from the
+	// VoteReadOnly means that the branch changed nothing and has ended. It needs no COMMIT from the
 	// coordinator.
 	VoteReadOnly
-	// VoteCommitted: the delegate's branch is durably committed, together with its marker. No other
-	// branch votes so.
+	// VoteCommitted means that the delegate's branch is durably committed, together with its
+	// marker. Only the delegate may have this vote.
 	VoteCommitted
 )
 
@@ -35,24 +36,24 @@ func (i Identity) IsZero() bool { return i == Identity{} }
 // String returns the identity as SYSTEM/DATABASE.
 func (i Identity) String() string { return fmt.Sprintf("%d/%d", i.System, i.Database) }
 
-// Position is a point in the history of a resource: a timeline, which rises with each failover or
-// restore, and a durable position on it. A resource that shows a lower position than before was
-// restored, or is an old primary.
+// Position is a point in the history of a resource. It consists of a timeline and a durable
+// position on that timeline. The timeline increases with each failover or restore. If a resource
+// shows a lower position than before, it was restored or is a former primary.
 type Position struct {
 	Timeline uint32
 	LSN      uint64
 }
 
-// Before reports whether p is older than q: on a lower timeline, or at a lower position of the same
-// one. Only a restored backup or an old primary goes back.
+// Before reports whether p is on a lower timeline than q, or at a lower position on the same
+// timeline. Only a restored backup or a former primary goes backwards.
 func (p Position) Before(q Position) bool {
 	return p.Timeline < q.Timeline || p.Timeline == q.Timeline && p.LSN < q.LSN
 }
 
-// Evidence is collected when a branch is prepared. If the branch later no longer exists, it shows
-// whether the branch was committed, was rolled back by another program, or was lost. It is proof
-// only if the prepare was acknowledged, because databases reuse transaction numbers after a crash.
-// The zero Evidence means none.
+// Evidence is collected when a branch is prepared. If the branch later disappears, the evidence
+// shows whether it was committed, rolled back by another program, or lost. Evidence is proof only
+// if the prepare was acknowledged, because databases reuse transaction numbers after a crash. The
+// zero Evidence means none.
 type Evidence struct {
 	Identity
 	Position
@@ -68,22 +69,23 @@ func (e Evidence) IsZero() bool { return e == Evidence{} }
 type Standing uint8
 
 const (
-	// StandingUnknown: the resource did not answer, or its answer proves nothing. Ask again.
+	// StandingUnknown means that the resource did not respond, or its response proves nothing. Ask
+	// again.
 	StandingUnknown Standing = iota
-	// StandingPrepared: the branch is prepared and waits for the decision.
+	// StandingPrepared means that the branch is prepared and waits for the decision.
 	StandingPrepared
-	// StandingCommitted: proven by the reply itself or by evidence.
+	// StandingCommitted means that the response or the evidence proves a commit.
 	StandingCommitted
-	// StandingRolledBack: proven by the reply itself or by evidence.
+	// StandingRolledBack means that the response or the evidence proves a rollback.
 	StandingRolledBack
-	// StandingGone: the right primary no longer has the prepared branch, and nothing proves how it
-	// ended.
+	// StandingGone means that the correct primary no longer has the prepared branch, and nothing
+	// proves its outcome.
 	StandingGone
-	// StandingHeld: the resource is not the one that voted, or its history went backwards (another
-	// identity, a lower timeline or position) or may not be read. Its answers must not be acted
-	// upon, and an operator decides.
+	// StandingHeld means that the resource's responses must not be used, and an operator must
+	// decide. The resource has another identity than at the vote, has a lower timeline or position,
+	// or denies access to its history.
 	StandingHeld
-	// StandingForeign: the branch exists, but this role or database must not finish it.
+	// StandingForeign means that the branch exists, but this role or database must not finish it.
 	StandingForeign
 )
 
@@ -91,22 +93,25 @@ const (
 type Outcome uint8
 
 const (
-	// OutcomeUnknown: not known here, or not yet. Ask again.
+	// OutcomeUnknown means that this process does not know the outcome, or does not know it yet.
+	// Ask again.
 	OutcomeUnknown Outcome = iota
-	// OutcomeCommitted: durably decided to commit; every branch commits.
+	// OutcomeCommitted means that the decision to commit is durable, so every branch commits.
 	OutcomeCommitted
-	// OutcomeRolledBack: none of its changes remain.
+	// OutcomeRolledBack means that none of the transaction's changes remain.
 	OutcomeRolledBack
-	// OutcomeHeuristicCommit: all branches were committed against a decision to roll back.
+	// OutcomeHeuristicCommit means that all branches were committed against a decision to roll
+	// back.
 	OutcomeHeuristicCommit
-	// OutcomeHeuristicRollback: all branches were rolled back against a decision to commit.
+	// OutcomeHeuristicRollback means that all branches were rolled back against a decision to
+	// commit.
 	OutcomeHeuristicRollback
-	// OutcomeHeuristicMixed: some branches were committed, others rolled back.
+	// OutcomeHeuristicMixed means that some branches were committed, others rolled back.
 	OutcomeHeuristicMixed
-	// OutcomeHeuristicHazard: a branch disappeared, and nothing proves how it ended.
+	// OutcomeHeuristicHazard means that a branch disappeared, and nothing proves how it ended.
 	OutcomeHeuristicHazard
-	// OutcomeForgotten: the transaction is older than the retention, and its outcome is no longer
-	// kept.
+	// OutcomeForgotten means that the transaction is older than the retention, and its outcome is
+	// no longer kept.
 	OutcomeForgotten
 )
 
@@ -136,7 +141,7 @@ const (
 	StateRolledBack
 	StateInDoubt
 	StateHeuristic
-	// StateClosed: the outcome is heuristic, and an operator has closed the transaction.
+	// StateClosed means that the outcome is heuristic, and an operator has closed the transaction.
 	StateClosed
 )
 
@@ -160,19 +165,19 @@ const (
 type Plan uint8
 
 const (
-	// PlanUnset: not chosen yet.
+	// PlanUnset means that no plan has been chosen yet.
 	PlanUnset Plan = iota
-	// PlanNone: no branch wrote anything, and nothing is logged.
+	// PlanNone means that no branch wrote anything, and nothing is logged.
 	PlanNone
-	// PlanOnePhase: one branch wrote; its own commit is the decision.
+	// PlanOnePhase means that one branch wrote; its own commit is the decision.
 	PlanOnePhase
-	// PlanClassic: presumed abort; the forced COMMIT record is the decision.
+	// PlanClassic uses presumed abort. The forced COMMIT record is the decision.
 	PlanClassic
-	// PlanParallel: the INTENT record is forced in parallel with the prepares. A durable intent,
-	// together with the Yes of all branches that it lists, is the decision.
+	// PlanParallel forces the INTENT record in parallel with the prepares. The transaction is
+	// committed once the intent is durable and all branches that it lists have voted Yes.
 	PlanParallel
-	// PlanDelegate: one branch decides. It is committed without being prepared, and the marker that
-	// commits with it is the decision.
+	// PlanDelegate means that one branch decides. It is committed without being prepared, and the
+	// marker that commits with it is the decision.
 	PlanDelegate
 )
 
@@ -180,19 +185,19 @@ const (
 type AckLevel uint8
 
 const (
-	// AckApplied: every branch is committed, so the caller can read its own writes. This is the
-	// default. If a limit on the wait ends first, the result is committed with pending branches.
+	// AckApplied waits until every branch is committed, so the caller can read its own writes. It
+	// is the default. If the wait times out, the result is a commit with pending branches.
 	AckApplied AckLevel = iota
-	// AckDecided: the decision is durable.
+	// AckDecided waits only until the decision is durable.
 	AckDecided
 )
 
-// String returns the word for the vote in JSON, logs and tables. Other values are INVALID(n).
+// String returns the name of the vote in JSON, logs and tables. Other values are INVALID(n).
 func (v Vote) String() string {
 	return word(int(v), "UNKNOWN", "YES", "NO", "READ_ONLY", "COMMITTED")
 }
 
-// String returns the word for the standing in answers of adapters.
+// String returns the name of the standing in responses of adapters.
 func (s Standing) String() string {
 	return word(
 		int(s),
@@ -206,7 +211,7 @@ func (s Standing) String() string {
 	)
 }
 
-// String returns the word for the outcome in the API, in JSON and in commands.
+// String returns the name of the outcome in the API, in JSON and in commands.
 func (o Outcome) String() string {
 	return word(
 		int(o),
@@ -221,24 +226,24 @@ func (o Outcome) String() string {
 	)
 }
 
-// String returns the word for the state that gavel tx and the API show.
+// String returns the name of the state that gavel tx and the API show.
 func (s State) String() string {
 	return word(int(s), "UNKNOWN", "ACTIVE", "PREPARING", "DECIDING", "COMMITTING", "COMMITTED",
 		"ROLLING_BACK", "ROLLED_BACK", "IN_DOUBT", "HEURISTIC", "CLOSED")
 }
 
-// String returns the word for the state that gavel tx and the API show.
+// String returns the name of the state that gavel tx and the API show.
 func (s BranchState) String() string {
 	return word(int(s), "UNKNOWN", "ENLISTED", "PREPARED", "READ_ONLY", "COMMITTED", "ROLLED_BACK",
 		"HEURISTIC_COMMIT", "HEURISTIC_ROLLBACK", "HEURISTIC_HAZARD")
 }
 
-// String returns the word for the plan, UNSET before one was chosen.
+// String returns the name of the plan, UNSET before one was chosen.
 func (p Plan) String() string {
 	return word(int(p), "UNSET", "NONE", "ONE_PHASE", "CLASSIC", "PARALLEL", "DELEGATE")
 }
 
-// String returns the word for the level, as requests use it.
+// String returns the name of the level, as requests use it.
 func (a AckLevel) String() string { return word(int(a), "APPLIED", "DECIDED") }
 
 func word(i int, words ...string) string {

@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/threshold"
 )
 
-// The alert thresholds. docs/operations/monitoring.md documents them for operators.
+// The alert thresholds. docs/reference/health.md documents them for operators.
 const (
 	// WarnAge and CriticalAge are thresholds for how long a branch stays prepared.
 	WarnAge     = 30 * time.Second

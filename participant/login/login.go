@@ -34,7 +34,7 @@ type Credentials struct {
 	// DSN replaces the configured DSN and has the same form. It must lead to the same database,
 	// because the identity checks still apply. Defaults to the configured DSN.
 	DSN string
-	// User is the login user. If it changes, it needs the roles that docs/operations/security.md
+	// User is the login user. If it changes, it needs the roles that docs/reference/credentials.md
 	// describes. Defaults to the user in the DSN.
 	User string
 	// Password is the login password, without escaping. Defaults to the password in the DSN.

@@ -52,5 +52,5 @@
 //
 // The rows of an abandoned or adopted log are never removed automatically, because that log has no
 // coordinator. Once none of its branches is prepared or in doubt anywhere, an operator may remove
-// the rows with the statements in docs/operations/maintenance.md.
+// the rows with the statements in docs/reference/tables.md.
 package mysql

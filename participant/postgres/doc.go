@@ -29,7 +29,7 @@
 //	          abort marker: NULL, inserted by the adapter
 //
 // The primary key ensures that the first insert decides. gavel never deletes an abort marker,
-// because the client may be arbitrarily late; docs/operations/maintenance.md explains when an
+// because the client may be arbitrarily late; docs/reference/tables.md explains when an
 // operator may. Commit markers are deleted when the coordinator no longer needs them.
 //
 // # Server verification

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// How a branch is to end.
+// BranchEnd is the outcome that an operator forces on a branch.
 type BranchEnd int32
 
 const (
@@ -76,7 +76,7 @@ func (BranchEnd) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
-// What an operator lets a resource do.
+// ResourceMode is the operating mode of a resource, which an operator sets.
 type ResourceMode int32
 
 const (
@@ -84,10 +84,10 @@ const (
 	ResourceMode_RESOURCE_MODE_UNSPECIFIED ResourceMode = 0
 	// Transactions may use the resource.
 	ResourceMode_RESOURCE_MODE_NORMAL ResourceMode = 1
-	// No transaction gets a new branch there, and those that have one go on.
+	// New branches are rejected. Transactions that already have a branch at the resource continue.
 	ResourceMode_RESOURCE_MODE_DRAINING ResourceMode = 2
-	// Nothing is sent to the resource either, but for calls that are under way. Decided branches
-	// wait, and transactions that need its vote roll back at their timeout.
+	// New branches are rejected, and the coordinator starts no more calls to the resource. Decided
+	// branches wait. Transactions that need the resource's vote roll back at their timeout.
 	ResourceMode_RESOURCE_MODE_PAUSED ResourceMode = 3
 )
 
@@ -134,37 +134,37 @@ func (ResourceMode) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
-// What an operator did.
+// AuditAction is the kind of an operator's action.
 type AuditAction int32
 
 const (
-	// Any, in a request.
+	// In a request, matches every action.
 	AuditAction_AUDIT_ACTION_UNSPECIFIED AuditAction = 0
 	// Closed a heuristic transaction.
 	AuditAction_AUDIT_ACTION_FORGET AuditAction = 1
-	// Forced how branches end.
+	// Forced the outcome of branches.
 	AuditAction_AUDIT_ACTION_RESOLVE AuditAction = 2
-	// Had waiting branches tried again at once.
+	// Retried pending branches immediately.
 	AuditAction_AUDIT_ACTION_RETRY AuditAction = 3
 	// Rolled back a transaction of another client.
 	AuditAction_AUDIT_ACTION_ROLLBACK AuditAction = 4
-	// Drained or paused a resource, or ended that.
+	// Drained, paused or resumed a resource.
 	AuditAction_AUDIT_ACTION_SET_MODE AuditAction = 5
-	// Let transactions use another resource.
+	// Added a resource.
 	AuditAction_AUDIT_ACTION_ADD_RESOURCE AuditAction = 6
-	// Took a resource away from transactions.
+	// Removed a resource.
 	AuditAction_AUDIT_ACTION_REMOVE_RESOURCE AuditAction = 7
 	// Accepted another database, or an older history, as a resource.
 	AuditAction_AUDIT_ACTION_ACCEPT_IDENTITY AuditAction = 8
 	// Accepted a resource although another log had prepared branches there.
 	AuditAction_AUDIT_ACTION_ACCEPT_FOREIGN AuditAction = 9
-	// Finished branches by gavel recover.
+	// Finished branches with gavel recover.
 	AuditAction_AUDIT_ACTION_RECOVER AuditAction = 10
 	// Gave a copy of a log its own identity, or replaced a lost log.
 	AuditAction_AUDIT_ACTION_ADOPT AuditAction = 11
 	// Closed the alarms about commits that a failover has lost.
 	AuditAction_AUDIT_ACTION_ACKNOWLEDGE_LOSS AuditAction = 12
-	// Had dead messages of an outbox sent again.
+	// Retried dead messages of an outbox.
 	AuditAction_AUDIT_ACTION_RETRY_MESSAGE AuditAction = 13
 	// Removed a dead message from an outbox without sending it.
 	AuditAction_AUDIT_ACTION_DROP_MESSAGE AuditAction = 14
@@ -240,7 +240,7 @@ type ForgetTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// What was done about the data. 1 to 512 bytes of printable text.
+	// How the data was repaired, in 1 to 512 bytes of printable text.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, for example the user name on the machine. The name in the client's certificate is
 	// stored too. At most 128 bytes of printable text.
@@ -351,7 +351,7 @@ type RetryTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Why, for the audit record. At most 512 bytes are kept.
+	// The reason, for the audit record. It is truncated to 512 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -461,17 +461,17 @@ type ResolveTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// How its branches are to end.
+	// The outcome to force on the branches.
 	End BranchEnd `protobuf:"varint,2,opt,name=end,proto3,enum=gavel.v1.BranchEnd" json:"end,omitempty"`
-	// The number of the only branch that is meant. 0 means all that wait for an operator.
+	// The number of a single branch to resolve. 0 selects all branches that wait for an operator.
 	Branch uint32 `protobuf:"varint,3,opt,name=branch,proto3" json:"branch,omitempty"`
-	// Change nothing.
+	// If set, the call returns the planned actions and changes nothing.
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The etag of the last dry run. Needed without dry_run.
+	// The etag of the last dry run. Required unless dry_run is set.
 	Etag string `protobuf:"bytes,5,opt,name=etag,proto3" json:"etag,omitempty"`
 	// Accept actions that contradict the log. The transaction is then heuristic.
 	ContradictLog bool `protobuf:"varint,6,opt,name=contradict_log,json=contradictLog,proto3" json:"contradict_log,omitempty"`
-	// Why. 1 to 512 bytes of printable text. Needed without dry_run.
+	// The operator's reason, in 1 to 512 bytes of printable text. Required unless dry_run is set.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,8,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -570,7 +570,7 @@ type ResolveTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One element for each branch.
 	Actions []*ResolveAction `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
-	// Stands for the state of the transaction before the actions.
+	// Identifies the state of the transaction before the actions.
 	Etag          string `protobuf:"bytes,2,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -620,26 +620,26 @@ func (x *ResolveTransactionResponse) GetEtag() string {
 	return ""
 }
 
-// What happens to one branch.
+// ResolveAction describes the operation on one branch.
 type ResolveAction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the branch.
 	Branch uint32 `protobuf:"varint,1,opt,name=branch,proto3" json:"branch,omitempty"`
-	// The resource that has it.
+	// The branch's resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Its prepared name.
+	// The branch's prepared name.
 	PreparedName string `protobuf:"bytes,3,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
-	// How it is to end.
+	// The outcome to force.
 	End BranchEnd `protobuf:"varint,4,opt,name=end,proto3,enum=gavel.v1.BranchEnd" json:"end,omitempty"`
 	// The statement, as an operator would write it.
 	Statement string `protobuf:"bytes,5,opt,name=statement,proto3" json:"statement,omitempty"`
 	// What the statement does.
 	Effect string `protobuf:"bytes,6,opt,name=effect,proto3" json:"effect,omitempty"`
-	// Where the branch was left, and why recovery does not end it.
+	// Where the branch was left, and why recovery cannot finish it.
 	Found string `protobuf:"bytes,7,opt,name=found,proto3" json:"found,omitempty"`
 	// How the action contradicts the log. Empty if it does not.
 	Contradicts string `protobuf:"bytes,8,opt,name=contradicts,proto3" json:"contradicts,omitempty"`
-	// An earlier request has ordered this, and the resource has yet to carry it out.
+	// Whether an earlier request has ordered this action, and the resource has not run it yet.
 	Ordered       bool `protobuf:"varint,9,opt,name=ordered,proto3" json:"ordered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -828,32 +828,32 @@ type Resource struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The kind of the database or service.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// What an operator lets it do.
+	// The mode that an operator has set.
 	Mode ResourceMode `protobuf:"varint,3,opt,name=mode,proto3,enum=gavel.v1.ResourceMode" json:"mode,omitempty"`
 	// Whether the last listing of its prepared branches succeeded.
 	Up bool `protobuf:"varint,4,opt,name=up,proto3" json:"up,omitempty"`
-	// Why it did not, or why transactions cannot use the resource.
+	// Why the listing failed, or why transactions cannot use the resource.
 	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Prepared transactions on its server.
+	// The number of prepared transactions on the resource's server.
 	Prepared uint32 `protobuf:"varint,6,opt,name=prepared,proto3" json:"prepared,omitempty"`
-	// How many of them the server allows. 0 means no limit.
+	// The server's limit of prepared transactions. 0 means no limit.
 	PreparedLimit uint32 `protobuf:"varint,7,opt,name=prepared_limit,json=preparedLimit,proto3" json:"prepared_limit,omitempty"`
-	// Prepared branches of this coordinator.
+	// The number of this coordinator's prepared branches.
 	InDoubt uint32 `protobuf:"varint,8,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
-	// The age of the oldest of them.
+	// The age of this coordinator's oldest prepared branch.
 	OldestAge *durationpb.Duration `protobuf:"bytes,9,opt,name=oldest_age,json=oldestAge,proto3" json:"oldest_age,omitempty"`
-	// Decided branches that the resource has still to end.
+	// The number of decided branches that the resource has not finished yet.
 	Pending uint32 `protobuf:"varint,10,opt,name=pending,proto3" json:"pending,omitempty"`
-	// Prepared transactions that are not of this coordinator.
+	// The number of prepared transactions that do not belong to this coordinator.
 	Foreign uint32 `protobuf:"varint,11,opt,name=foreign,proto3" json:"foreign,omitempty"`
-	// The highest value of prepared that the coordinator has seen in the time of watched. It looks many
-	// times a second. 0 if there is no limit.
+	// The highest value of the field prepared during the period in the field watched. The coordinator
+	// samples it many times a second. 0 if the server has no limit.
 	PreparedPeak uint32 `protobuf:"varint,12,opt,name=prepared_peak,json=preparedPeak,proto3" json:"prepared_peak,omitempty"`
 	// How long the coordinator has used the resource since it started.
 	Watched *durationpb.Duration `protobuf:"bytes,13,opt,name=watched,proto3" json:"watched,omitempty"`
-	// Which other logs work there, and what that means. Empty if none does.
+	// Describes the other logs that use the resource, and the consequences. Empty if there are none.
 	OtherLogs string `protobuf:"bytes,14,opt,name=other_logs,json=otherLogs,proto3" json:"other_logs,omitempty"`
-	// Which commits its failovers have lost, or may have lost, until AcknowledgeLoss.
+	// Describes the commits that failovers have lost, or may have lost. AcknowledgeLoss clears it.
 	Loss          string `protobuf:"bytes,15,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -999,9 +999,9 @@ type SetResourceModeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the resource.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What it may do from now on.
+	// The new mode.
 	Mode ResourceMode `protobuf:"varint,2,opt,name=mode,proto3,enum=gavel.v1.ResourceMode" json:"mode,omitempty"`
-	// Why, for the audit record. At most 512 bytes are kept.
+	// The reason, for the audit record. It is truncated to 512 bytes.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,4,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -1107,10 +1107,10 @@ func (*SetResourceModeResponse) Descriptor() ([]byte, []int) {
 // Request of AddResource.
 type AddResourceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name in the settings file. Clients cannot give an address: the coordinator would connect to
-	// whatever they name.
+	// The resource's name in the settings file. The request has no address, so a client cannot make
+	// the coordinator connect to an arbitrary host.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Why, for the audit record. At most 512 bytes are kept.
+	// The reason, for the audit record. It is truncated to 512 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -1211,7 +1211,7 @@ type RemoveResourceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the resource.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Why, for the audit record. At most 512 bytes are kept.
+	// The reason, for the audit record. It is truncated to 512 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -1307,16 +1307,16 @@ func (*RemoveResourceResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
-// Request of ListAuditEntries. Each filter that is set must fit.
+// Request of ListAuditEntries. An entry must match every filter that is set.
 type ListAuditEntriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum number of entries, up to 1000. Defaults to 100.
 	PageSize int32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the page before.
+	// The next_page_token of the previous page.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// The principal or the name of the operator.
 	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
-	// What was done.
+	// The kind of action.
 	Action AuditAction `protobuf:"varint,4,opt,name=action,proto3,enum=gavel.v1.AuditAction" json:"action,omitempty"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,5,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
@@ -1453,28 +1453,28 @@ func (x *ListAuditEntriesResponse) GetNextPageToken() string {
 	return ""
 }
 
-// An act of an operator.
+// AuditEntry records one action of an operator.
 type AuditEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Counts the entries of the log, from 1.
+	// The entry's sequence number in the log, from 1.
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// When it was written.
+	// When the entry was written.
 	Time *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
-	// What was done.
+	// The kind of action.
 	Action AuditAction `protobuf:"varint,3,opt,name=action,proto3,enum=gavel.v1.AuditAction" json:"action,omitempty"`
-	// The name that the operator had proven to the coordinator, or the address of the call.
+	// The operator's authenticated name, or the caller's network address.
 	Principal string `protobuf:"bytes,4,opt,name=principal,proto3" json:"principal,omitempty"`
-	// What the operator called itself, which proves nothing.
+	// The name that the operator supplied. It is not verified.
 	Operator string `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"`
-	// Why, in the operator's words.
+	// The reason that the operator supplied.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The transaction, or empty.
 	TransactionId string `protobuf:"bytes,7,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	// The resource, or empty.
 	Resource string `protobuf:"bytes,8,opt,name=resource,proto3" json:"resource,omitempty"`
-	// What was there before.
+	// The state before the action.
 	Before string `protobuf:"bytes,9,opt,name=before,proto3" json:"before,omitempty"`
-	// What the act has made of it.
+	// The state after the action.
 	After         string `protobuf:"bytes,10,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1585,8 +1585,7 @@ type AcknowledgeLossRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the resource.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// What was done about the data, for the audit record. It must not be empty. At most 512 bytes are
-	// kept.
+	// How the data was repaired, for the audit record. Required, and truncated to 512 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
@@ -1693,7 +1692,7 @@ type RecordMessageChangeRequest struct {
 	Before string `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
 	// The result of the change.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
-	// Why, in the operator's words.
+	// The reason that the operator supplied.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operator, as for ForgetTransaction.
 	Operator      string `protobuf:"bytes,6,opt,name=operator,proto3" json:"operator,omitempty"`

@@ -38,41 +38,46 @@ const (
 // AdminService is for operators of a coordinator. It writes their actions to the log, with the
 // operator and the reason.
 type AdminServiceClient interface {
-	// ForgetTransaction closes a heuristic transaction whose data an operator has repaired. The
-	// transaction then no longer counts as open, and its memory is freed; its outcome stays readable
-	// as long as outcomes are retained. The call is refused with CANNOT_BE_CLOSED while a branch has
-	// not ended, and if no branch ended against the decision. A repeated call changes nothing and
-	// returns the first answer.
+	// ForgetTransaction closes a heuristic transaction after an operator has repaired its data. The
+	// transaction no longer counts as open, and its memory is freed. Its outcome stays readable for
+	// the retention period.
+	//
+	// The call fails with CANNOT_BE_CLOSED if a branch is unfinished, or if no branch ended against
+	// the decision. A retry changes nothing and returns the first response.
 	ForgetTransaction(ctx context.Context, in *ForgetTransactionRequest, opts ...grpc.CallOption) (*ForgetTransactionResponse, error)
-	// RetryTransaction sends the messages about the pending branches of a transaction now, without
-	// waiting for the next attempt. It changes no decision and returns at once; GetTransaction shows
-	// how the attempts ended.
+	// RetryTransaction retries the pending branches of a transaction now, instead of at the next
+	// scheduled attempt. It changes no decision and returns immediately. Call GetTransaction for the
+	// results.
 	RetryTransaction(ctx context.Context, in *RetryTransactionRequest, opts ...grpc.CallOption) (*RetryTransactionResponse, error)
-	// ResolveTransaction forces the end of branches that recovery leaves to an operator. Call it with
-	// dry_run first: that returns each statement, its effect, whether it contradicts the log, and an
-	// etag. Without dry_run it needs that etag and a reason, and is refused with ETAG_MISMATCH if
-	// anything has changed since. It returns when the order is durable; the resources are sent the
-	// statements until they have proven the end of each branch.
+	// ResolveTransaction commits or rolls back branches that recovery leaves to an operator.
+	//
+	// Call it with dry_run first. The response has an etag, and lists each statement, its effect, and
+	// whether it contradicts the log. Then call it with that etag and a reason. The second call fails
+	// with ETAG_MISMATCH if anything has changed since the dry run.
+	//
+	// The call returns when the instruction is durable. The coordinator retries the statements until
+	// the resources have proven the outcome of each branch.
 	ResolveTransaction(ctx context.Context, in *ResolveTransactionRequest, opts ...grpc.CallOption) (*ResolveTransactionResponse, error)
-	// ListResources returns the resources of this coordinator, and how they are.
+	// ListResources returns the coordinator's resources and their health.
 	ListResources(ctx context.Context, in *ListResourcesRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error)
-	// SetResourceMode drains or pauses a resource, or ends that. It holds until the coordinator
-	// restarts or another one takes over, as do the other changes of resources.
+	// SetResourceMode drains, pauses or resumes a resource. Like the other changes to resources, the
+	// mode lasts until the coordinator restarts or a standby takes over.
 	SetResourceMode(ctx context.Context, in *SetResourceModeRequest, opts ...grpc.CallOption) (*SetResourceModeResponse, error)
-	// AddResource lets transactions use another resource, which the settings file of the coordinator
-	// has by now.
+	// AddResource makes a resource available to transactions. Add the resource to the coordinator's
+	// settings file first.
 	AddResource(ctx context.Context, in *AddResourceRequest, opts ...grpc.CallOption) (*AddResourceResponse, error)
-	// RemoveResource forgets a resource. It is refused while a branch there has not ended, or its
-	// outbox has unsent messages.
+	// RemoveResource removes a resource from the coordinator. The call fails while the resource has
+	// an unfinished branch or unsent messages.
 	RemoveResource(ctx context.Context, in *RemoveResourceRequest, opts ...grpc.CallOption) (*RemoveResourceResponse, error)
-	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
-	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
+	// AcknowledgeLoss closes the alarms about commits that a resource has lost in a failover. Call it
+	// after you have repaired the data. It returns when the acknowledgement is durable. A retry
+	// changes nothing.
 	AcknowledgeLoss(ctx context.Context, in *AcknowledgeLossRequest, opts ...grpc.CallOption) (*AcknowledgeLossResponse, error)
 	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
 	// directly in a database. It changes no message, and returns when the entry is durable.
 	RecordMessageChange(ctx context.Context, in *RecordMessageChangeRequest, opts ...grpc.CallOption) (*RecordMessageChangeResponse, error)
-	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
-	// last 1,000 entries, also those of earlier coordinators of its log.
+	// ListAuditEntries returns the operators' actions, newest first. The coordinator keeps the last
+	// 1,000 entries, including entries from earlier coordinators of its log.
 	ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error)
 }
 
@@ -191,41 +196,46 @@ func (c *adminServiceClient) ListAuditEntries(ctx context.Context, in *ListAudit
 // AdminService is for operators of a coordinator. It writes their actions to the log, with the
 // operator and the reason.
 type AdminServiceServer interface {
-	// ForgetTransaction closes a heuristic transaction whose data an operator has repaired. The
-	// transaction then no longer counts as open, and its memory is freed; its outcome stays readable
-	// as long as outcomes are retained. The call is refused with CANNOT_BE_CLOSED while a branch has
-	// not ended, and if no branch ended against the decision. A repeated call changes nothing and
-	// returns the first answer.
+	// ForgetTransaction closes a heuristic transaction after an operator has repaired its data. The
+	// transaction no longer counts as open, and its memory is freed. Its outcome stays readable for
+	// the retention period.
+	//
+	// The call fails with CANNOT_BE_CLOSED if a branch is unfinished, or if no branch ended against
+	// the decision. A retry changes nothing and returns the first response.
 	ForgetTransaction(context.Context, *ForgetTransactionRequest) (*ForgetTransactionResponse, error)
-	// RetryTransaction sends the messages about the pending branches of a transaction now, without
-	// waiting for the next attempt. It changes no decision and returns at once; GetTransaction shows
-	// how the attempts ended.
+	// RetryTransaction retries the pending branches of a transaction now, instead of at the next
+	// scheduled attempt. It changes no decision and returns immediately. Call GetTransaction for the
+	// results.
 	RetryTransaction(context.Context, *RetryTransactionRequest) (*RetryTransactionResponse, error)
-	// ResolveTransaction forces the end of branches that recovery leaves to an operator. Call it with
-	// dry_run first: that returns each statement, its effect, whether it contradicts the log, and an
-	// etag. Without dry_run it needs that etag and a reason, and is refused with ETAG_MISMATCH if
-	// anything has changed since. It returns when the order is durable; the resources are sent the
-	// statements until they have proven the end of each branch.
+	// ResolveTransaction commits or rolls back branches that recovery leaves to an operator.
+	//
+	// Call it with dry_run first. The response has an etag, and lists each statement, its effect, and
+	// whether it contradicts the log. Then call it with that etag and a reason. The second call fails
+	// with ETAG_MISMATCH if anything has changed since the dry run.
+	//
+	// The call returns when the instruction is durable. The coordinator retries the statements until
+	// the resources have proven the outcome of each branch.
 	ResolveTransaction(context.Context, *ResolveTransactionRequest) (*ResolveTransactionResponse, error)
-	// ListResources returns the resources of this coordinator, and how they are.
+	// ListResources returns the coordinator's resources and their health.
 	ListResources(context.Context, *ListResourcesRequest) (*ListResourcesResponse, error)
-	// SetResourceMode drains or pauses a resource, or ends that. It holds until the coordinator
-	// restarts or another one takes over, as do the other changes of resources.
+	// SetResourceMode drains, pauses or resumes a resource. Like the other changes to resources, the
+	// mode lasts until the coordinator restarts or a standby takes over.
 	SetResourceMode(context.Context, *SetResourceModeRequest) (*SetResourceModeResponse, error)
-	// AddResource lets transactions use another resource, which the settings file of the coordinator
-	// has by now.
+	// AddResource makes a resource available to transactions. Add the resource to the coordinator's
+	// settings file first.
 	AddResource(context.Context, *AddResourceRequest) (*AddResourceResponse, error)
-	// RemoveResource forgets a resource. It is refused while a branch there has not ended, or its
-	// outbox has unsent messages.
+	// RemoveResource removes a resource from the coordinator. The call fails while the resource has
+	// an unfinished branch or unsent messages.
 	RemoveResource(context.Context, *RemoveResourceRequest) (*RemoveResourceResponse, error)
-	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
-	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
+	// AcknowledgeLoss closes the alarms about commits that a resource has lost in a failover. Call it
+	// after you have repaired the data. It returns when the acknowledgement is durable. A retry
+	// changes nothing.
 	AcknowledgeLoss(context.Context, *AcknowledgeLossRequest) (*AcknowledgeLossResponse, error)
 	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
 	// directly in a database. It changes no message, and returns when the entry is durable.
 	RecordMessageChange(context.Context, *RecordMessageChangeRequest) (*RecordMessageChangeResponse, error)
-	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
-	// last 1,000 entries, also those of earlier coordinators of its log.
+	// ListAuditEntries returns the operators' actions, newest first. The coordinator keeps the last
+	// 1,000 entries, including entries from earlier coordinators of its log.
 	ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }

@@ -281,7 +281,7 @@ type Operation_Put struct {
 }
 
 type Operation_Delete struct {
-	// Remove a key. Removing one that does not exist is not an error.
+	// Remove a key. A missing key is not an error.
 	Delete *DeleteOperation `protobuf:"bytes,3,opt,name=delete,proto3,oneof"`
 }
 
@@ -301,7 +301,7 @@ func (*Operation_Add) isOperation_Kind() {}
 // ReadOperation reads a key.
 type ReadOperation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1024 bytes.
+	// The key, 1 to 1024 bytes.
 	Key           []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -347,9 +347,9 @@ func (x *ReadOperation) GetKey() []byte {
 // PutOperation writes a key.
 type PutOperation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1024 bytes.
+	// The key, 1 to 1024 bytes.
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// At most 65536 bytes.
+	// The value, at most 65536 bytes.
 	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -402,7 +402,7 @@ func (x *PutOperation) GetValue() []byte {
 // DeleteOperation removes a key.
 type DeleteOperation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1024 bytes.
+	// The key, 1 to 1024 bytes.
 	Key           []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -449,11 +449,11 @@ func (x *DeleteOperation) GetKey() []byte {
 // counts as 0.
 type AddOperation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1024 bytes.
+	// The key, 1 to 1024 bytes.
 	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// What to add; may be negative.
+	// The amount to add. It may be negative.
 	Delta int64 `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
-	// If set, a sum below it is refused with BELOW_MINIMUM.
+	// If set, a sum below this value is rejected with BELOW_MINIMUM.
 	Minimum       *int64 `protobuf:"zigzag64,3,opt,name=minimum,proto3,oneof" json:"minimum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -515,8 +515,9 @@ type ApplyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The branch, by the prepared name that the coordinator gave it.
 	PreparedName string `protobuf:"bytes,1,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
-	// Numbers the calls of one branch from 1. A repeated number returns the first answer again. A gap
-	// means that the participant has lost earlier work of the branch, and is refused.
+	// The call's sequence number within the branch, from 1. A repeated number returns the first
+	// response again. A gap is rejected, because it means that the participant has lost earlier work
+	// of the branch.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The operations, in order; 1 to 256. Either all or none of them take effect.
 	Operations    []*Operation `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`

@@ -28,15 +28,16 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // KvService reads and writes the data of an embedded key-value resource. Operations run within a
-// branch, are invisible to others, and take effect when the branch's global transaction commits.
-// The coordinator prepares the branch: a client only applies operations, and then calls
-// CommitTransaction without a vote for it.
+// branch. They are invisible to other transactions until the branch's global transaction commits.
+//
+// The coordinator prepares the branch. A client applies its operations, and then calls
+// CommitTransaction without a vote for that branch.
 type KvServiceClient interface {
 	// Get reads committed values, all at the same moment and outside of any transaction.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	// Apply runs operations within a branch. If a call fails, the branch ends and votes no. The
-	// operations are in memory until the branch is prepared: a participant that has restarted refuses
-	// the next call of the branch with BRANCH_LOST.
+	// operations are kept in memory until the branch is prepared. If the participant restarts before
+	// that, the branch's next call fails with BRANCH_LOST.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 }
 
@@ -73,15 +74,16 @@ func (c *kvServiceClient) Apply(ctx context.Context, in *ApplyRequest, opts ...g
 // for forward compatibility.
 //
 // KvService reads and writes the data of an embedded key-value resource. Operations run within a
-// branch, are invisible to others, and take effect when the branch's global transaction commits.
-// The coordinator prepares the branch: a client only applies operations, and then calls
-// CommitTransaction without a vote for it.
+// branch. They are invisible to other transactions until the branch's global transaction commits.
+//
+// The coordinator prepares the branch. A client applies its operations, and then calls
+// CommitTransaction without a vote for that branch.
 type KvServiceServer interface {
 	// Get reads committed values, all at the same moment and outside of any transaction.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	// Apply runs operations within a branch. If a call fails, the branch ends and votes no. The
-	// operations are in memory until the branch is prepared: a participant that has restarted refuses
-	// the next call of the branch with BRANCH_LOST.
+	// operations are kept in memory until the branch is prepared. If the participant restarts before
+	// that, the branch's next call fails with BRANCH_LOST.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	mustEmbedUnimplementedKvServiceServer()
 }

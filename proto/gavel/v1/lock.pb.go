@@ -27,15 +27,15 @@ type AcquireLockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 128 bytes of printable text.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Names the session that will hold the lock: text of 16 to 64 characters that no other has, such
-	// as a new UUID. Either this or transaction_id.
+	// The unique name of the session that will hold the lock, such as a new UUID. It has 16 to 64
+	// characters. Set either session or transaction_id.
 	Session string `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	// The transaction that will hold the lock until all its branches have ended.
 	TransactionId string `protobuf:"bytes,3,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	// How long the lock lasts without RenewLock, from 1 s to 1 h. Defaults to 15 s. A transaction's
 	// lock has no lease.
 	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The longest wait, up to 1 h. Defaults to 0: the call is refused with LOCK_HELD if the lock is
+	// The longest wait, up to 1 h. Defaults to 0: the call is rejected with LOCK_HELD if the lock is
 	// not free.
 	Wait *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
 	// What operators see next to the lock, such as a host and a process. At most 128 bytes of
@@ -382,11 +382,11 @@ func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
 // Request of ListLocks.
 type ListLocksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only locks whose names begin so.
+	// Selects the locks whose names start with this prefix.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// The maximum number of locks, up to 1000. Defaults to 100.
 	PageSize int32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the page before.
+	// The next_page_token of the previous page.
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -446,7 +446,7 @@ func (x *ListLocksRequest) GetPageToken() string {
 // Response of ListLocks.
 type ListLocksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The locks, by name.
+	// The locks, sorted by name.
 	Locks []*Lock `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`
 	// Continues after the last lock. Empty if there are no more.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
@@ -502,20 +502,21 @@ func (x *ListLocksResponse) GetNextPageToken() string {
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Rises with each grant of the lock, also over restarts and failovers. Data that was changed
-	// under a token must refuse lower ones.
+	// The fencing token. It increases with each grant of the lock, even across restarts and
+	// failovers. After a write under a token, the data store must reject lower tokens.
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// What is left of the lease. Not set for the lock of a transaction.
+	// The remaining time of the lease. Unset for a transaction's lock.
 	Left *durationpb.Duration `protobuf:"bytes,3,opt,name=left,proto3" json:"left,omitempty"`
-	// The transaction that holds it, or empty.
+	// The transaction that holds the lock, or empty.
 	TransactionId string `protobuf:"bytes,4,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// What its holder said of itself.
+	// The label that the holder supplied.
 	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
-	// The client, where the coordinator separates them.
+	// The holder's authenticated name, if the coordinator has access rules.
 	Principal string `protobuf:"bytes,6,opt,name=principal,proto3" json:"principal,omitempty"`
-	// How many wait for it.
+	// The number of waiting callers.
 	Waiting uint32 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// The log that has granted it. A database refuses the token while another log uses the name there.
+	// The log that granted the lock. A database rejects the token while another log uses the lock's
+	// name there.
 	LogId         string `protobuf:"bytes,8,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,21 +29,24 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// LockService has named locks. At most one holder has a lock, as far as the coordinator knows; one
-// that was paused may go on after its lease has ended. So each grant has a fencing token, which
-// only rises, and the data is protected by comparing tokens where it is stored.
+// LockService provides named locks. The coordinator grants a lock to at most one holder at a time.
+// However, a paused holder may continue after its lease has expired. Each grant therefore has an
+// increasing fencing token. To protect your data, compare the tokens where the data is stored.
 type LockServiceClient interface {
-	// AcquireLock waits for a lock, in the order of the calls, and returns when its grant is durable.
-	// A call whose answer was lost may be repeated: the same owner gets the same grant again.
+	// AcquireLock waits for a lock, and returns when the grant is durable. Callers get the lock in
+	// the order of their calls. You can retry after a lost response, because the same holder gets the
+	// same grant again.
 	AcquireLock(ctx context.Context, in *AcquireLockRequest, opts ...grpc.CallOption) (*AcquireLockResponse, error)
-	// RenewLock starts the lease of a session's lock again. It is refused with LOCK_LOST once the
-	// lock is no longer the caller's.
+	// RenewLock restarts the lease of a session's lock. It fails with LOCK_LOST if the caller no
+	// longer holds the lock.
 	RenewLock(ctx context.Context, in *RenewLockRequest, opts ...grpc.CallOption) (*RenewLockResponse, error)
-	// ReleaseLock gives a session's lock to the next in the queue, and returns when that is durable. To
-	// release what is not held any longer changes nothing. Without a token it ends whatever the session
-	// has or waits for: for a client that has no answer to AcquireLock.
+	// ReleaseLock passes a session's lock to the next waiter, and returns when the release is
+	// durable. Releasing a lock that is no longer held changes nothing.
+	//
+	// If AcquireLock has not responded, omit the token. The call then releases the session's grant,
+	// or cancels its wait.
 	ReleaseLock(ctx context.Context, in *ReleaseLockRequest, opts ...grpc.CallOption) (*ReleaseLockResponse, error)
-	// ListLocks returns the locks that are held, by name.
+	// ListLocks returns the held locks, sorted by name.
 	ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error)
 }
 
@@ -99,21 +102,24 @@ func (c *lockServiceClient) ListLocks(ctx context.Context, in *ListLocksRequest,
 // All implementations must embed UnimplementedLockServiceServer
 // for forward compatibility.
 //
-// LockService has named locks. At most one holder has a lock, as far as the coordinator knows; one
-// that was paused may go on after its lease has ended. So each grant has a fencing token, which
-// only rises, and the data is protected by comparing tokens where it is stored.
+// LockService provides named locks. The coordinator grants a lock to at most one holder at a time.
+// However, a paused holder may continue after its lease has expired. Each grant therefore has an
+// increasing fencing token. To protect your data, compare the tokens where the data is stored.
 type LockServiceServer interface {
-	// AcquireLock waits for a lock, in the order of the calls, and returns when its grant is durable.
-	// A call whose answer was lost may be repeated: the same owner gets the same grant again.
+	// AcquireLock waits for a lock, and returns when the grant is durable. Callers get the lock in
+	// the order of their calls. You can retry after a lost response, because the same holder gets the
+	// same grant again.
 	AcquireLock(context.Context, *AcquireLockRequest) (*AcquireLockResponse, error)
-	// RenewLock starts the lease of a session's lock again. It is refused with LOCK_LOST once the
-	// lock is no longer the caller's.
+	// RenewLock restarts the lease of a session's lock. It fails with LOCK_LOST if the caller no
+	// longer holds the lock.
 	RenewLock(context.Context, *RenewLockRequest) (*RenewLockResponse, error)
-	// ReleaseLock gives a session's lock to the next in the queue, and returns when that is durable. To
-	// release what is not held any longer changes nothing. Without a token it ends whatever the session
-	// has or waits for: for a client that has no answer to AcquireLock.
+	// ReleaseLock passes a session's lock to the next waiter, and returns when the release is
+	// durable. Releasing a lock that is no longer held changes nothing.
+	//
+	// If AcquireLock has not responded, omit the token. The call then releases the session's grant,
+	// or cancels its wait.
 	ReleaseLock(context.Context, *ReleaseLockRequest) (*ReleaseLockResponse, error)
-	// ListLocks returns the locks that are held, by name.
+	// ListLocks returns the held locks, sorted by name.
 	ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error)
 	mustEmbedUnimplementedLockServiceServer()
 }

@@ -28,9 +28,9 @@ type Standing int32
 const (
 	// Not set; read it as STANDING_UNKNOWN.
 	Standing_STANDING_UNSPECIFIED Standing = 0
-	// The resource did not answer, or its answer proves nothing. Ask again.
+	// The resource did not respond, or its response proves nothing. Ask again.
 	Standing_STANDING_UNKNOWN Standing = 1
-	// The branch is prepared and waits.
+	// The branch is prepared and waits for the decision.
 	Standing_STANDING_PREPARED Standing = 2
 	// Committed: proven by the reply itself or by evidence.
 	Standing_STANDING_COMMITTED Standing = 3
@@ -38,7 +38,8 @@ const (
 	Standing_STANDING_ROLLED_BACK Standing = 4
 	// The branch is no longer prepared, and nothing proves how it ended.
 	Standing_STANDING_GONE Standing = 5
-	// The resource is not the one that voted, or its history went backwards. An operator decides.
+	// A different database cast the vote, or the resource's history went backwards. An operator must
+	// decide.
 	Standing_STANDING_HELD Standing = 6
 	// The branch exists, but this participant must not finish it.
 	Standing_STANDING_FOREIGN Standing = 7
@@ -152,9 +153,9 @@ func (CheckLevel) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{1}
 }
 
-// Fence identifies the log and epoch on whose behalf a participant is called. A fence that is older
-// than the newest one from the same log is refused with FENCED; a newer epoch of a log that went
-// backwards, with LOG_REGRESSION.
+// Fence identifies the log and epoch of the calling coordinator. If the participant has seen a
+// newer fence from the same log, it rejects the call with FENCED. If the epoch is newer but the log
+// has gone backwards, it rejects the call with LOG_REGRESSION.
 type Fence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The identity of the coordinator's log, 12 characters.
@@ -163,8 +164,8 @@ type Fence struct {
 	Epoch uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The durable end of the coordinator's log at the time of the call.
 	Lsn uint64 `protobuf:"varint,3,opt,name=lsn,proto3" json:"lsn,omitempty"`
-	// The lowest sequence whose branches the coordinator may still ask about. A resource that stores
-	// proofs of how branches ended may remove those below it. 0 means unknown.
+	// The lowest sequence number whose branches the coordinator may still ask about. A resource may
+	// delete its proofs of outcomes for lower sequence numbers. 0 means unknown.
 	Low           uint64 `protobuf:"varint,4,opt,name=low,proto3" json:"low,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -235,8 +236,8 @@ type BranchRef struct {
 	PreparedName string `protobuf:"bytes,1,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
 	// The evidence of its vote, if there is one.
 	Evidence *Evidence `protobuf:"bytes,2,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	// The span to which the participant's spans for the branch belong, as in the header traceparent of
-	// the W3C standard Trace Context. Empty or not valid: none.
+	// The parent of the participant's spans for the branch, as a W3C Trace Context traceparent
+	// header. An empty or invalid value means no parent.
 	Traceparent   string `protobuf:"bytes,3,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -293,19 +294,23 @@ func (x *BranchRef) GetTraceparent() string {
 	return ""
 }
 
-// Finding is the answer of Commit, Rollback, Inquire and Decide for one branch.
+// Finding is the result of Commit, Rollback, Inquire and Decide for one branch.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state of the branch.
 	Standing Standing `protobuf:"varint,1,opt,name=standing,proto3,enum=gavel.v1.Standing" json:"standing,omitempty"`
-	// What was found, in words. Empty if the standing is enough.
+	// A description of the finding. Empty if the standing needs no explanation.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The database's error code that led to STANDING_ROLLED_BACK, if there was one.
 	Sqlstate string `protobuf:"bytes,3,opt,name=sqlstate,proto3" json:"sqlstate,omitempty"`
-	// For Inquire: with STANDING_PREPARED, the evidence of a VOTE_YES, with the same meaning; with
-	// STANDING_GONE and STANDING_ROLLED_BACK, the identity and position at which the branch was not
-	// found, and an xid only if it is known to have been prepared. For Decide: the identity and the
-	// position of the resource, unless the standing is STANDING_UNKNOWN.
+	// The content depends on the method and the standing.
+	//
+	// Inquire with STANDING_PREPARED returns the same evidence as a VOTE_YES, with the same meaning.
+	//
+	// Inquire with STANDING_GONE or STANDING_ROLLED_BACK returns the identity and position at which
+	// the branch was not found. It includes an xid only if the branch is known to have been prepared.
+	//
+	// Decide returns the resource's identity and position, unless the standing is STANDING_UNKNOWN.
 	Evidence *Evidence `protobuf:"bytes,4,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	// For Decide with STANDING_COMMITTED: the votes in the marker. At most 64.
 	Votes         []*MarkerVote `protobuf:"bytes,5,rep,name=votes,proto3" json:"votes,omitempty"`
@@ -378,7 +383,7 @@ func (x *Finding) GetVotes() []*MarkerVote {
 	return nil
 }
 
-// MarkerVote is the vote of one branch in a marker, which has one for every branch except the
+// MarkerVote is the vote of one branch in a marker. A marker has a vote for every branch except the
 // delegate.
 type MarkerVote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -443,14 +448,14 @@ func (x *MarkerVote) GetEvidence() *Evidence {
 	return nil
 }
 
-// PreparedVote is the answer of Prepare for one branch.
+// PreparedVote is the result of Prepare for one branch.
 type PreparedVote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The vote.
 	Vote Vote `protobuf:"varint,1,opt,name=vote,proto3,enum=gavel.v1.Vote" json:"vote,omitempty"`
 	// The evidence of a VOTE_YES.
 	Evidence *Evidence `protobuf:"bytes,2,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	// Why the vote is not yes, in words.
+	// Why the vote is not yes, as text.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The database's error code, if there was one.
 	Sqlstate      string `protobuf:"bytes,4,opt,name=sqlstate,proto3" json:"sqlstate,omitempty"`
@@ -519,13 +524,14 @@ func (x *PreparedVote) GetSqlstate() string {
 // Check is one result of checking a resource's set-up.
 type Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its severity.
+	// The severity of the result.
 	Level CheckLevel `protobuf:"varint,1,opt,name=level,proto3,enum=gavel.v1.CheckLevel" json:"level,omitempty"`
 	// The result, in one line.
 	What string `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
-	// A command or setting that corrects it. Empty with CHECK_LEVEL_OK.
+	// A command or setting that fixes the problem. Empty with CHECK_LEVEL_OK.
 	Fix string `protobuf:"bytes,3,opt,name=fix,proto3" json:"fix,omitempty"`
-	// The check could not be made, and what says why. The level is CHECK_LEVEL_OK.
+	// Whether the check could not run. The field what then has the reason, and the level is
+	// CHECK_LEVEL_OK.
 	Skipped       bool `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -594,7 +600,7 @@ type HelloRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The caller's fence.
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
-	// The name of the resource that the caller wants to reach. Empty accepts any.
+	// The name of the resource that the caller expects. An empty name matches any resource.
 	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -739,7 +745,7 @@ func (x *DescribeRequest) GetResource() string {
 // Response of Describe.
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "postgres", "kv", …
+	// The kind of resource, such as "postgres" or "kv".
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The server's own version.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
@@ -749,9 +755,9 @@ type DescribeResponse struct {
 	Position *Position `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	// The number of prepared transactions, in all databases of the server.
 	Used uint32 `protobuf:"varint,5,opt,name=used,proto3" json:"used,omitempty"`
-	// Their maximum. 0 means none.
+	// The server's limit of prepared transactions. 0 means no limit.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Whether the participant can prove how a branch ended that no longer exists.
+	// Whether the participant can prove the outcome of a branch that no longer exists.
 	Evidence bool `protobuf:"varint,7,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	// The results of checking the set-up.
 	Checks []*Check `protobuf:"bytes,8,rep,name=checks,proto3" json:"checks,omitempty"`
@@ -760,8 +766,8 @@ type DescribeResponse struct {
 	// Whether the resource can decide transactions: the participant supports Decide and
 	// RemoveMarkers, and the database is set up for markers.
 	Delegate bool `protobuf:"varint,10,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// Who must own prepared branches, so the participant can finish them. Unset if that does not
-	// matter.
+	// The role that must own prepared branches, so the participant can finish them. Unset if any role
+	// may own them.
 	Owner *Owner `protobuf:"bytes,11,opt,name=owner,proto3" json:"owner,omitempty"`
 	// Whether transactions can only read at the resource. No branch is prepared there.
 	ReadOnly      bool `protobuf:"varint,12,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
@@ -890,7 +896,7 @@ type PrepareRequest struct {
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// At most 256.
+	// The branches, at most 256.
 	Branches      []*BranchRef `protobuf:"bytes,3,rep,name=branches,proto3" json:"branches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1000,11 +1006,11 @@ type CommitRequest struct {
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// At most 256.
+	// The branches, at most 256.
 	Branches []*BranchRef `protobuf:"bytes,3,rep,name=branches,proto3" json:"branches,omitempty"`
-	// Commit the branches in one step, prepared or not. STANDING_ROLLED_BACK then means that a branch
-	// provably did not commit and never will under this or an older fence. A participant without
-	// one_phase in its description refuses the call and does nothing.
+	// Commits the branches in one step, even if they are not prepared. STANDING_ROLLED_BACK then
+	// proves that a branch did not commit, and never will under this fence or an older fence. If
+	// DescribeResponse.one_phase is false, the participant rejects the call and does nothing.
 	OnePhase      bool `protobuf:"varint,4,opt,name=one_phase,json=onePhase,proto3" json:"one_phase,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1121,7 +1127,7 @@ type RollbackRequest struct {
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// At most 256.
+	// The branches, at most 256.
 	Branches      []*BranchRef `protobuf:"bytes,3,rep,name=branches,proto3" json:"branches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1231,7 +1237,7 @@ type InquireRequest struct {
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// At most 256.
+	// The branches, at most 256.
 	Branches      []*BranchRef `protobuf:"bytes,3,rep,name=branches,proto3" json:"branches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1337,8 +1343,8 @@ func (x *InquireResponse) GetFindings() []*Finding {
 // Request of ListInDoubt.
 type ListInDoubtRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The caller's fence. Without one the call is a mere look, on behalf of no log: the participant
-	// remembers nothing of it, and fences no coordinator.
+	// The caller's fence. Without a fence, the call is a read-only inspection that belongs to no log.
+	// The participant then stores nothing, and fences no coordinator.
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -1402,28 +1408,29 @@ type ListingHeader struct {
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// The number of prepared transactions that do not belong to gavel.
 	Unknown uint32 `protobuf:"varint,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	// There were more branches than the maximum of a listing.
+	// Whether the resource had more branches than a listing can hold.
 	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// The number of prepared transactions, in all databases of the server.
 	Used uint32 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`
-	// Their maximum. 0 means none.
+	// The server's limit of prepared transactions. 0 means no limit.
 	Limit uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The number of markers that follow, in all messages together, at most 10000. A stream that ends
 	// with fewer is not valid.
 	Markers uint32 `protobuf:"varint,8,opt,name=markers,proto3" json:"markers,omitempty"`
 	// The resource can store markers now.
 	Delegate bool `protobuf:"varint,9,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// Identifies the right to finish branches that the caller has at the resource: see Owner.right. 0
-	// if the resource cannot show it.
+	// Identifies the caller's resolver lock at the resource; see Owner.right. 0 if the resource
+	// cannot show that lock.
 	Right uint64 `protobuf:"fixed64,10,opt,name=right,proto3" json:"right,omitempty"`
-	// How many of used belong to the caller's log. May be 0 if the server has only one database.
+	// The number of the server's prepared transactions that belong to the caller's log. May be 0 if
+	// the server has only one database.
 	Own uint32 `protobuf:"varint,11,opt,name=own,proto3" json:"own,omitempty"`
-	// The coordinators that work at the resource, as far as it can tell: of any log in a listing
-	// without a fence, and otherwise of other logs than the caller's.
+	// The coordinators that are known to use the resource. If the request has a fence, coordinators
+	// of the caller's log are omitted.
 	Coordinators []*WorkingCoordinator `protobuf:"bytes,12,rep,name=coordinators,proto3" json:"coordinators,omitempty"`
 	// For each earlier timeline, the position at which the history of the resource left it.
 	Forks []*Position `protobuf:"bytes,13,rep,name=forks,proto3" json:"forks,omitempty"`
-	// Why the forks cannot be read, and what allows it.
+	// Why the forks cannot be read, and how to permit reading them.
 	ForksUnread   string `protobuf:"bytes,14,opt,name=forks_unread,json=forksUnread,proto3" json:"forks_unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1562,12 +1569,12 @@ type WorkingCoordinator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The identity of its log, 12 characters.
 	LogId string `protobuf:"bytes,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	// Its epoch.
+	// The coordinator's epoch.
 	Epoch uint32 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// What an operator needs to find the process, if it has the right to finish the branches of its
-	// log at this moment.
+	// A description that helps an operator to find the process. Set if the coordinator currently
+	// holds the resolver lock of its log.
 	Session string `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
-	// The time since its last call, if it does not have the right.
+	// The time since the coordinator's last call. Set if it does not hold the resolver lock.
 	Idle          *durationpb.Duration `protobuf:"bytes,4,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1634,18 +1641,18 @@ func (x *WorkingCoordinator) GetIdle() *durationpb.Duration {
 // ListedBranch is one prepared branch.
 type ListedBranch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its prepared name.
+	// The branch's prepared name.
 	PreparedName string `protobuf:"bytes,1,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
-	// Whether the participant may finish it. Branches of other logs are listed too.
+	// Whether the participant may finish the branch. Branches of other logs are listed too.
 	Ours bool `protobuf:"varint,2,opt,name=ours,proto3" json:"ours,omitempty"`
-	// The database role that owns it, for display.
+	// The database role that owns the branch, for display.
 	Owner string `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
-	// The time since it was prepared, by the resource's own clock, for display.
+	// The time since the branch was prepared, by the resource's clock, for display.
 	Age *durationpb.Duration `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`
-	// Its evidence, as far as a listing shows it.
+	// The part of the branch's evidence that a listing can provide.
 	Evidence *Evidence `protobuf:"bytes,5,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	// Why the participant may not finish the branch although it is in its database, and which
-	// statement an operator has to run. Empty otherwise. At most 512 bytes are kept.
+	// Set if the branch is in the participant's database, but the participant may not finish it. The
+	// text has the reason and the statement that an operator must run. It is truncated to 512 bytes.
 	Blocked       string `protobuf:"bytes,6,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1730,9 +1737,9 @@ type ListInDoubtResponse struct {
 	Header *ListingHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The next branches.
 	Branches []*ListedBranch `protobuf:"bytes,2,rep,name=branches,proto3" json:"branches,omitempty"`
-	// The next transactions of the caller's log that have a marker of their commit at the resource:
-	// their ids, 16 bytes each, in order. Markers that exceed the maximum of a listing are listed
-	// after the first ones were removed.
+	// The next ids of transactions that belong to the caller's log and have a commit marker at the
+	// resource. The ids are in order, and have 16 bytes each. Markers beyond the limit of a listing
+	// appear after earlier markers have been removed.
 	Markers       [][]byte `protobuf:"bytes,3,rep,name=markers,proto3" json:"markers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1796,7 +1803,7 @@ type ForgetRequest struct {
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// At most 256.
+	// The branches, at most 256.
 	Branches      []*BranchRef `protobuf:"bytes,3,rep,name=branches,proto3" json:"branches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2168,7 +2175,7 @@ func (x *FindMarkersRequest) GetMarkers() [][]byte {
 // Response of FindMarkers.
 type FindMarkersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those of the request that have the marker of a commit.
+	// The requested ids that have a commit marker.
 	Markers       [][]byte `protobuf:"bytes,1,rep,name=markers,proto3" json:"markers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2214,7 +2221,7 @@ func (x *FindMarkersResponse) GetMarkers() [][]byte {
 // Request of ListWaiting.
 type ListWaitingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the resource that is meant. Empty: any.
+	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The branches, by their prepared names. At most 64.
 	PreparedNames []string `protobuf:"bytes,2,rep,name=prepared_names,json=preparedNames,proto3" json:"prepared_names,omitempty"`
@@ -2269,7 +2276,7 @@ func (x *ListWaitingRequest) GetPreparedNames() []string {
 // Response of ListWaiting.
 type ListWaitingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What waits for any of the branches.
+	// The sessions that wait for any of the branches.
 	Waiting       *Waiting `protobuf:"bytes,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2315,13 +2322,14 @@ func (x *ListWaitingResponse) GetWaiting() *Waiting {
 // Request of ListBlockers.
 type ListBlockersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the resource that is meant. Empty: any.
+	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Transactions that wait for locks here, at most 256, without lock and holders. One without a
-	// session here waits in whichever session belongs to it.
+	// At most 256 transactions that wait for locks at this resource. Their fields lock and holders
+	// are unset. If an entry names no session at this resource, check any session that belongs to its
+	// transaction.
 	Waits []*LockWait `protobuf:"bytes,2,rep,name=waits,proto3" json:"waits,omitempty"`
-	// Branches that may hold the locks, by their prepared names, at most 256. It is for databases that
-	// do not tell to which transaction a session belongs.
+	// The prepared names of at most 256 branches that may hold the locks. They are needed if the
+	// database does not report which transaction a session belongs to.
 	PreparedNames []string `protobuf:"bytes,3,rep,name=prepared_names,json=preparedNames,proto3" json:"prepared_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2381,8 +2389,8 @@ func (x *ListBlockersRequest) GetPreparedNames() []string {
 // Response of ListBlockers.
 type ListBlockersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same waits, in the same order, with what is waited for. Every holder has its transaction;
-	// others are left out.
+	// The request's waits, in the same order, with their locks and holders. Holders without a known
+	// transaction are omitted.
 	Waits         []*LockWait `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2428,7 +2436,7 @@ func (x *ListBlockersResponse) GetWaits() []*LockWait {
 // Request of Prove.
 type ProveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the resource that is meant. Empty: any.
+	// See HelloRequest.resource.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// Ids of transactions of any log, 16 bytes each, at most 256.
 	Transactions  [][]byte `protobuf:"bytes,2,rep,name=transactions,proto3" json:"transactions,omitempty"`
@@ -2483,7 +2491,8 @@ func (x *ProveRequest) GetTransactions() [][]byte {
 // Response of Prove.
 type ProveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All proofs that there are. A transaction may have several, or none, which proves nothing.
+	// All available proofs. A transaction may have several. The absence of a proof says nothing about
+	// the outcome.
 	Proofs        []*Proof `protobuf:"bytes,1,rep,name=proofs,proto3" json:"proofs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2526,15 +2535,15 @@ func (x *ProveResponse) GetProofs() []*Proof {
 	return nil
 }
 
-// Proof says, durably, how a transaction ended.
+// Proof is durable evidence of a transaction's outcome.
 type Proof struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the transaction, 16 bytes.
 	Transaction []byte `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// The branch that had been prepared, and was committed or rolled back. 0 means that a marker of the
-	// transaction says how it ends.
+	// The branch that was prepared, and then committed or rolled back. 0 means that the proof is the
+	// transaction's marker.
 	Branch uint32 `protobuf:"varint,2,opt,name=branch,proto3" json:"branch,omitempty"`
-	// Whether it was committed. Otherwise it was rolled back.
+	// True for a commit, and false for a rollback.
 	Committed     bool `protobuf:"varint,3,opt,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2594,7 +2603,7 @@ func (x *Proof) GetCommitted() bool {
 // Request of ConfirmEpoch.
 type ConfirmEpochRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The coordinator that calls.
+	// The caller's fence.
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// The name of the resource.
 	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -2686,7 +2695,7 @@ func (*ConfirmEpochResponse) Descriptor() ([]byte, []int) {
 // Request of ListLogs.
 type ListLogsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The coordinator that calls.
+	// The caller's fence.
 	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	// The name of the resource.
 	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -2743,8 +2752,8 @@ type ListLogsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The logs other than the caller's, in the order of their ids.
 	Others []*OtherLog `protobuf:"bytes,1,rep,name=others,proto3" json:"others,omitempty"`
-	// Never 0. It differs from that of an earlier answer if a log may have begun to finish branches
-	// since, even one that has left again.
+	// A value that is never 0. It changes between two responses if a log may have started to finish
+	// branches in between, even if that log has since disconnected.
 	Arrivals      uint64 `protobuf:"fixed64,2,opt,name=arrivals,proto3" json:"arrivals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2794,14 +2803,14 @@ func (x *ListLogsResponse) GetArrivals() uint64 {
 	return 0
 }
 
-// OtherLog is a log that works at a resource.
+// OtherLog is another log that uses a resource.
 type OtherLog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its identity, 12 characters.
+	// The log's identity, 12 characters.
 	LogId string `protobuf:"bytes,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	// It has a session there.
+	// Whether the log has a session at the resource.
 	Connected bool `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
-	// It has a prepared branch there.
+	// Whether the log has a prepared branch at the resource.
 	Prepared      bool `protobuf:"varint,3,opt,name=prepared,proto3" json:"prepared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2861,7 +2870,7 @@ func (x *OtherLog) GetPrepared() bool {
 // Request of ListBacklog.
 type ListBacklogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the resource that is meant. Empty: any.
+	// See HelloRequest.resource.
 	Resource      string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2907,7 +2916,8 @@ func (x *ListBacklogRequest) GetResource() string {
 // Response of ListBacklog.
 type ListBacklogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 100 topics, each once: those with dead messages, then those with the longest wait.
+	// At most 100 distinct topics. Topics with dead messages come first, followed by the topics with
+	// the longest wait.
 	Topics        []*TopicBacklog `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2955,13 +2965,13 @@ type TopicBacklog struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The messages that are still to be sent, counted up to 100,000.
+	// The number of unsent messages, counted up to 100,000.
 	Waiting uint32 `protobuf:"varint,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// The messages that are not sent until an operator retries them.
+	// The number of messages that are not sent until an operator retries them.
 	Dead uint32 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
-	// For how long the first message has waited.
+	// How long the first message has waited.
 	Oldest *durationpb.Duration `protobuf:"bytes,4,opt,name=oldest,proto3" json:"oldest,omitempty"`
-	// The time since the first dead message was given up.
+	// The time since the first dead message was marked as dead.
 	DeadFor       *durationpb.Duration `protobuf:"bytes,5,opt,name=dead_for,json=deadFor,proto3" json:"dead_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

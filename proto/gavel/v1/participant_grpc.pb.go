@@ -45,30 +45,32 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ParticipantService is one resource manager: a database, or a service that can prepare and commit.
-// The coordinator calls it. A service in any language that implements it can take part in
+// The coordinator calls it. A service in any language can implement it to take part in
 // transactions.
 //
-// Calls may be repeated, reordered and concurrent; the effect must be that of one call. Commit,
-// Rollback, Prepare, Inquire and Decide return one element per branch, in order. After a failed
-// call nothing is known about its branches, except with the reasons FENCED, LOG_REGRESSION,
-// NOT_RESOLVER and NO_MARKERS: then nothing was done.
+// Calls may be retried, reordered and concurrent. Duplicate calls must have the effect of a single
+// call. Commit, Rollback, Prepare, Inquire and Decide return one element per branch, in order.
+//
+// If a call fails with FENCED, LOG_REGRESSION, NOT_RESOLVER or NO_MARKERS, it had no effect. After
+// any other failure, the state of its branches is unknown.
 type ParticipantServiceClient interface {
-	// Hello announces a coordinator's epoch before its first call. The participant durably stores the
-	// fence, refuses older ones from then on, and rolls back unprepared work of older epochs.
+	// Hello announces a coordinator's epoch before its first call. The participant stores the fence
+	// durably, and rejects older fences from then on. It also rolls back unprepared work of older
+	// epochs.
 	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloResponse, error)
-	// Describe returns what the resource is, with a check of everything that would make commits fail
-	// later. It makes no lasting changes.
+	// Describe returns the resource's properties, and checks for faults that would make commits fail.
+	// It makes no lasting changes.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
 	// Prepare asks for the votes of branches that the client did not prepare itself. After VOTE_YES
 	// the branch is durable at the resource. A repeated call returns the same vote.
 	Prepare(ctx context.Context, in *PrepareRequest, opts ...grpc.CallOption) (*PrepareResponse, error)
-	// Commit commits prepared branches whose commit is durably decided. If a branch does not exist,
-	// only evidence allows the answer STANDING_COMMITTED. With one_phase it also commits branches
-	// that are not prepared, and that commit is the decision.
+	// Commit commits prepared branches after the decision is durable. If a branch does not exist,
+	// return STANDING_COMMITTED only if evidence proves the commit. With one_phase, the call also
+	// commits unprepared branches, and that commit is the decision.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Rollback rolls back branches that will never commit. If a branch does not exist, the answer is
-	// STANDING_GONE. If it is prepared later, the participant votes no as long as it remembers the
-	// rollback; otherwise a listing shows the branch.
+	// Rollback rolls back branches that will never commit. If a branch does not exist, return
+	// STANDING_GONE. A later attempt to prepare that branch gets a no vote while the participant
+	// remembers the rollback. Otherwise the branch appears in ListInDoubt.
 	Rollback(ctx context.Context, in *RollbackRequest, opts ...grpc.CallOption) (*RollbackResponse, error)
 	// Inquire returns the state of branches. It changes nothing except the stored fence. Like every
 	// call of a newer epoch, it rolls back unprepared work of older epochs.
@@ -77,52 +79,59 @@ type ParticipantServiceClient interface {
 	// of them, it fails.
 	ListInDoubt(ctx context.Context, in *ListInDoubtRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListInDoubtResponse], error)
 	// Forget announces that the coordinator will never ask about these branches again. The
-	// participant may then remove what it stores about finished ones. Prepared branches are not
-	// touched.
+	// participant may then delete its records of the finished branches. Prepared branches stay
+	// prepared.
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
-	// Decide returns how transactions end that this resource decides. Each given branch is the
-	// delegate of its transaction: its client commits it together with a marker, which holds the
-	// votes of all other branches. If there is no marker, Decide durably writes one that says that
-	// the transaction never commits. A transaction has at most one marker, and the first one written
-	// decides. STANDING_COMMITTED has the votes of the marker. STANDING_ROLLED_BACK means that a
-	// marker says never, so no commit with a marker can succeed, not even a running one. A
-	// participant without delegate in its description refuses the call and does nothing.
+	// Decide returns the outcomes of transactions whose delegate is this resource. Each branch in the
+	// request is the delegate of its transaction. The client commits that branch together with a
+	// marker, which holds the votes of all other branches.
+	//
+	// If there is no marker, Decide durably writes a rollback marker, which says that the transaction
+	// never commits. A transaction has at most one marker, so the first write decides.
+	//
+	// A finding with STANDING_COMMITTED includes the marker's votes. STANDING_ROLLED_BACK means that
+	// a rollback marker exists. No commit with a marker can succeed after that, even if it is already
+	// running.
+	//
+	// If DescribeResponse.delegate is false, the participant rejects the call and does nothing.
 	Decide(ctx context.Context, in *DecideRequest, opts ...grpc.CallOption) (*DecideResponse, error)
-	// RemoveMarkers removes markers of commits that are no longer needed. A marker that says never
-	// stays. After a failed call, some or all markers may remain. A participant without delegate in
-	// its description refuses the call.
+	// RemoveMarkers deletes commit markers that are no longer needed. It never deletes a rollback
+	// marker. After a failed call, some or all markers may remain. If DescribeResponse.delegate is
+	// false, the participant rejects the call.
 	RemoveMarkers(ctx context.Context, in *RemoveMarkersRequest, opts ...grpc.CallOption) (*RemoveMarkersResponse, error)
-	// FindMarkers returns the markers of commits that are there, as of a moment after the call began.
-	// It changes nothing, and waits for no transaction. A participant that cannot tell answers
-	// UNIMPLEMENTED.
+	// FindMarkers returns the commit markers that exist at some moment after the call began. It
+	// changes nothing, and waits for no transaction. Optional: return UNIMPLEMENTED if the resource
+	// cannot provide this information.
 	FindMarkers(ctx context.Context, in *FindMarkersRequest, opts ...grpc.CallOption) (*FindMarkersResponse, error)
-	// ValidateMarks checks serializable branches for conflicts. Optional: the answer is UNIMPLEMENTED
-	// unless the resource is a PostgreSQL database that is set up for marks.
+	// ValidateMarks checks serializable branches for conflicts. Optional: return UNIMPLEMENTED unless
+	// the resource is a PostgreSQL database that is set up for marks.
 	ValidateMarks(ctx context.Context, in *ValidateMarksRequest, opts ...grpc.CallOption) (*ValidateMarksResponse, error)
 	// ExportSnapshots keeps one snapshot importable until the stream ends. Each request has one
 	// response. The first request waits for a database connection, and its response is empty. Each
 	// later request replaces the snapshot, or checks for changes. Optional, like ValidateMarks.
 	ExportSnapshots(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExportSnapshotsRequest, ExportSnapshotsResponse], error)
 	// ListWaiting returns the sessions that wait for prepared branches. It is for operators, and
-	// changes nothing. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	// changes nothing. Optional: return UNIMPLEMENTED if the resource cannot provide this
+	// information.
 	ListWaiting(ctx context.Context, in *ListWaitingRequest, opts ...grpc.CallOption) (*ListWaitingResponse, error)
-	// ListBlockers returns what keeps locks from transactions at this moment, by which the coordinator
-	// finds deadlocks over several resources. It changes nothing. Optional: the answer is
-	// UNIMPLEMENTED if the resource cannot tell.
+	// ListBlockers returns the current holders of the locks that transactions wait for. The
+	// coordinator uses it to detect deadlocks across resources. It changes nothing. Optional: return
+	// UNIMPLEMENTED if the resource cannot provide this information.
 	ListBlockers(ctx context.Context, in *ListBlockersRequest, opts ...grpc.CallOption) (*ListBlockersResponse, error)
-	// Prove returns what the resource can prove about the end of transactions, for an operator who has
-	// lost the coordinator's log. It needs no fence, and changes nothing. Optional: the answer is
-	// UNIMPLEMENTED if the resource never has a proof.
+	// Prove returns the resource's proofs of transaction outcomes. Operators need them after the loss
+	// of the coordinator's log. The call needs no fence, and changes nothing. Optional: return
+	// UNIMPLEMENTED if the resource keeps no proofs.
 	Prove(ctx context.Context, in *ProveRequest, opts ...grpc.CallOption) (*ProveResponse, error)
-	// ConfirmEpoch succeeds if no newer epoch of the log had taken the resource over at some moment
-	// after the call began. Otherwise it fails with FENCED or NOT_RESOLVER. Optional: the answer may
-	// be UNIMPLEMENTED.
+	// ConfirmEpoch checks that no newer epoch of the log has taken over the resource. The check must
+	// hold at some moment after the call began. Otherwise the call fails with FENCED or NOT_RESOLVER.
+	// Optional: a participant may return UNIMPLEMENTED.
 	ConfirmEpoch(ctx context.Context, in *ConfirmEpochRequest, opts ...grpc.CallOption) (*ConfirmEpochResponse, error)
 	// ListLogs returns the other logs that have a session or a prepared branch at the resource, as of
-	// a moment after the call began. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	// a moment after the call began. Optional: return UNIMPLEMENTED if the resource cannot provide
+	// this information.
 	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
-	// ListBacklog returns the messages in the resource's outbox that have not reached their broker, by
-	// topic. It changes nothing. Optional: the answer is UNIMPLEMENTED if the resource has no outbox.
+	// ListBacklog returns the messages in the resource's outbox that have not reached their broker,
+	// by topic. It changes nothing. Optional: return UNIMPLEMENTED if the resource has no outbox.
 	ListBacklog(ctx context.Context, in *ListBacklogRequest, opts ...grpc.CallOption) (*ListBacklogResponse, error)
 }
 
@@ -341,30 +350,32 @@ func (c *participantServiceClient) ListBacklog(ctx context.Context, in *ListBack
 // for forward compatibility.
 //
 // ParticipantService is one resource manager: a database, or a service that can prepare and commit.
-// The coordinator calls it. A service in any language that implements it can take part in
+// The coordinator calls it. A service in any language can implement it to take part in
 // transactions.
 //
-// Calls may be repeated, reordered and concurrent; the effect must be that of one call. Commit,
-// Rollback, Prepare, Inquire and Decide return one element per branch, in order. After a failed
-// call nothing is known about its branches, except with the reasons FENCED, LOG_REGRESSION,
-// NOT_RESOLVER and NO_MARKERS: then nothing was done.
+// Calls may be retried, reordered and concurrent. Duplicate calls must have the effect of a single
+// call. Commit, Rollback, Prepare, Inquire and Decide return one element per branch, in order.
+//
+// If a call fails with FENCED, LOG_REGRESSION, NOT_RESOLVER or NO_MARKERS, it had no effect. After
+// any other failure, the state of its branches is unknown.
 type ParticipantServiceServer interface {
-	// Hello announces a coordinator's epoch before its first call. The participant durably stores the
-	// fence, refuses older ones from then on, and rolls back unprepared work of older epochs.
+	// Hello announces a coordinator's epoch before its first call. The participant stores the fence
+	// durably, and rejects older fences from then on. It also rolls back unprepared work of older
+	// epochs.
 	Hello(context.Context, *HelloRequest) (*HelloResponse, error)
-	// Describe returns what the resource is, with a check of everything that would make commits fail
-	// later. It makes no lasting changes.
+	// Describe returns the resource's properties, and checks for faults that would make commits fail.
+	// It makes no lasting changes.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
 	// Prepare asks for the votes of branches that the client did not prepare itself. After VOTE_YES
 	// the branch is durable at the resource. A repeated call returns the same vote.
 	Prepare(context.Context, *PrepareRequest) (*PrepareResponse, error)
-	// Commit commits prepared branches whose commit is durably decided. If a branch does not exist,
-	// only evidence allows the answer STANDING_COMMITTED. With one_phase it also commits branches
-	// that are not prepared, and that commit is the decision.
+	// Commit commits prepared branches after the decision is durable. If a branch does not exist,
+	// return STANDING_COMMITTED only if evidence proves the commit. With one_phase, the call also
+	// commits unprepared branches, and that commit is the decision.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// Rollback rolls back branches that will never commit. If a branch does not exist, the answer is
-	// STANDING_GONE. If it is prepared later, the participant votes no as long as it remembers the
-	// rollback; otherwise a listing shows the branch.
+	// Rollback rolls back branches that will never commit. If a branch does not exist, return
+	// STANDING_GONE. A later attempt to prepare that branch gets a no vote while the participant
+	// remembers the rollback. Otherwise the branch appears in ListInDoubt.
 	Rollback(context.Context, *RollbackRequest) (*RollbackResponse, error)
 	// Inquire returns the state of branches. It changes nothing except the stored fence. Like every
 	// call of a newer epoch, it rolls back unprepared work of older epochs.
@@ -373,52 +384,59 @@ type ParticipantServiceServer interface {
 	// of them, it fails.
 	ListInDoubt(*ListInDoubtRequest, grpc.ServerStreamingServer[ListInDoubtResponse]) error
 	// Forget announces that the coordinator will never ask about these branches again. The
-	// participant may then remove what it stores about finished ones. Prepared branches are not
-	// touched.
+	// participant may then delete its records of the finished branches. Prepared branches stay
+	// prepared.
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
-	// Decide returns how transactions end that this resource decides. Each given branch is the
-	// delegate of its transaction: its client commits it together with a marker, which holds the
-	// votes of all other branches. If there is no marker, Decide durably writes one that says that
-	// the transaction never commits. A transaction has at most one marker, and the first one written
-	// decides. STANDING_COMMITTED has the votes of the marker. STANDING_ROLLED_BACK means that a
-	// marker says never, so no commit with a marker can succeed, not even a running one. A
-	// participant without delegate in its description refuses the call and does nothing.
+	// Decide returns the outcomes of transactions whose delegate is this resource. Each branch in the
+	// request is the delegate of its transaction. The client commits that branch together with a
+	// marker, which holds the votes of all other branches.
+	//
+	// If there is no marker, Decide durably writes a rollback marker, which says that the transaction
+	// never commits. A transaction has at most one marker, so the first write decides.
+	//
+	// A finding with STANDING_COMMITTED includes the marker's votes. STANDING_ROLLED_BACK means that
+	// a rollback marker exists. No commit with a marker can succeed after that, even if it is already
+	// running.
+	//
+	// If DescribeResponse.delegate is false, the participant rejects the call and does nothing.
 	Decide(context.Context, *DecideRequest) (*DecideResponse, error)
-	// RemoveMarkers removes markers of commits that are no longer needed. A marker that says never
-	// stays. After a failed call, some or all markers may remain. A participant without delegate in
-	// its description refuses the call.
+	// RemoveMarkers deletes commit markers that are no longer needed. It never deletes a rollback
+	// marker. After a failed call, some or all markers may remain. If DescribeResponse.delegate is
+	// false, the participant rejects the call.
 	RemoveMarkers(context.Context, *RemoveMarkersRequest) (*RemoveMarkersResponse, error)
-	// FindMarkers returns the markers of commits that are there, as of a moment after the call began.
-	// It changes nothing, and waits for no transaction. A participant that cannot tell answers
-	// UNIMPLEMENTED.
+	// FindMarkers returns the commit markers that exist at some moment after the call began. It
+	// changes nothing, and waits for no transaction. Optional: return UNIMPLEMENTED if the resource
+	// cannot provide this information.
 	FindMarkers(context.Context, *FindMarkersRequest) (*FindMarkersResponse, error)
-	// ValidateMarks checks serializable branches for conflicts. Optional: the answer is UNIMPLEMENTED
-	// unless the resource is a PostgreSQL database that is set up for marks.
+	// ValidateMarks checks serializable branches for conflicts. Optional: return UNIMPLEMENTED unless
+	// the resource is a PostgreSQL database that is set up for marks.
 	ValidateMarks(context.Context, *ValidateMarksRequest) (*ValidateMarksResponse, error)
 	// ExportSnapshots keeps one snapshot importable until the stream ends. Each request has one
 	// response. The first request waits for a database connection, and its response is empty. Each
 	// later request replaces the snapshot, or checks for changes. Optional, like ValidateMarks.
 	ExportSnapshots(grpc.BidiStreamingServer[ExportSnapshotsRequest, ExportSnapshotsResponse]) error
 	// ListWaiting returns the sessions that wait for prepared branches. It is for operators, and
-	// changes nothing. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	// changes nothing. Optional: return UNIMPLEMENTED if the resource cannot provide this
+	// information.
 	ListWaiting(context.Context, *ListWaitingRequest) (*ListWaitingResponse, error)
-	// ListBlockers returns what keeps locks from transactions at this moment, by which the coordinator
-	// finds deadlocks over several resources. It changes nothing. Optional: the answer is
-	// UNIMPLEMENTED if the resource cannot tell.
+	// ListBlockers returns the current holders of the locks that transactions wait for. The
+	// coordinator uses it to detect deadlocks across resources. It changes nothing. Optional: return
+	// UNIMPLEMENTED if the resource cannot provide this information.
 	ListBlockers(context.Context, *ListBlockersRequest) (*ListBlockersResponse, error)
-	// Prove returns what the resource can prove about the end of transactions, for an operator who has
-	// lost the coordinator's log. It needs no fence, and changes nothing. Optional: the answer is
-	// UNIMPLEMENTED if the resource never has a proof.
+	// Prove returns the resource's proofs of transaction outcomes. Operators need them after the loss
+	// of the coordinator's log. The call needs no fence, and changes nothing. Optional: return
+	// UNIMPLEMENTED if the resource keeps no proofs.
 	Prove(context.Context, *ProveRequest) (*ProveResponse, error)
-	// ConfirmEpoch succeeds if no newer epoch of the log had taken the resource over at some moment
-	// after the call began. Otherwise it fails with FENCED or NOT_RESOLVER. Optional: the answer may
-	// be UNIMPLEMENTED.
+	// ConfirmEpoch checks that no newer epoch of the log has taken over the resource. The check must
+	// hold at some moment after the call began. Otherwise the call fails with FENCED or NOT_RESOLVER.
+	// Optional: a participant may return UNIMPLEMENTED.
 	ConfirmEpoch(context.Context, *ConfirmEpochRequest) (*ConfirmEpochResponse, error)
 	// ListLogs returns the other logs that have a session or a prepared branch at the resource, as of
-	// a moment after the call began. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	// a moment after the call began. Optional: return UNIMPLEMENTED if the resource cannot provide
+	// this information.
 	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
-	// ListBacklog returns the messages in the resource's outbox that have not reached their broker, by
-	// topic. It changes nothing. Optional: the answer is UNIMPLEMENTED if the resource has no outbox.
+	// ListBacklog returns the messages in the resource's outbox that have not reached their broker,
+	// by topic. It changes nothing. Optional: return UNIMPLEMENTED if the resource has no outbox.
 	ListBacklog(context.Context, *ListBacklogRequest) (*ListBacklogResponse, error)
 	mustEmbedUnimplementedParticipantServiceServer()
 }

@@ -79,7 +79,7 @@ func (Isolation) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_sql_proto_rawDescGZIP(), []int{0}
 }
 
-// SqlValue is a parameter of a statement, or a value of a row. One without a kind is NULL.
+// SqlValue is a parameter of a statement, or a value in a row. A value without a kind is NULL.
 type SqlValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its type and value.
@@ -198,12 +198,12 @@ type SqlValue_Null struct {
 }
 
 type SqlValue_Bool struct {
-	// A truth value.
+	// A Boolean.
 	Bool bool `protobuf:"varint,2,opt,name=bool,proto3,oneof"`
 }
 
 type SqlValue_Int64 struct {
-	// A whole number.
+	// An integer.
 	Int64 int64 `protobuf:"varint,3,opt,name=int64,proto3,oneof"`
 }
 
@@ -213,7 +213,8 @@ type SqlValue_Double struct {
 }
 
 type SqlValue_Text struct {
-	// Text and, in the database's own notation, all other types: decimals, times, arrays, JSON.
+	// Text, or any other type in the database's text format, such as a decimal, time, array or
+	// JSON.
 	Text string `protobuf:"bytes,5,opt,name=text,proto3,oneof"`
 }
 
@@ -354,7 +355,7 @@ type isExecuteRequest_Step interface {
 }
 
 type ExecuteRequest_Attach struct {
-	// The first request, and only that.
+	// Required in the first request, and not allowed later.
 	Attach *ExecuteAttach `protobuf:"bytes,1,opt,name=attach,proto3,oneof"`
 }
 
@@ -376,7 +377,7 @@ type ExecuteAttach struct {
 	PreparedName string `protobuf:"bytes,2,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
 	// The isolation level of the session.
 	Isolation Isolation `protobuf:"varint,3,opt,name=isolation,proto3,enum=gavel.v1.Isolation" json:"isolation,omitempty"`
-	// The branch changes nothing: a statement that writes fails.
+	// Makes the branch read-only, so a statement that writes fails.
 	ReadOnly      bool `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -441,11 +442,11 @@ func (x *ExecuteAttach) GetReadOnly() bool {
 }
 
 // ExecuteStatement is one statement. Statements that begin, end or prepare a transaction are
-// refused.
+// rejected.
 type ExecuteStatement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One statement, at most 65536 bytes, with parameters as the database writes them: $1 at
-	// PostgreSQL, ? at MariaDB.
+	// One statement of at most 65536 bytes. Use the database's placeholders: $1 in PostgreSQL, and ?
+	// in MariaDB.
 	Sql string `protobuf:"bytes,1,opt,name=sql,proto3" json:"sql,omitempty"`
 	// The parameters, at most 256.
 	Args []*SqlValue `protobuf:"bytes,2,rep,name=args,proto3" json:"args,omitempty"`
@@ -590,12 +591,12 @@ type isExecuteResponse_Event interface {
 }
 
 type ExecuteResponse_Attached struct {
-	// The answer to the attachment: the session has begun.
+	// The response to attach. The session has begun.
 	Attached *ExecuteAttached `protobuf:"bytes,1,opt,name=attached,proto3,oneof"`
 }
 
 type ExecuteResponse_Rows struct {
-	// Rows of the running statement, as many messages as are needed.
+	// Rows of the running statement. A result can span several messages.
 	Rows *ExecuteRows `protobuf:"bytes,2,opt,name=rows,proto3,oneof"`
 }
 
@@ -613,7 +614,7 @@ func (*ExecuteResponse_Done) isExecuteResponse_Event() {}
 // ExecuteAttached reports that a session has begun.
 type ExecuteAttached struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The identity of the database, which is the one that the coordinator has registered.
+	// The identity of the database. It matches the identity that the coordinator has registered.
 	Identity      *Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,22 +26,23 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SqlService runs SQL for clients without a database driver: they take part in a global transaction
-// over gRPC. A participant offers it only if its operator allows that, and runs the SQL with the
-// role that the operator chose.
+// SqlService lets clients without a database driver run SQL in a global transaction over gRPC. A
+// participant offers the service only if its operator enables it. The SQL runs as the role that the
+// operator chose.
 //
-// A client begins a transaction at the coordinator, opens one call of Execute for each branch, runs
-// its statements, and calls CommitTransaction without votes for these branches. The coordinator
-// then asks the participant to prepare the session.
+// A client begins a transaction at the coordinator, and opens one Execute stream for each branch.
+// It runs its statements, and calls CommitTransaction without votes for these branches. The
+// coordinator then asks the participant to prepare the session.
 type SqlServiceClient interface {
-	// Execute is one session of the database and one branch. The first request attaches it to the
-	// branch's prepared name. Each further request is a statement, which is answered before the next
-	// one is read. If a statement fails, the call ends with its error, and the branch votes no.
+	// Execute runs one branch in one database session. The first request attaches the session to the
+	// branch's prepared name. Each further request is a statement. The participant responds to a
+	// statement before it reads the next request. If a statement fails, the call ends with that
+	// error, and the branch votes no.
 	//
-	// When the client closes its side, the call ends with OK, and the session waits for the
-	// coordinator. If the call ends in any other way, the branch is rolled back, unless it is already
-	// prepared. If the participant ends, the branch is lost, and its transaction is rolled back, at
-	// its deadline at the latest.
+	// When the client closes its side of the stream, the call ends with OK, and the session waits for
+	// the coordinator. If the call ends in any other way, an unprepared branch is rolled back. If the
+	// participant terminates, the branch is lost, and the transaction rolls back no later than its
+	// deadline.
 	Execute(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExecuteRequest, ExecuteResponse], error)
 }
 
@@ -70,22 +71,23 @@ type SqlService_ExecuteClient = grpc.BidiStreamingClient[ExecuteRequest, Execute
 // All implementations must embed UnimplementedSqlServiceServer
 // for forward compatibility.
 //
-// SqlService runs SQL for clients without a database driver: they take part in a global transaction
-// over gRPC. A participant offers it only if its operator allows that, and runs the SQL with the
-// role that the operator chose.
+// SqlService lets clients without a database driver run SQL in a global transaction over gRPC. A
+// participant offers the service only if its operator enables it. The SQL runs as the role that the
+// operator chose.
 //
-// A client begins a transaction at the coordinator, opens one call of Execute for each branch, runs
-// its statements, and calls CommitTransaction without votes for these branches. The coordinator
-// then asks the participant to prepare the session.
+// A client begins a transaction at the coordinator, and opens one Execute stream for each branch.
+// It runs its statements, and calls CommitTransaction without votes for these branches. The
+// coordinator then asks the participant to prepare the session.
 type SqlServiceServer interface {
-	// Execute is one session of the database and one branch. The first request attaches it to the
-	// branch's prepared name. Each further request is a statement, which is answered before the next
-	// one is read. If a statement fails, the call ends with its error, and the branch votes no.
+	// Execute runs one branch in one database session. The first request attaches the session to the
+	// branch's prepared name. Each further request is a statement. The participant responds to a
+	// statement before it reads the next request. If a statement fails, the call ends with that
+	// error, and the branch votes no.
 	//
-	// When the client closes its side, the call ends with OK, and the session waits for the
-	// coordinator. If the call ends in any other way, the branch is rolled back, unless it is already
-	// prepared. If the participant ends, the branch is lost, and its transaction is rolled back, at
-	// its deadline at the latest.
+	// When the client closes its side of the stream, the call ends with OK, and the session waits for
+	// the coordinator. If the call ends in any other way, an unprepared branch is rolled back. If the
+	// participant terminates, the branch is lost, and the transaction rolls back no later than its
+	// deadline.
 	Execute(grpc.BidiStreamingServer[ExecuteRequest, ExecuteResponse]) error
 	mustEmbedUnimplementedSqlServiceServer()
 }

@@ -28,23 +28,24 @@ const (
 type TransactionState int32
 
 const (
-	// Not known here, or not set.
+	// The state is unknown to this coordinator, or not set.
 	TransactionState_TRANSACTION_STATE_UNSPECIFIED TransactionState = 0
 	// Branches may be enlisted and work is being done.
 	TransactionState_TRANSACTION_STATE_ACTIVE TransactionState = 1
 	// The votes are being collected.
 	TransactionState_TRANSACTION_STATE_PREPARING TransactionState = 2
-	// The decision is being made durable. It can no longer be aborted, unless the log fails.
+	// The decision is being made durable. The transaction can no longer roll back, unless the log
+	// fails.
 	TransactionState_TRANSACTION_STATE_DECIDING TransactionState = 3
-	// Decided: every branch commits. Some have not yet.
+	// The decision is to commit, but some branches have not committed yet.
 	TransactionState_TRANSACTION_STATE_COMMITTING TransactionState = 4
 	// Every branch is committed.
 	TransactionState_TRANSACTION_STATE_COMMITTED TransactionState = 5
 	// Every branch is being rolled back.
 	TransactionState_TRANSACTION_STATE_ROLLING_BACK TransactionState = 6
-	// None of its changes remain.
+	// None of the transaction's changes remain.
 	TransactionState_TRANSACTION_STATE_ROLLED_BACK TransactionState = 7
-	// After a restart: the log alone does not have the outcome, so the coordinator asks the
+	// The coordinator has restarted, and its log does not determine the outcome. It is asking the
 	// resources.
 	TransactionState_TRANSACTION_STATE_IN_DOUBT TransactionState = 8
 	// A branch ended against the decision, or nothing proves how it ended. Check the data.
@@ -110,19 +111,19 @@ func (TransactionState) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{0}
 }
 
-// Outcome is how a global transaction ended. A final decision never changes. But it may turn out
-// later that another program or an operator ended a branch against the decision; the outcome then
-// becomes a heuristic one. After the retention it is forgotten.
+// Outcome is how a global transaction ended. A final decision never changes. However, the outcome
+// becomes heuristic if the coordinator later finds that another program or an operator ended a
+// branch against the decision. An outcome is forgotten after the retention period.
 type Outcome int32
 
 const (
 	// Not set; read it as OUTCOME_UNKNOWN.
 	Outcome_OUTCOME_UNSPECIFIED Outcome = 0
-	// Not known here, or not yet. Ask again.
+	// This coordinator does not know the outcome, or does not know it yet. Ask again.
 	Outcome_OUTCOME_UNKNOWN Outcome = 1
-	// Durably decided to commit: every branch commits.
+	// The decision to commit is durable, so every branch commits.
 	Outcome_OUTCOME_COMMITTED Outcome = 2
-	// None of its changes remain.
+	// None of the transaction's changes remain.
 	Outcome_OUTCOME_ROLLED_BACK Outcome = 3
 	// All branches were committed against a decision to roll back.
 	Outcome_OUTCOME_HEURISTIC_COMMIT Outcome = 4
@@ -132,7 +133,7 @@ const (
 	Outcome_OUTCOME_HEURISTIC_MIXED Outcome = 6
 	// A branch disappeared and nothing proves how it ended.
 	Outcome_OUTCOME_HEURISTIC_HAZARD Outcome = 7
-	// Older than the retention: the outcome is no longer kept.
+	// The transaction is older than the retention period, and its outcome is no longer kept.
 	Outcome_OUTCOME_FORGOTTEN Outcome = 8
 )
 
@@ -193,23 +194,23 @@ func (Outcome) EnumDescriptor() ([]byte, []int) {
 type BranchState int32
 
 const (
-	// Not known here.
+	// The state is unknown to this coordinator.
 	BranchState_BRANCH_STATE_UNSPECIFIED BranchState = 0
 	// The branch has its prepared name and no vote.
 	BranchState_BRANCH_STATE_ENLISTED BranchState = 1
-	// It voted yes and waits for the decision.
+	// The branch voted yes and waits for the decision.
 	BranchState_BRANCH_STATE_PREPARED BranchState = 2
-	// It changed nothing and has ended.
+	// The branch changed nothing and has ended.
 	BranchState_BRANCH_STATE_READ_ONLY BranchState = 3
-	// It is committed at its resource.
+	// The branch is committed at its resource.
 	BranchState_BRANCH_STATE_COMMITTED BranchState = 4
-	// It is rolled back at its resource.
+	// The branch is rolled back at its resource.
 	BranchState_BRANCH_STATE_ROLLED_BACK BranchState = 5
-	// It was committed against the decision.
+	// The branch was committed against the decision.
 	BranchState_BRANCH_STATE_HEURISTIC_COMMIT BranchState = 6
-	// It was rolled back against the decision.
+	// The branch was rolled back against the decision.
 	BranchState_BRANCH_STATE_HEURISTIC_ROLLBACK BranchState = 7
-	// It disappeared and nothing proves how it ended.
+	// The branch disappeared, and nothing proves its outcome.
 	BranchState_BRANCH_STATE_HEURISTIC_HAZARD BranchState = 8
 )
 
@@ -278,7 +279,7 @@ const (
 	Plan_PLAN_ONE_PHASE Plan = 2
 	// Presumed abort; the durable commit record is the decision.
 	Plan_PLAN_CLASSIC Plan = 3
-	// The record of the intent is forced in parallel with the prepares.
+	// The intent record is written durably in parallel with the prepares.
 	Plan_PLAN_PARALLEL Plan = 4
 	// One branch decides. It is committed without being prepared, and the marker that commits with it
 	// is the decision.
@@ -338,10 +339,10 @@ type AckLevel int32
 const (
 	// The default, ACK_LEVEL_APPLIED.
 	AckLevel_ACK_LEVEL_UNSPECIFIED AckLevel = 0
-	// Every branch is committed, so the caller can read its own writes; or the wait is over, and the
-	// answer names the resources that are still pending.
+	// The call returns when every branch is committed, so the caller can read its own writes. If the
+	// wait times out first, the response names the pending resources.
 	AckLevel_ACK_LEVEL_APPLIED AckLevel = 1
-	// The decision is durable.
+	// The call returns when the decision is durable.
 	AckLevel_ACK_LEVEL_DECIDED AckLevel = 2
 )
 
@@ -386,7 +387,7 @@ func (AckLevel) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{4}
 }
 
-// StepKind says what a step was about.
+// StepKind is the operation of a step.
 type StepKind int32
 
 const (
@@ -396,7 +397,7 @@ const (
 	StepKind_STEP_KIND_WORK StepKind = 1
 	// A branch was prepared.
 	StepKind_STEP_KIND_PREPARE StepKind = 2
-	// The log made durable that the transaction may be decided elsewhere.
+	// The log durably recorded that the transaction may be decided elsewhere.
 	StepKind_STEP_KIND_INTENT StepKind = 3
 	// The log made the decision durable.
 	StepKind_STEP_KIND_DECISION StepKind = 4
@@ -404,7 +405,7 @@ const (
 	StepKind_STEP_KIND_COMMIT StepKind = 5
 	// A branch was rolled back.
 	StepKind_STEP_KIND_ROLLBACK StepKind = 6
-	// A resource was asked how a branch stands, or how the transaction was decided there.
+	// The coordinator asked a resource for the state of a branch, or for the decision stored there.
 	StepKind_STEP_KIND_INQUIRE StepKind = 7
 )
 
@@ -459,7 +460,7 @@ func (StepKind) EnumDescriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{5}
 }
 
-// Branch is the share of one resource in a global transaction.
+// Branch is the work of a global transaction at one resource.
 type Branch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the branch in its transaction, from 1.
@@ -469,30 +470,31 @@ type Branch struct {
 	// The string under which the resource keeps the branch while it is prepared, for example the gid
 	// of PREPARE TRANSACTION. At most 44 bytes of [0-9a-z.].
 	PreparedName string `protobuf:"bytes,3,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
-	// Its state.
+	// The current state.
 	State BranchState `protobuf:"varint,4,opt,name=state,proto3,enum=gavel.v1.BranchState" json:"state,omitempty"`
 	// How many times the coordinator has sent the branch its outcome.
 	Attempts uint32 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The error of the last attempt. Empty if there was none.
 	LastError string `protobuf:"bytes,6,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
-	// Set by BeginTransaction and EnlistBranch: who must own the branch when it is prepared. Unset if
-	// that does not matter.
+	// The role that must own the prepared branch. BeginTransaction and EnlistBranch set it, unless
+	// any role may own the branch.
 	Owner *Owner `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`
-	// Set by BeginTransaction and EnlistBranch: the registered identity of the resource. Do not
-	// prepare the branch at another identity. With a delegate, it also has the position that the
-	// resource's history had reached, and the transaction must not commit if the branch is on a lower
-	// timeline. Without a delegate, the position has no LSN. Older coordinators set this field only
-	// with a delegate.
+	// The registered identity of the resource, set by BeginTransaction and EnlistBranch. Do not
+	// prepare the branch at a database with another identity.
+	//
+	// With a delegate, the field also has the resource's last known position. The transaction must
+	// not commit if the branch is on a lower timeline. Without a delegate, the position has no LSN.
+	// Older coordinators set this field only with a delegate.
 	At *Evidence `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
-	// The resource answers, but the branch waits for an operator; last_error says what to do. The
-	// coordinator keeps trying until it can finish the branch.
+	// Whether the branch waits for an operator although the resource is reachable. last_error says
+	// what to do. The coordinator retries until it can finish the branch.
 	NeedsOperator bool `protobuf:"varint,9,opt,name=needs_operator,json=needsOperator,proto3" json:"needs_operator,omitempty"`
-	// Set by BeginTransaction and EnlistBranch: transactions can only read at the resource. Do not
-	// prepare the branch. Leave out its vote, or send VOTE_READ_ONLY; send VOTE_NO if it has written.
+	// Whether the resource is read-only, set by BeginTransaction and EnlistBranch. Do not prepare
+	// such a branch. Omit its vote, or send VOTE_READ_ONLY. If the branch has written, send VOTE_NO.
 	ReadOnly bool `protobuf:"varint,10,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	// The time since the first error of a branch that has not ended.
 	Failing *durationpb.Duration `protobuf:"bytes,11,opt,name=failing,proto3" json:"failing,omitempty"`
-	// The time until the next attempt to end the branch. Unset if one is under way.
+	// The time until the next attempt to finish the branch. Unset during an attempt.
 	NextAttempt   *durationpb.Duration `protobuf:"bytes,12,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -612,15 +614,16 @@ func (x *Branch) GetNextAttempt() *durationpb.Duration {
 	return nil
 }
 
-// BranchVote is the vote of a branch that its client prepared or, as the delegate's, committed.
+// BranchVote is the vote of a branch that the client has prepared, or has committed as the
+// delegate.
 type BranchVote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the branch.
 	Branch uint32 `protobuf:"varint,1,opt,name=branch,proto3" json:"branch,omitempty"`
 	// The vote.
 	Vote Vote `protobuf:"varint,2,opt,name=vote,proto3,enum=gavel.v1.Vote" json:"vote,omitempty"`
-	// Collected with the prepare, or with the commit for VOTE_COMMITTED. With VOTE_NO it means that
-	// the branch is nevertheless prepared and must be rolled back.
+	// The evidence collected at the prepare, or at the commit for VOTE_COMMITTED. Evidence with
+	// VOTE_NO means that the branch is prepared anyway, and must be rolled back.
 	Evidence *Evidence `protobuf:"bytes,3,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	// Why the vote is not yes. At most 512 bytes are kept.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -631,8 +634,9 @@ type BranchVote struct {
 	Working *durationpb.Duration `protobuf:"bytes,6,opt,name=working,proto3" json:"working,omitempty"`
 	// How long the prepare took. Optional, and only shown to operators.
 	Preparing *durationpb.Duration `protobuf:"bytes,7,opt,name=preparing,proto3" json:"preparing,omitempty"`
-	// Owner.right, if the coordinator still had that right after the branch was prepared, or 0.
-	// Optional: where several coordinators share a log, it saves a question to the log.
+	// The value of Owner.right if the coordinator still held its resolver lock after the branch was
+	// prepared, and otherwise 0. The field is optional. With a shared log, it saves a round trip to
+	// the log.
 	Right uint64 `protobuf:"fixed64,8,opt,name=right,proto3" json:"right,omitempty"`
 	// The result of gavel.insert_mark(false) in a serializable branch. If any vote has a mark, each
 	// branch must vote VOTE_YES with a mark, or VOTE_READ_ONLY if it was not used. The coordinator
@@ -739,33 +743,33 @@ func (x *BranchVote) GetMark() string {
 // Transaction is what is known about a global transaction.
 type Transaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its id: a UUID that the coordinator created. It is not a secret, and knowing it grants no
-	// rights.
+	// The transaction's id, a UUID that the coordinator created. The id is not a secret, and grants
+	// no permissions.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Its state.
+	// The current state.
 	State TransactionState `protobuf:"varint,2,opt,name=state,proto3,enum=gavel.v1.TransactionState" json:"state,omitempty"`
-	// How it ended.
+	// How the transaction ended.
 	Outcome Outcome `protobuf:"varint,3,opt,name=outcome,proto3,enum=gavel.v1.Outcome" json:"outcome,omitempty"`
-	// How it is decided.
+	// How the transaction is decided.
 	Plan Plan `protobuf:"varint,4,opt,name=plan,proto3,enum=gavel.v1.Plan" json:"plan,omitempty"`
 	// The label that its client set, for operators.
 	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
-	// The time since it began, as far as this coordinator has seen it.
+	// The time since the transaction began, as observed by this coordinator.
 	Age *durationpb.Duration `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`
-	// Its branches, in the order of their numbers.
+	// The branches, sorted by number.
 	Branches []*Branch `protobuf:"bytes,7,rep,name=branches,proto3" json:"branches,omitempty"`
-	// Why it was rolled back, or what it waits for, in words.
+	// A description of why the transaction rolled back, or of what it waits for.
 	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why it was rolled back, for programs: the reason of the ABORTED status, for
-	// example PARTICIPANT_VOTED_NO. Empty if it was not.
+	// The machine-readable cause of a rollback, such as PARTICIPANT_VOTED_NO. It equals the reason of
+	// the ABORTED status. Empty unless the transaction rolled back.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The database's error code that led to the cause, if there is one.
 	Sqlstate string `protobuf:"bytes,10,opt,name=sqlstate,proto3" json:"sqlstate,omitempty"`
 	// The resource that led to the cause, if there is one.
 	Resource string `protobuf:"bytes,11,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Who closed it, and why. Set with TRANSACTION_STATE_CLOSED.
+	// The operator who closed the transaction, and the reason. Set with TRANSACTION_STATE_CLOSED.
 	Closing *Closing `protobuf:"bytes,12,opt,name=closing,proto3" json:"closing,omitempty"`
-	// The client that began it, where the coordinator separates its clients.
+	// The client that began the transaction, if the coordinator has access rules.
 	Principal     string `protobuf:"bytes,13,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -897,9 +901,9 @@ type Closing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The operator, as far as the coordinator knows.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
-	// What the operator did about the data.
+	// How the operator repaired the data.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When, by the coordinator's clock.
+	// When the transaction was closed, by the coordinator's clock.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -961,24 +965,25 @@ type BeginTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of the resources to enlist, one branch each. May be empty; at most 64.
 	Resources []string `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
-	// How long the transaction may stay undecided before it is rolled back. Default 30 s, at most 24
-	// h.
+	// How long the transaction may stay undecided before it is rolled back. Defaults to the
+	// coordinator's --timeout, normally 30 s. It must be at most 24 h, and at most the coordinator's
+	// --max-timeout, normally 1 h.
 	Timeout *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Shown to operators. At most 128 bytes of printable text.
 	Label string `protobuf:"bytes,3,opt,name=label,proto3" json:"label,omitempty"`
-	// If not empty, the transaction happens once: a second call with the same key returns the first
-	// one's transaction. At most 255 bytes.
+	// An optional key that prevents duplicate transactions. A second call with the same key returns
+	// the transaction of the first call. At most 255 bytes.
 	IdempotencyKey string `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// Identifies the request that the key belongs to, for example a hash of it. The same key with
-	// another body is refused. At most 4096 bytes; only a hash is stored.
+	// another body is rejected. At most 4096 bytes; only a hash is stored.
 	Body []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
-	// If not empty, the one of the resources that is to decide the transaction, if the coordinator
-	// agrees: see the response.
+	// Optionally proposes one of the resources as the delegate, which decides the transaction.
+	// BeginTransactionResponse.delegate shows whether the coordinator has accepted it.
 	Delegate string `protobuf:"bytes,6,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// The client begins the transaction before it knows whether it will use it, so that it need not
-	// wait later. Only for coordinators that have answered with ahead, in a Session, and without
-	// idempotency_key and delegate. Refused when a quarter of a limit is in use. See
-	// RollbackTransactionRequest.unused.
+	// Prefetches a transaction that the client may use later, which saves a wait. Set it only in a
+	// Session, and only after the coordinator has returned BeginTransactionResponse.ahead. Do not
+	// combine it with idempotency_key or delegate. A prefetch is rejected once a quarter of a limit
+	// is in use. See also RollbackTransactionRequest.unused.
 	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
 	// The id in the client's KeepAlive calls. If it is empty, the coordinator waits for the client
 	// until the timeout. Over HTTP it defaults to CLIENT in the header "Gavel-Call: CLIENT/CALL".
@@ -1078,25 +1083,25 @@ type BeginTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Its branches. A branch may be prepared only after it was returned here.
+	// The transaction's branches. Prepare a branch only after the coordinator has returned it.
 	Branches []*Branch `protobuf:"bytes,2,rep,name=branches,proto3" json:"branches,omitempty"`
 	// The remaining time until the transaction is rolled back if it is undecided.
 	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Set if the idempotency key was used before: the result of that transaction. Do not do the work
-	// again.
+	// If the idempotency key was used before, the result of the earlier transaction. Do not do the
+	// work again.
 	Existing *Transaction `protobuf:"bytes,4,opt,name=existing,proto3" json:"existing,omitempty"`
-	// If not 0, the number of the branch that decides, the delegate. It is never prepared. Once all
-	// other branches have voted VOTE_YES or VOTE_READ_ONLY, the client commits it together with a
-	// marker that holds their votes, and then votes VOTE_COMMITTED for it. The choice of the delegate
-	// is durable when this is returned.
+	// The number of the delegate's branch, or 0 without a delegate. Do not prepare that branch. Wait
+	// until all other branches have voted VOTE_YES or VOTE_READ_ONLY. Then commit the delegate's
+	// branch together with a marker that holds their votes, and send VOTE_COMMITTED for it. The
+	// choice of the delegate is durable when the call returns.
 	Delegate uint32 `protobuf:"varint,5,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// A server can hold few more prepared transactions. Before it prepares the first branch, the client
-	// calls EnlistBranch with preparing, and waits for the answer. Otherwise a PREPARE may fail
-	// because the server is full. For ExecuteTransaction the coordinator waits itself.
+	// Whether a server is running out of prepared slots. If set, call EnlistBranch with preparing,
+	// and wait for its response before you prepare the first branch. Otherwise PREPARE may fail
+	// because the server is full. For ExecuteTransaction, the coordinator does this itself.
 	Ask bool `protobuf:"varint,6,opt,name=ask,proto3" json:"ask,omitempty"`
-	// The coordinator knows BeginTransactionRequest.ahead.
+	// Whether the coordinator supports BeginTransactionRequest.ahead.
 	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	// The coordinator obeys BranchVote.mark. Older coordinators ignore that field.
+	// Whether the coordinator validates BranchVote.mark. Older coordinators ignore that field.
 	Validates     bool `protobuf:"varint,8,opt,name=validates,proto3" json:"validates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1195,15 +1200,16 @@ type EnlistBranchRequest struct {
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	// Names of the resources to enlist, one branch each. At least one; at most 64 branches in all.
 	Resources []string `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
-	// If the transaction has a delegate, its resource: only the client that decides may enlist more.
-	// Otherwise it is ignored.
+	// The delegate's resource. It is required if the transaction has a delegate, because only the
+	// client that commits the delegate may enlist more branches. Otherwise it is ignored.
 	Delegate string `protobuf:"bytes,3,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// Names the process that joins. Each part has its own branches, even at a resource where another
-	// part has one. Empty for the client that began the transaction; every other process chooses a
-	// unique name of at most 64 bytes of printable text. The same name gets the same branches again.
+	// The part name of the process that joins the transaction. The client that began the transaction
+	// leaves it empty. Every other process chooses a unique name of at most 64 bytes of printable
+	// text. Each part has separate branches, even at the same resource. A call with the same name
+	// returns the same branches.
 	Part string `protobuf:"bytes,4,opt,name=part,proto3" json:"part,omitempty"`
-	// The branches at these resources exist, and are about to be prepared. The answer comes when the
-	// servers have a slot for each, or the call is refused with PREPARED_EXHAUSTED after 10 s or shortly
+	// Requests prepared slots for the existing branches at these resources. The call returns when
+	// each branch has a slot. Otherwise it fails with PREPARED_EXHAUSTED after 10 s, or shortly
 	// before its deadline. See BeginTransactionResponse.ask.
 	Preparing     bool `protobuf:"varint,5,opt,name=preparing,proto3" json:"preparing,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1278,7 +1284,7 @@ func (x *EnlistBranchRequest) GetPreparing() bool {
 // Response of EnlistBranch.
 type EnlistBranchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All branches so far of the part that asked.
+	// All branches that the calling part has enlisted so far.
 	Branches []*Branch `protobuf:"bytes,1,rep,name=branches,proto3" json:"branches,omitempty"`
 	// The remaining time until the transaction is rolled back if it is undecided.
 	Timeout *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -1362,32 +1368,31 @@ type CommitTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Votes of the branches that the client prepared, at most one each. The coordinator prepares
-	// branches without a vote. A VOTE_NO makes this a rollback.
+	// At most one vote for each branch that the client prepared. The coordinator prepares the
+	// branches that have no vote. Any VOTE_NO rolls the transaction back.
 	//
-	// If the transaction has a delegate, the coordinator prepares no branch. With VOTE_COMMITTED of
-	// the delegate and the votes of all others, with their evidence, the transaction is committed.
-	// With VOTE_NO of the delegate, whose session the client has ended, it is rolled back. In all
-	// other cases the coordinator asks the delegate for the marker, and without a marker rolls back.
+	// If the transaction has a delegate, the coordinator prepares no branch. To report a commit, send
+	// VOTE_COMMITTED for the delegate, and all other votes with their evidence. To roll back, end the
+	// delegate's session, and send VOTE_NO for the delegate. In all other cases the coordinator asks
+	// the delegate for the marker, and rolls back if there is no marker.
 	Votes []*BranchVote `protobuf:"bytes,2,rep,name=votes,proto3" json:"votes,omitempty"`
-	// When to answer.
+	// When the call returns.
 	AckLevel AckLevel `protobuf:"varint,3,opt,name=ack_level,json=ackLevel,proto3,enum=gavel.v1.AckLevel" json:"ack_level,omitempty"`
-	// Limits how long the answer waits for the branches after the decision, with ACK_LEVEL_APPLIED.
-	// Default 10 s, at most 24 h.
+	// With ACK_LEVEL_APPLIED, how long the call waits for the branches after the decision. Defaults
+	// to 10 s, and must be at most 24 h.
 	Wait *durationpb.Duration `protobuf:"bytes,4,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Announces that the client is preparing the branches now and will send their votes in a second
-	// request. The coordinator writes the intent to its log in parallel and answers at once, with an
-	// unknown outcome. This only helps if the second request asks for ACK_LEVEL_DECIDED. An intent
-	// that is lost, late or refused does no harm.
+	// Announces that the client is preparing the branches, and will send their votes in a second
+	// request. The call returns immediately with an unknown outcome, while the coordinator writes the
+	// intent to its log. This helps only if the second request uses ACK_LEVEL_DECIDED. A lost, late
+	// or rejected intent is harmless.
 	Intent bool `protobuf:"varint,5,opt,name=intent,proto3" json:"intent,omitempty"`
 	// PLAN_CLASSIC rules out the parallel plan; PLAN_UNSPECIFIED lets the coordinator choose. Other
 	// values are not allowed.
 	Plan Plan `protobuf:"varint,6,opt,name=plan,proto3,enum=gavel.v1.Plan" json:"plan,omitempty"`
-	// The votes cover every branch that is to commit. If any branch has no vote, the transaction
-	// rolls back, and the coordinator does not prepare that branch.
+	// Declares that the votes cover every branch that should commit. If any branch has no vote, the
+	// transaction rolls back, and the coordinator does not prepare that branch.
 	Complete bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
-	// How many transactions of the application share this one, if it is a group. It is only shown and
-	// counted.
+	// The number of members, if the transaction is a group. It is used only for display and metrics.
 	GroupSize     uint32 `protobuf:"varint,8,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1485,7 +1490,8 @@ type CommitTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The committed transaction.
 	Transaction *Transaction `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// Resources whose branch is not committed yet. The coordinator commits it automatically.
+	// The resources whose branches have not committed yet. The coordinator commits these branches
+	// automatically.
 	PendingResources []string `protobuf:"bytes,2,rep,name=pending_resources,json=pendingResources,proto3" json:"pending_resources,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1540,13 +1546,13 @@ type RollbackTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// The reason, in words. At most 512 bytes are kept.
+	// The reason, as text. At most 512 bytes are kept.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The operator who rolls back, if that is not the transaction's client. At most 128 bytes. The
-	// audit record has it.
+	// The operator's name for the audit record, if the caller is not the transaction's client. At
+	// most 128 bytes.
 	Operator string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
-	// The client began the transaction ahead, has not used it, and never will. It ends without a
-	// trace. If it is in use, it goes on.
+	// Discards a prefetched transaction that the client has not used and will never use. The
+	// transaction leaves no record. If the transaction is in use, it continues.
 	Unused        bool `protobuf:"varint,4,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1659,11 +1665,11 @@ func (x *RollbackTransactionResponse) GetTransaction() *Transaction {
 // Request of ExecuteTransaction.
 type ExecuteTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// See BeginTransactionRequest. The same key with other statements is refused.
+	// See BeginTransactionRequest. The same key with other statements is rejected.
 	IdempotencyKey string `protobuf:"bytes,1,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// The statements, in order; 1 to 256.
 	Statements []*TransactionStatement `protobuf:"bytes,2,rep,name=statements,proto3" json:"statements,omitempty"`
-	// When to answer.
+	// When the call returns.
 	AckLevel AckLevel `protobuf:"varint,3,opt,name=ack_level,json=ackLevel,proto3,enum=gavel.v1.AckLevel" json:"ack_level,omitempty"`
 	// See BeginTransactionRequest.
 	Timeout *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -1671,10 +1677,10 @@ type ExecuteTransactionRequest struct {
 	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
 	// The isolation level of the sessions.
 	Isolation Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=gavel.v1.Isolation" json:"isolation,omitempty"`
-	// Lets the request share one transaction with concurrent requests of the same client at the same
-	// resources, which is much faster under load. It still commits everywhere or nowhere. Its
-	// statements may run several times, and all runs but the last are undone. The idempotency key is
-	// kept in a database, so a repetition must set this field too. See docs/guides/groups.md.
+	// Lets the request share a transaction with the client's concurrent requests at the same
+	// resources, which is much faster under load. The request still commits everywhere or nowhere.
+	// Its statements may run several times, and all runs except the last are undone. The idempotency
+	// key is stored in a database, so a retry must set this field too. See docs/guides/groups.md.
 	Group         bool `protobuf:"varint,7,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1835,9 +1841,11 @@ func (x *TransactionStatement) GetExpectRows() int64 {
 // Response of ExecuteTransaction. It is returned only for a committed transaction.
 type ExecuteTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The committed transaction. It has no id if a request with group repeats an earlier one.
+	// The committed transaction. It has no id if a grouped request is a duplicate of an earlier
+	// request.
 	Transaction *Transaction `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// Resources whose branch is not committed yet. The coordinator commits it automatically.
+	// The resources whose branches have not committed yet. The coordinator commits these branches
+	// automatically.
 	PendingResources []string `protobuf:"bytes,2,rep,name=pending_resources,json=pendingResources,proto3" json:"pending_resources,omitempty"`
 	// One for each statement, in order. Empty if the idempotency key was used before, because results
 	// are not stored.
@@ -1897,12 +1905,12 @@ func (x *ExecuteTransactionResponse) GetResults() []*StatementResult {
 	return nil
 }
 
-// StatementResult is what one statement did.
+// StatementResult is the result of one statement.
 type StatementResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// See ExecuteDone.
 	RowsAffected int64 `protobuf:"varint,1,opt,name=rows_affected,json=rowsAffected,proto3" json:"rows_affected,omitempty"`
-	// The names of the columns, if it returns rows.
+	// The column names, if the statement returns rows.
 	Columns []string `protobuf:"bytes,2,rep,name=columns,proto3" json:"columns,omitempty"`
 	// The rows. All results together hold at most 1000 rows and 1 MiB; a transaction that returns
 	// more is rolled back.
@@ -1967,8 +1975,8 @@ type GetTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The transaction.
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Return the timeline too, and what else only operators need. Programs that wait for an outcome
-	// leave this out.
+	// Also returns the timeline and other details for operators. Omit it if you only need the
+	// outcome.
 	Details       bool `protobuf:"varint,2,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2021,12 +2029,13 @@ func (x *GetTransactionRequest) GetDetails() bool {
 // Response of GetTransaction.
 type GetTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is known about it. Its outcome may be unknown.
+	// The transaction. Its outcome may be unknown.
 	Transaction *Transaction `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// Unset for a transaction that is simply committed.
+	// An explanation for operators. Unset if the transaction committed normally.
 	Diagnosis *Diagnosis `protobuf:"bytes,2,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
-	// With details: when its steps happened. Unset if the coordinator does not remember that: it
-	// keeps timelines in memory, of transactions that run and of the last ones that have ended.
+	// The times of the transaction's steps, if details was requested. The coordinator keeps timelines
+	// in memory for running and recently finished transactions. For other transactions the field is
+	// unset.
 	Timeline      *Timeline `protobuf:"bytes,3,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2083,18 +2092,18 @@ func (x *GetTransactionResponse) GetTimeline() *Timeline {
 	return nil
 }
 
-// Timeline is when the steps of a transaction happened, as its coordinator has seen it.
+// Timeline has the times of a transaction's steps, as observed by its coordinator.
 type Timeline struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// When the transaction began, by the coordinator's clock.
 	Begun *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=begun,proto3" json:"begun,omitempty"`
 	// The steps, in the order in which they began.
 	Steps []*Step `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
-	// The id of the trace to which the transaction belongs, 32 characters. Empty if its client sent no
-	// header traceparent, and the coordinator exports no traces.
+	// The 32-character id of the transaction's trace. Empty if the client sent no
+	// traceparent header, and the coordinator exports no traces.
 	TraceId string `protobuf:"bytes,3,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
-	// An earlier coordinator began the transaction, and the log holds no times. Then begun is when
-	// this coordinator took it over, and earlier steps are missing.
+	// Whether an earlier coordinator began the transaction. The log stores no times, so begun is then
+	// the time of the takeover, and earlier steps are missing.
 	Recovered bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	// See CommitTransactionRequest.
 	GroupSize uint32 `protobuf:"varint,5,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
@@ -2185,22 +2194,22 @@ func (x *Timeline) GetDeadline() *timestamppb.Timestamp {
 	return nil
 }
 
-// Step is one step of a transaction, or the sum of several tries.
+// Step is one step of a transaction. It can summarize several attempts.
 type Step struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it was about.
+	// The operation.
 	Kind StepKind `protobuf:"varint,1,opt,name=kind,proto3,enum=gavel.v1.StepKind" json:"kind,omitempty"`
-	// The number of the branch. 0 if the step was about the whole transaction.
+	// The number of the branch, or 0 if the step applies to the whole transaction.
 	Branch uint32 `protobuf:"varint,2,opt,name=branch,proto3" json:"branch,omitempty"`
-	// The time from the beginning of the transaction to that of the step.
+	// The time from the start of the transaction to the start of the step.
 	Start *durationpb.Duration `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// How long it took. Several tries include the pauses between them.
+	// The duration of the step, including the pauses between attempts.
 	Took *durationpb.Duration `protobuf:"bytes,4,opt,name=took,proto3" json:"took,omitempty"`
 	// The step has not ended.
 	Running bool `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
-	// The number of tries, at least 1.
+	// The number of attempts, at least 1.
 	Tries uint32 `protobuf:"varint,6,opt,name=tries,proto3" json:"tries,omitempty"`
-	// Why it failed, or its last try. Empty if it succeeded.
+	// The error of the last attempt. Empty if the step succeeded.
 	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2285,23 +2294,24 @@ func (x *Step) GetError() string {
 	return ""
 }
 
-// Diagnosis explains a transaction to operators. Its texts may change; decide by states, outcomes
-// and causes.
+// Diagnosis explains a transaction to operators. Its texts may change, so programs should use
+// states, outcomes and causes instead.
 type Diagnosis struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the transaction waits, or did not commit.
 	Why string `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
-	// What that means for the data.
+	// The effect on the data.
 	Data string `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	// What to do.
 	Advice string `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"`
-	// With details: the resources at which sessions wait for the transaction's prepared branches, or
-	// which did not tell.
+	// The resources at which sessions wait for the transaction's prepared branches, and the resources
+	// that could not report their waits. Set only if details was requested.
 	Waiting []*Waiting `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`
-	// With details, if a branch ended against the decision: what is known about each branch that may
-	// have changed data.
+	// Facts about each branch that may have changed data. Set only if details was requested and a
+	// branch ended against the decision.
 	Facts []*BranchFacts `protobuf:"bytes,5,rep,name=facts,proto3" json:"facts,omitempty"`
-	// With facts: what is not known about the transaction and why, one sentence each.
+	// The missing facts about the transaction, each in one sentence with the reason. Set only
+	// together with facts.
 	Unknown       []string `protobuf:"bytes,6,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2386,9 +2396,9 @@ type BranchFacts struct {
 	Branch uint32 `protobuf:"varint,1,opt,name=branch,proto3" json:"branch,omitempty"`
 	// The registered name of the resource.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// The kind of the resource: "postgres", "mysql", "kv", or the word of a service.
+	// The kind of the resource: "postgres", "mysql", "kv", or the kind that a service reports.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The database, and its own number of the transaction (xid). That is 0 if it is not known.
+	// The database and its transaction number (xid). The xid is 0 if it is unknown.
 	Evidence *Evidence `protobuf:"bytes,4,opt,name=evidence,proto3" json:"evidence,omitempty"`
 	// When the branch was prepared, by the coordinator's clock. Unset if that is not known.
 	Prepared *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=prepared,proto3" json:"prepared,omitempty"`
@@ -2491,21 +2501,22 @@ func (x *BranchFacts) GetNotes() []string {
 // Request of ListTransactions.
 type ListTransactionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only transactions in one of these states. Empty: all.
+	// Selects transactions in one of these states. Defaults to all states.
 	States []TransactionState `protobuf:"varint,1,rep,packed,name=states,proto3,enum=gavel.v1.TransactionState" json:"states,omitempty"`
-	// Only transactions that began at least this long ago, or took as long if they have ended.
+	// Selects running transactions of at least this age, or finished transactions that took at least
+	// this long.
 	OlderThan *durationpb.Duration `protobuf:"bytes,2,opt,name=older_than,json=olderThan,proto3" json:"older_than,omitempty"`
-	// The maximum number of transactions in a page. Default 100, at most 1000. A page also ends at 1
-	// MiB.
+	// The maximum number of transactions in a page. Defaults to 100, at most 1000. A page also ends
+	// at 1 MiB.
 	PageSize int32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// Continues after the page that returned this token.
 	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Only transactions with a branch at this resource. Empty: all.
+	// Selects transactions with a branch at this resource. Defaults to all resources.
 	Resource string `protobuf:"bytes,5,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Only transactions whose label contains this text. Empty: all.
+	// Selects transactions whose label contains this text. Defaults to all labels.
 	Label string `protobuf:"bytes,6,opt,name=label,proto3" json:"label,omitempty"`
-	// The transactions that have ended lately, newest first, and not those that run. The coordinator
-	// keeps them in memory, with their timelines.
+	// Lists recently finished transactions, newest first, instead of running transactions. The
+	// coordinator keeps them in memory, with their timelines.
 	Finished      bool `protobuf:"varint,7,opt,name=finished,proto3" json:"finished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2593,12 +2604,13 @@ func (x *ListTransactionsRequest) GetFinished() bool {
 // Response of ListTransactions.
 type ListTransactionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One page, in the order of the ids; newest first with finished.
+	// One page of transactions, sorted by id. With finished, the newest transaction comes first.
 	Transactions []*Transaction `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"`
-	// Empty after the last page, and only then: a page may be shorter than requested.
+	// The token of the next page. Only an empty token marks the last page, because any page may be
+	// shorter than requested.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// What needs an operator and belongs to no listed transaction, one sentence each, for example
-	// prepared branches of an adopted log.
+	// Problems that need an operator and belong to no listed transaction, such as prepared branches
+	// of an adopted log. Each notice is one sentence.
 	Notices       []string `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2666,7 +2678,7 @@ type WatchTransactionsRequest struct {
 	Resource string `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
 	// See ListTransactionsRequest.
 	Label string `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
-	// Continues after the response that had this token. Empty: begins now.
+	// Resumes after the response that had this token. Without a token, the stream starts now.
 	ResumeToken   string `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2737,14 +2749,17 @@ func (x *WatchTransactionsRequest) GetResumeToken() string {
 	return ""
 }
 
-// Response of WatchTransactions. The first one comes at once and may have no transaction.
+// Response of WatchTransactions. The first response is sent immediately, and may have no
+// transactions.
 type WatchTransactionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Transactions that have ended or that run for long, in the order in which that happened.
+	// Finished and long-running transactions, in the order of their events.
 	Transactions []*Transaction `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"`
-	// How many events were missed directly before these, of all transactions.
+	// The number of events missed just before this response, including events that do not match the
+	// filters.
 	Lost uint64 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
-	// The coordinator has started again since resume_token: what ended in between is not known.
+	// Whether the coordinator has restarted since resume_token was issued. The events in between are
+	// then unknown.
 	Restarted bool `protobuf:"varint,3,opt,name=restarted,proto3" json:"restarted,omitempty"`
 	// Continues after these transactions.
 	ResumeToken   string `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
@@ -2815,7 +2830,7 @@ type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Calls to make, at most 256.
 	Calls []*SessionCall `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
-	// The ids of earlier calls whose answers are no longer needed. They are cancelled if possible,
+	// The ids of earlier calls whose responses are no longer needed. They are cancelled if possible,
 	// and may still be answered. Ids of answered calls are ignored.
 	Cancels       []uint64 `protobuf:"varint,2,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2869,9 +2884,10 @@ func (x *SessionRequest) GetCancels() []uint64 {
 // SessionCall is one call of a session.
 type SessionCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the client; different for all calls in progress in a session.
+	// An id that the client chooses. It must be unique among the session's calls in progress.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How long the client waits for the answer. Unset: until it cancels the call.
+	// How long the client waits for the response. If unset, the client waits until it cancels the
+	// call.
 	Timeout *durationpb.Duration `protobuf:"bytes,2,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// The method and its request.
 	//
@@ -2887,7 +2903,7 @@ type SessionCall struct {
 	//	*SessionCall_ReleaseSnapshots
 	//	*SessionCall_ValidateBranch
 	Call isSessionCall_Call `protobuf_oneof:"call"`
-	// The header traceparent of the call: see the metadata of calls without a session. Empty: none.
+	// The optional traceparent header, which a separate call would send as metadata.
 	Traceparent   string `protobuf:"bytes,8,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3099,13 +3115,14 @@ func (*SessionCall_ReleaseSnapshots) isSessionCall_Call() {}
 
 func (*SessionCall_ValidateBranch) isSessionCall_Call() {}
 
-// Response of Session: answers that were ready at the same time.
+// Response of Session: responses that were ready at the same time.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Answers to calls, at most 256.
+	// Responses to calls, at most 256.
 	Answers []*SessionAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// Asks the client to make its next calls in another session, and to close its side of this one
-	// when its calls are answered. Until then the server continues to read, so no call is lost.
+	// Asks the client to send further calls in another session. The client should close its side of
+	// this session after it has received all responses. Until then the server continues to read, so
+	// no call is lost.
 	Ending        bool `protobuf:"varint,2,opt,name=ending,proto3" json:"ending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3343,7 +3360,7 @@ type SessionAnswer_Get struct {
 }
 
 type SessionAnswer_Status struct {
-	// The call failed: what its own gRPC status would be.
+	// The gRPC status of a failed call.
 	Status *SessionStatus `protobuf:"bytes,7,opt,name=status,proto3,oneof"`
 }
 
@@ -3392,7 +3409,7 @@ type SessionStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A code of google.rpc.Code, never OK.
 	Code int32 `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
-	// What happened, in words.
+	// The error message.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The details, with a google.rpc.ErrorInfo among them.
 	Details       []*anypb.Any `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`
@@ -3451,7 +3468,7 @@ func (x *SessionStatus) GetDetails() []*anypb.Any {
 	return nil
 }
 
-// AwaitDeadlockRequest has a transaction of the client.
+// AwaitDeadlockRequest describes the lock wait of one of the client's transactions.
 type AwaitDeadlockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wait          *LockWait              `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -3496,8 +3513,8 @@ func (x *AwaitDeadlockRequest) GetWait() *LockWait {
 	return nil
 }
 
-// AwaitDeadlockResponse has the transactions of the deadlock. Each waits for the next one, and the
-// last for the first.
+// AwaitDeadlockResponse lists the transactions of the deadlock. Each transaction waits for the
+// next, and the last waits for the first.
 type AwaitDeadlockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cycle         []*LockWait            `protobuf:"bytes,1,rep,name=cycle,proto3" json:"cycle,omitempty"`
@@ -3549,8 +3566,9 @@ type AwaitCommitsRequest struct {
 	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	// The number of the branch, as BeginTransaction or EnlistBranch has returned it.
 	Branch uint32 `protobuf:"varint,2,opt,name=branch,proto3" json:"branch,omitempty"`
-	// In place of a branch, before the first call of another process. It waits for nothing. From then
-	// on, the transaction rolls back if a branch of a part votes without having passed a barrier.
+	// Set this field instead of branch before the transaction first calls another process. Such a
+	// request does not wait. Afterwards, the transaction rolls back if a part's branch votes without
+	// having passed a barrier.
 	Calls         bool `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3644,14 +3662,14 @@ func (*AwaitCommitsResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{34}
 }
 
-// StartReadRequest names what will be read.
+// StartReadRequest names the databases of a consistent read.
 type StartReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The databases, 2 to 64.
+	// The databases, 1 to 64.
 	Resources []string `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
-	// Hold back commits at these resources until CheckRead has answered, for a second at most. It is
-	// for a client whose snapshots were behind several times in a row. The call returns when no
-	// transaction is committed at only some of the resources.
+	// Delays commits at these resources until CheckRead returns, for at most one second. Use it if
+	// your snapshots were behind several times in a row. The call returns when no transaction is
+	// committed at only some of the resources.
 	Hold          bool `protobuf:"varint,2,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3704,8 +3722,8 @@ func (x *StartReadRequest) GetHold() bool {
 // StartReadResponse has the token of a read.
 type StartReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Opaque. It lasts for an hour, unless the coordinator restarts, a database fails over, or more
-	// than 100,000 transactions complete.
+	// An opaque token. It is valid for an hour, unless the coordinator restarts, a database fails
+	// over, or more than 100,000 transactions complete.
 	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3748,16 +3766,16 @@ func (x *StartReadResponse) GetToken() string {
 	return ""
 }
 
-// CheckReadRequest has the snapshots that a client has opened since StartRead has answered.
+// CheckReadRequest has the snapshots that a client opened after StartRead returned.
 type CheckReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token of StartRead.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// One for each resource of the read. None: the read is given up, and commits that are held back
-	// for it go on.
+	// One snapshot for each resource of the read. An empty list cancels the read, and releases the
+	// commits that it has delayed.
 	Snapshots []*Snapshot `protobuf:"bytes,2,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	// Whether the snapshots must have every transaction that was decided before StartRead, and with a
-	// transaction every one that was decided before it.
+	// Requires the snapshots to include every transaction that was decided before StartRead. If they
+	// include a transaction, they must also include every transaction that was decided before it.
 	Strict        bool `protobuf:"varint,3,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3814,11 +3832,12 @@ func (x *CheckReadRequest) GetStrict() bool {
 	return false
 }
 
-// CheckReadResponse reports whether the snapshots belong together.
+// CheckReadResponse reports whether the snapshots are consistent with each other.
 type CheckReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The resources whose snapshots lack a transaction that another one has. Its changes are there by
-	// now. Empty: no transaction is half seen, and the client can read.
+	// The resources whose snapshots lack a transaction that another snapshot includes. These
+	// resources have applied that transaction by now. If the list is empty, no transaction is partly
+	// visible, and the client can read.
 	Behind        []string `protobuf:"bytes,1,rep,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3861,17 +3880,19 @@ func (x *CheckReadResponse) GetBehind() []string {
 	return nil
 }
 
-// Snapshot is what a session of a database sees.
+// Snapshot describes the transactions that are visible to a database session.
 type Snapshot struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	// The database of the session, and the timeline of its server.
 	Identity *Identity `protobuf:"bytes,2,opt,name=identity,proto3" json:"identity,omitempty"`
 	Timeline uint32    `protobuf:"varint,3,opt,name=timeline,proto3" json:"timeline,omitempty"`
-	// Every transaction with a number below min has ended, and none from max on is seen.
+	// All transactions with a number below min have ended. Transactions with a number of max or
+	// higher are invisible.
 	Min uint64 `protobuf:"varint,4,opt,name=min,proto3" json:"min,omitempty"`
 	Max uint64 `protobuf:"varint,5,opt,name=max,proto3" json:"max,omitempty"`
-	// Those in between that had not ended, ascending, at most 10,000.
+	// The transactions between min and max that were still running, in ascending order. At most
+	// 10,000.
 	Running       []uint64 `protobuf:"varint,6,rep,packed,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4395,7 +4416,7 @@ func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{48}
 }
 
-// KeepAliveRequest names a living client.
+// KeepAliveRequest identifies a running client.
 type KeepAliveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A random id of 1 to 64 bytes. Each process needs its own id, and must not reveal it.
@@ -4515,7 +4536,8 @@ type Failure struct {
 	Sqlstate string `protobuf:"bytes,2,opt,name=sqlstate,proto3" json:"sqlstate,omitempty"`
 	// The number of transactions.
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// How many of them had an id. The coordinator has counted these as rolled back by their client.
+	// The number of these transactions that had an id. The coordinator has counted them as rolled
+	// back by their client.
 	Begun         uint32 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

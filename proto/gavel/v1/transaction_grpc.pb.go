@@ -43,66 +43,76 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TransactionService is the coordinator: it begins global transactions, decides them, and reports
-// how they ended. Every call may be repeated, except ReportFailures, and ExecuteTransaction without
-// an idempotency key.
+// TransactionService is the coordinator's API. It begins global transactions, decides them, and
+// reports their outcomes. Every call is safe to retry, except ReportFailures, and
+// ExecuteTransaction without an idempotency key.
 //
-// A client begins a transaction and does its work under the prepared names that it receives. It
-// prepares the branches itself or leaves that to the coordinator. Then it asks for the commit, with
+// A client begins a transaction, and receives a prepared name for each branch. After its work, the
+// client prepares the branches or leaves that to the coordinator. It then requests the commit, with
 // all votes in one call.
 type TransactionServiceClient interface {
-	// BeginTransaction starts a global transaction. Without a delegate, nothing of it is durable, and
-	// a transaction that was only begun leaves no trace. With a delegate, it is rolled back after its
-	// timeout. So a call whose answer was lost may be repeated.
+	// BeginTransaction starts a global transaction. You can retry after a lost response, because an
+	// unused transaction is harmless. Without a delegate, the call writes nothing durable, and an
+	// unused transaction leaves no record. With a delegate, an unused transaction rolls back at its
+	// timeout.
 	BeginTransaction(ctx context.Context, in *BeginTransactionRequest, opts ...grpc.CallOption) (*BeginTransactionResponse, error)
 	// EnlistBranch adds resources to a running transaction, one branch each. A branch may be prepared
 	// only after this call, or BeginTransaction, has returned its prepared name. A resource that is
 	// already enlisted keeps its branch.
 	EnlistBranch(ctx context.Context, in *EnlistBranchRequest, opts ...grpc.CallOption) (*EnlistBranchResponse, error)
-	// CommitTransaction asks for the decision and closes the set of branches. OK means that the
-	// transaction is durably committed, except as the answer to an intent, where it decides nothing.
-	// Status ABORTED means that none of the transaction's changes remain; the reason is the cause.
-	// After any other failure, a timeout or a lost connection the outcome is unknown: repeat the
-	// call, or call GetTransaction. A repeated call returns the same decision.
+	// CommitTransaction requests the decision. No branch can be enlisted afterwards.
+	//
+	// OK means that the transaction is durably committed. The exception is a request with intent,
+	// which decides nothing.
+	//
+	// ABORTED means that none of the transaction's changes remain. The error's reason is the cause of
+	// the rollback.
+	//
+	// After any other error, a timeout or a lost connection, the outcome is unknown. Retry the call,
+	// or call GetTransaction. A retry returns the same decision.
 	CommitTransaction(ctx context.Context, in *CommitTransactionRequest, opts ...grpc.CallOption) (*CommitTransactionResponse, error)
-	// RollbackTransaction ends an undecided transaction without effect. It is refused with
-	// ALREADY_COMMITTED if the transaction is committed, and with OUTCOME_UNKNOWN while its commit is
-	// being decided.
+	// RollbackTransaction rolls back an undecided transaction. It fails with ALREADY_COMMITTED if the
+	// transaction is committed, and with OUTCOME_UNKNOWN while the commit is being decided.
 	RollbackTransaction(ctx context.Context, in *RollbackTransactionRequest, opts ...grpc.CallOption) (*RollbackTransactionResponse, error)
-	// ExecuteTransaction runs a whole transaction in one call: the coordinator begins it, runs the
-	// statements in order at the participants, and commits. It is refused for every resource at which
-	// the coordinator's operator has not allowed it. The answer has the same meaning as that of
-	// CommitTransaction. Without an idempotency key, do not repeat a call whose answer was lost: the
-	// transaction would run twice.
+	// ExecuteTransaction runs a whole transaction in one call. The coordinator begins the
+	// transaction, runs the statements in order at the participants, and commits. The call is
+	// rejected unless the operator has enabled it for each of the resources.
+	//
+	// The statuses mean the same as for CommitTransaction. Retry after a lost response only with an
+	// idempotency key, or the transaction could run twice.
 	ExecuteTransaction(ctx context.Context, in *ExecuteTransactionRequest, opts ...grpc.CallOption) (*ExecuteTransactionResponse, error)
-	// GetTransaction returns what is known about a transaction, for as long as outcomes are retained
-	// (24 hours by default), also after restarts of the coordinator.
+	// GetTransaction returns the state and outcome of a transaction. Outcomes survive restarts of the
+	// coordinator, and are retained for 24 hours by default.
 	GetTransaction(ctx context.Context, in *GetTransactionRequest, opts ...grpc.CallOption) (*GetTransactionResponse, error)
-	// ListTransactions returns transactions in the order of their ids, page by page: those that run
-	// or need an operator, or those that have ended lately.
+	// ListTransactions returns a page of the transactions that are running or need an operator,
+	// sorted by id. With finished, it returns recently finished transactions instead.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
-	// WatchTransactions returns transactions as they end, and those that take longer than a second to
-	// reach their end, until the client or the coordinator ends the stream. A client that reads too
-	// slowly misses events, and is told how many. Over HTTP/JSON it is not available.
+	// WatchTransactions streams each transaction when it ends, and when it has run for over a second.
+	// The stream lasts until the client or the coordinator closes it. A client that reads too slowly
+	// misses events, and receives their count. The method is not available over HTTP/JSON.
 	WatchTransactions(ctx context.Context, in *WatchTransactionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTransactionsResponse], error)
-	// AwaitDeadlock tells the coordinator what a transaction waits for at a database, for as long as
-	// the call lasts: cancel it when the wait is over. It is answered only if the transaction is in a
-	// deadlock with others over several databases, and has to give way: roll it back. Nothing is
-	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON,
-	// closing the connection cancels it.
+	// AwaitDeadlock reports a transaction's lock wait to the coordinator. Keep the call open during
+	// the wait, and cancel it afterwards. Over HTTP/JSON, close the connection to cancel the call.
+	//
+	// The call returns only if the transaction is chosen as the victim of a deadlock across
+	// databases. Roll the transaction back in that case. The call writes nothing durable, and affects
+	// only how long a deadlock lasts.
 	AwaitDeadlock(ctx context.Context, in *AwaitDeadlockRequest, opts ...grpc.CallOption) (*AwaitDeadlockResponse, error)
-	// AwaitCommits is the barrier of read committed over databases. Call it before a statement if
-	// another branch has run one since this branch's last barrier. It returns when the branch's
-	// database has applied every commit that the other branches can have seen. It waits for 5 seconds
-	// at most, and never for an undecided transaction. RESOURCE_UNAVAILABLE names a database that
-	// lags: roll back, and run the transaction again. Nothing is durable.
+	// AwaitCommits is the barrier for read committed across databases. Call it before a statement if
+	// another branch has run a statement since this branch's last barrier. It returns when the
+	// branch's database has applied every commit that the other branches may have seen.
+	//
+	// The call waits at most 5 seconds, and never waits for an undecided transaction. It writes
+	// nothing durable. RESOURCE_UNAVAILABLE names a lagging database. After that error, roll back and
+	// retry the transaction.
 	AwaitCommits(ctx context.Context, in *AwaitCommitsRequest, opts ...grpc.CallOption) (*AwaitCommitsResponse, error)
-	// StartRead returns the token with which a client reads several databases as they were at one
-	// moment. Take it first, then open a snapshot at each database, then call CheckRead. Nothing is
+	// StartRead returns a token for reading several databases as of one moment. Get the token first,
+	// then open a snapshot at each database, and then call CheckRead. The call writes nothing
 	// durable.
 	StartRead(ctx context.Context, in *StartReadRequest, opts ...grpc.CallOption) (*StartReadResponse, error)
-	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
-	// and repeat the call with all of them. Read nothing before the snapshots have passed.
+	// CheckRead reports whether the snapshots are consistent with each other. Reopen any snapshots
+	// that are behind, and call CheckRead again with all snapshots. Do not read data until the check
+	// passes.
 	CheckRead(ctx context.Context, in *CheckReadRequest, opts ...grpc.CallOption) (*CheckReadResponse, error)
 	// OpenSnapshots opens consistent snapshots of PostgreSQL databases, for the client to import.
 	// Concurrent callers share the snapshots. Get the connections first, import at once, and then
@@ -120,19 +130,19 @@ type TransactionServiceClient interface {
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
 	ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error)
-	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes one call
-	// after another while it has undecided transactions. The client is dead if the connection of a
+	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes consecutive
+	// calls while it has undecided transactions. The client counts as dead if the connection of a
 	// call closes, and no call follows within 2 s. The coordinator then rolls back the client's
 	// transactions that can block other work, with the cause CLIENT_LOST.
 	KeepAlive(ctx context.Context, in *KeepAliveRequest, opts ...grpc.CallOption) (*KeepAliveResponse, error)
-	// Session carries calls of the methods above that a transaction is made of, and of
-	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
-	// has the same meaning, effect and answer as a separate one. Answers come in any order.
+	// Session multiplexes calls over one stream, which costs much less than separate calls.
+	// SessionCall lists the supported methods, and each message can carry many calls. Each call has
+	// the same meaning, effect and response as a separate call. Responses arrive in any order.
 	//
-	// At most 4096 calls of a session can be in progress; the server then stops reading until some
-	// are answered. If the stream ends, the calls in progress are cancelled, and their effect is
-	// unknown, as after a lost answer. After the client has closed its side, the server answers the
-	// remaining calls and ends the stream.
+	// A session can have at most 4096 calls in progress. At that limit, the server stops reading
+	// until some calls have completed. If the stream ends, the calls in progress are cancelled, and
+	// their effect is unknown. After the client closes its side, the server responds to the remaining
+	// calls and ends the stream.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
 }
 
@@ -340,66 +350,76 @@ type TransactionService_SessionClient = grpc.BidiStreamingClient[SessionRequest,
 // All implementations must embed UnimplementedTransactionServiceServer
 // for forward compatibility.
 //
-// TransactionService is the coordinator: it begins global transactions, decides them, and reports
-// how they ended. Every call may be repeated, except ReportFailures, and ExecuteTransaction without
-// an idempotency key.
+// TransactionService is the coordinator's API. It begins global transactions, decides them, and
+// reports their outcomes. Every call is safe to retry, except ReportFailures, and
+// ExecuteTransaction without an idempotency key.
 //
-// A client begins a transaction and does its work under the prepared names that it receives. It
-// prepares the branches itself or leaves that to the coordinator. Then it asks for the commit, with
+// A client begins a transaction, and receives a prepared name for each branch. After its work, the
+// client prepares the branches or leaves that to the coordinator. It then requests the commit, with
 // all votes in one call.
 type TransactionServiceServer interface {
-	// BeginTransaction starts a global transaction. Without a delegate, nothing of it is durable, and
-	// a transaction that was only begun leaves no trace. With a delegate, it is rolled back after its
-	// timeout. So a call whose answer was lost may be repeated.
+	// BeginTransaction starts a global transaction. You can retry after a lost response, because an
+	// unused transaction is harmless. Without a delegate, the call writes nothing durable, and an
+	// unused transaction leaves no record. With a delegate, an unused transaction rolls back at its
+	// timeout.
 	BeginTransaction(context.Context, *BeginTransactionRequest) (*BeginTransactionResponse, error)
 	// EnlistBranch adds resources to a running transaction, one branch each. A branch may be prepared
 	// only after this call, or BeginTransaction, has returned its prepared name. A resource that is
 	// already enlisted keeps its branch.
 	EnlistBranch(context.Context, *EnlistBranchRequest) (*EnlistBranchResponse, error)
-	// CommitTransaction asks for the decision and closes the set of branches. OK means that the
-	// transaction is durably committed, except as the answer to an intent, where it decides nothing.
-	// Status ABORTED means that none of the transaction's changes remain; the reason is the cause.
-	// After any other failure, a timeout or a lost connection the outcome is unknown: repeat the
-	// call, or call GetTransaction. A repeated call returns the same decision.
+	// CommitTransaction requests the decision. No branch can be enlisted afterwards.
+	//
+	// OK means that the transaction is durably committed. The exception is a request with intent,
+	// which decides nothing.
+	//
+	// ABORTED means that none of the transaction's changes remain. The error's reason is the cause of
+	// the rollback.
+	//
+	// After any other error, a timeout or a lost connection, the outcome is unknown. Retry the call,
+	// or call GetTransaction. A retry returns the same decision.
 	CommitTransaction(context.Context, *CommitTransactionRequest) (*CommitTransactionResponse, error)
-	// RollbackTransaction ends an undecided transaction without effect. It is refused with
-	// ALREADY_COMMITTED if the transaction is committed, and with OUTCOME_UNKNOWN while its commit is
-	// being decided.
+	// RollbackTransaction rolls back an undecided transaction. It fails with ALREADY_COMMITTED if the
+	// transaction is committed, and with OUTCOME_UNKNOWN while the commit is being decided.
 	RollbackTransaction(context.Context, *RollbackTransactionRequest) (*RollbackTransactionResponse, error)
-	// ExecuteTransaction runs a whole transaction in one call: the coordinator begins it, runs the
-	// statements in order at the participants, and commits. It is refused for every resource at which
-	// the coordinator's operator has not allowed it. The answer has the same meaning as that of
-	// CommitTransaction. Without an idempotency key, do not repeat a call whose answer was lost: the
-	// transaction would run twice.
+	// ExecuteTransaction runs a whole transaction in one call. The coordinator begins the
+	// transaction, runs the statements in order at the participants, and commits. The call is
+	// rejected unless the operator has enabled it for each of the resources.
+	//
+	// The statuses mean the same as for CommitTransaction. Retry after a lost response only with an
+	// idempotency key, or the transaction could run twice.
 	ExecuteTransaction(context.Context, *ExecuteTransactionRequest) (*ExecuteTransactionResponse, error)
-	// GetTransaction returns what is known about a transaction, for as long as outcomes are retained
-	// (24 hours by default), also after restarts of the coordinator.
+	// GetTransaction returns the state and outcome of a transaction. Outcomes survive restarts of the
+	// coordinator, and are retained for 24 hours by default.
 	GetTransaction(context.Context, *GetTransactionRequest) (*GetTransactionResponse, error)
-	// ListTransactions returns transactions in the order of their ids, page by page: those that run
-	// or need an operator, or those that have ended lately.
+	// ListTransactions returns a page of the transactions that are running or need an operator,
+	// sorted by id. With finished, it returns recently finished transactions instead.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
-	// WatchTransactions returns transactions as they end, and those that take longer than a second to
-	// reach their end, until the client or the coordinator ends the stream. A client that reads too
-	// slowly misses events, and is told how many. Over HTTP/JSON it is not available.
+	// WatchTransactions streams each transaction when it ends, and when it has run for over a second.
+	// The stream lasts until the client or the coordinator closes it. A client that reads too slowly
+	// misses events, and receives their count. The method is not available over HTTP/JSON.
 	WatchTransactions(*WatchTransactionsRequest, grpc.ServerStreamingServer[WatchTransactionsResponse]) error
-	// AwaitDeadlock tells the coordinator what a transaction waits for at a database, for as long as
-	// the call lasts: cancel it when the wait is over. It is answered only if the transaction is in a
-	// deadlock with others over several databases, and has to give way: roll it back. Nothing is
-	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON,
-	// closing the connection cancels it.
+	// AwaitDeadlock reports a transaction's lock wait to the coordinator. Keep the call open during
+	// the wait, and cancel it afterwards. Over HTTP/JSON, close the connection to cancel the call.
+	//
+	// The call returns only if the transaction is chosen as the victim of a deadlock across
+	// databases. Roll the transaction back in that case. The call writes nothing durable, and affects
+	// only how long a deadlock lasts.
 	AwaitDeadlock(context.Context, *AwaitDeadlockRequest) (*AwaitDeadlockResponse, error)
-	// AwaitCommits is the barrier of read committed over databases. Call it before a statement if
-	// another branch has run one since this branch's last barrier. It returns when the branch's
-	// database has applied every commit that the other branches can have seen. It waits for 5 seconds
-	// at most, and never for an undecided transaction. RESOURCE_UNAVAILABLE names a database that
-	// lags: roll back, and run the transaction again. Nothing is durable.
+	// AwaitCommits is the barrier for read committed across databases. Call it before a statement if
+	// another branch has run a statement since this branch's last barrier. It returns when the
+	// branch's database has applied every commit that the other branches may have seen.
+	//
+	// The call waits at most 5 seconds, and never waits for an undecided transaction. It writes
+	// nothing durable. RESOURCE_UNAVAILABLE names a lagging database. After that error, roll back and
+	// retry the transaction.
 	AwaitCommits(context.Context, *AwaitCommitsRequest) (*AwaitCommitsResponse, error)
-	// StartRead returns the token with which a client reads several databases as they were at one
-	// moment. Take it first, then open a snapshot at each database, then call CheckRead. Nothing is
+	// StartRead returns a token for reading several databases as of one moment. Get the token first,
+	// then open a snapshot at each database, and then call CheckRead. The call writes nothing
 	// durable.
 	StartRead(context.Context, *StartReadRequest) (*StartReadResponse, error)
-	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
-	// and repeat the call with all of them. Read nothing before the snapshots have passed.
+	// CheckRead reports whether the snapshots are consistent with each other. Reopen any snapshots
+	// that are behind, and call CheckRead again with all snapshots. Do not read data until the check
+	// passes.
 	CheckRead(context.Context, *CheckReadRequest) (*CheckReadResponse, error)
 	// OpenSnapshots opens consistent snapshots of PostgreSQL databases, for the client to import.
 	// Concurrent callers share the snapshots. Get the connections first, import at once, and then
@@ -417,19 +437,19 @@ type TransactionServiceServer interface {
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
 	ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error)
-	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes one call
-	// after another while it has undecided transactions. The client is dead if the connection of a
+	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes consecutive
+	// calls while it has undecided transactions. The client counts as dead if the connection of a
 	// call closes, and no call follows within 2 s. The coordinator then rolls back the client's
 	// transactions that can block other work, with the cause CLIENT_LOST.
 	KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error)
-	// Session carries calls of the methods above that a transaction is made of, and of
-	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
-	// has the same meaning, effect and answer as a separate one. Answers come in any order.
+	// Session multiplexes calls over one stream, which costs much less than separate calls.
+	// SessionCall lists the supported methods, and each message can carry many calls. Each call has
+	// the same meaning, effect and response as a separate call. Responses arrive in any order.
 	//
-	// At most 4096 calls of a session can be in progress; the server then stops reading until some
-	// are answered. If the stream ends, the calls in progress are cancelled, and their effect is
-	// unknown, as after a lost answer. After the client has closed its side, the server answers the
-	// remaining calls and ends the stream.
+	// A session can have at most 4096 calls in progress. At that limit, the server stops reading
+	// until some calls have completed. If the stream ends, the calls in progress are cancelled, and
+	// their effect is unknown. After the client closes its side, the server responds to the remaining
+	// calls and ends the stream.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
 	mustEmbedUnimplementedTransactionServiceServer()
 }

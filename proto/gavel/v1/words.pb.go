@@ -4,11 +4,11 @@
 // 	protoc        (unknown)
 // source: gavel/v1/words.proto
 
-// The wire format of gavel: atomic commit over databases and services.
+// The gavel API provides atomic commit across databases and services.
 //
-// Every failed call carries a google.rpc.ErrorInfo with the domain "gavel.v1" and a reason, a
-// stable word to decide by. The status text says what happened, what it means for the data, and
-// what to do.
+// Every failed call carries a google.rpc.ErrorInfo with the domain "gavel.v1". Its reason is a
+// stable code that programs can match. The status text describes the error, its effect on the data,
+// and the next step.
 
 package gavelv1
 
@@ -28,21 +28,23 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Vote is the answer of a branch to "can you commit?".
+// Vote states whether a branch can commit.
 type Vote int32
 
 const (
-	// Not set. A request with it is refused; an answer with it counts as VOTE_UNKNOWN.
+	// Not set. This value is rejected in a request, and counts as VOTE_UNKNOWN in a response.
 	Vote_VOTE_UNSPECIFIED Vote = 0
-	// It is not known whether the branch is prepared. It counts neither as yes nor as no.
+	// The branch may or may not be prepared. This vote counts neither as yes nor as no.
 	Vote_VOTE_UNKNOWN Vote = 1
 	// The resource manager itself confirmed that the branch is durably prepared.
 	Vote_VOTE_YES Vote = 2
-	// The branch has ended without effect. Only the process that ran it and saw its end sends this.
+	// The branch has ended without effect. Only the process that ran the branch and observed its end
+	// may send this vote.
 	Vote_VOTE_NO Vote = 3
 	// The branch changed nothing and has ended. It needs no commit from the coordinator.
 	Vote_VOTE_READ_ONLY Vote = 4
-	// The delegate's branch is durably committed, together with its marker. No other branch votes so.
+	// The delegate's branch is durably committed, together with its marker. Only the delegate may
+	// have this vote.
 	Vote_VOTE_COMMITTED Vote = 5
 )
 
@@ -215,7 +217,7 @@ func (x *Identity) GetDatabase() uint32 {
 // before was restored, or is an old primary.
 type Position struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises with each failover or restore.
+	// Increases with each failover or restore.
 	Timeline uint32 `protobuf:"varint,1,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	// The durable position on the timeline.
 	Lsn           uint64 `protobuf:"varint,2,opt,name=lsn,proto3" json:"lsn,omitempty"`
@@ -271,14 +273,15 @@ func (x *Position) GetLsn() uint64 {
 // finish it, such as PostgreSQL.
 type Owner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The role that must own the branch: run SET LOCAL ROLE before PREPARE TRANSACTION. If it is
-	// empty, the role that prepares the branch keeps it.
+	// The role that must own the branch. Run SET LOCAL ROLE before PREPARE TRANSACTION. If the field
+	// is empty, the role that prepares the branch remains its owner.
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// The role that finishes the branch. It must be a member of the owner, or a superuser. Empty
 	// means unknown.
 	Finisher string `protobuf:"bytes,2,opt,name=finisher,proto3" json:"finisher,omitempty"`
-	// Identifies the right to finish branches that the coordinator has at the resource, or 0. A vote
-	// may show that the right was still there: see BranchVote.right.
+	// Identifies the coordinator's resolver lock at the resource, or is 0. That lock permits the
+	// coordinator to finish branches. A vote can confirm that the lock was still held; see
+	// BranchVote.right.
 	Right         uint64 `protobuf:"fixed64,3,opt,name=right,proto3" json:"right,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -335,8 +338,8 @@ func (x *Owner) GetRight() uint64 {
 	return 0
 }
 
-// Evidence is collected when a branch is prepared. If the branch later no longer exists, it shows
-// whether the branch was committed, was rolled back by another program, or was lost.
+// Evidence is collected when a branch is prepared. If the branch later disappears, the evidence
+// shows whether it was committed, rolled back by another program, or lost.
 type Evidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resource that prepared the branch.
@@ -400,16 +403,16 @@ func (x *Evidence) GetXid() uint64 {
 	return 0
 }
 
-// Waiting is what waits for the prepared branches of a transaction at one resource.
+// Waiting describes the sessions that wait for a transaction's prepared branches at one resource.
 type Waiting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The registered name of the resource.
 	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// How many sessions wait, also those that wait for other waiting ones.
+	// The number of waiting sessions, including sessions that wait for other waiting sessions.
 	Total uint32 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	// Those that have waited longest, at most 20.
+	// The sessions that have waited longest, at most 20.
 	Sessions []*WaitingSession `protobuf:"bytes,3,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// Why the resource does not tell. Empty if it does.
+	// Why the resource cannot report its waiting sessions. Empty if it can.
 	Unknown       string `protobuf:"bytes,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -476,15 +479,16 @@ func (x *Waiting) GetUnknown() string {
 // WaitingSession is a database session that waits for locks.
 type WaitingSession struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The database's name for it, for example "pid 4711".
+	// The database's name for the session, such as "pid 4711".
 	Session string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
-	// The database role or account that it belongs to.
+	// The session's database role or account.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	// What the program calls itself. May be empty.
+	// The application name that the session reports. May be empty.
 	Application string `protobuf:"bytes,3,opt,name=application,proto3" json:"application,omitempty"`
-	// The beginning of its statement, or what the database says in its place. At most 200 characters.
+	// The start of the session's statement, or the database's placeholder for it. At most 200
+	// characters.
 	Statement string `protobuf:"bytes,4,opt,name=statement,proto3" json:"statement,omitempty"`
-	// How long it has waited.
+	// How long the session has waited.
 	Since         *durationpb.Duration `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -555,19 +559,19 @@ func (x *WaitingSession) GetSince() *durationpb.Duration {
 	return nil
 }
 
-// LockWait is a transaction that waits for a lock, as one of its processes sees it.
+// LockWait describes a transaction's wait for a lock, as observed by one of its processes.
 type LockWait struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TransactionId string                 `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
-	// Where it waits.
+	// The resource at which the transaction waits.
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
-	// What it waits for, in words, of at most 200 bytes.
+	// A description of the lock, in at most 200 bytes.
 	Lock string `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
-	// The database sessions that the process has for the transaction, at most 64. That at the resource
-	// is the one that waits.
+	// The process's database sessions for the transaction, at most 64. The session at the named
+	// resource is the waiting session.
 	Sessions []*LockSession `protobuf:"bytes,4,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// What keeps the lock from it at the resource, the next in its queue first, at most 16. If there
-	// is none, the coordinator asks the database.
+	// At most 16 holders that block the transaction at the resource, starting with the nearest in the
+	// lock's queue. If the list is empty, the coordinator asks the database.
 	Holders []*LockHolder `protobuf:"bytes,5,rep,name=holders,proto3" json:"holders,omitempty"`
 	// Whether the branch is being prepared or committed.
 	Ending        bool `protobuf:"varint,6,opt,name=ending,proto3" json:"ending,omitempty"`
@@ -651,9 +655,10 @@ func (x *LockWait) GetEnding() bool {
 type LockSession struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource string                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Its number there: pg_backend_pid() in PostgreSQL, and CONNECTION_ID() in MariaDB and MySQL.
+	// The session's id: pg_backend_pid() in PostgreSQL, or CONNECTION_ID() in MariaDB and MySQL.
 	Session uint32 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	// For how long the transaction has had it. Before that it may have been another transaction's.
+	// How long the transaction has used the session. Before that, another transaction may have used
+	// the session.
 	Age           *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -714,7 +719,8 @@ func (x *LockSession) GetAge() *durationpb.Duration {
 type LockHolder struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Session uint32                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	// Its transaction. A session may have none, or one that is not known.
+	// The holder's transaction. Empty if a session has no transaction, or if its transaction is
+	// unknown.
 	TransactionId string `protobuf:"bytes,2,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
