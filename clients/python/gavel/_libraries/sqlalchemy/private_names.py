@@ -23,7 +23,6 @@ SESSION_TRANSACTION = PrivateNames(
     "_dirty", "_deleted",
 )  # fmt: skip
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
-EXECUTION_CONTEXT = PrivateNames("SQLAlchemy", "_is_server_side")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")

@@ -14,7 +14,6 @@ from sqlalchemy.sql.expression import TextClause
 
 from ..._errors import sqlstate
 from ..._postgres.writes import WriteDetector
-from . import private_names
 from .adapters import find_branch
 from .pools import run_from_library
 from .session_block import BlockSession
@@ -66,8 +65,8 @@ class StatementWatch:
         """The server runs a streamed query while the program fetches its rows."""
         raw = getattr(result, "raw", result) if isinstance(result, Result) else None
         if isinstance(raw, CursorResult) and raw.cursor is not None:
-            private_names.EXECUTION_CONTEXT.require(raw.context)
-            if raw.context._is_server_side:
+            streams_by_default = getattr(raw.dialect, "server_side_cursors", False)
+            if raw.context.execution_options.get("stream_results", streams_by_default):
                 cursor: Any = _WatchedCursor(raw.cursor, self)
                 raw.cursor = cursor
 
