@@ -134,7 +134,7 @@ func javaIsolationMutants() []isolationMutant {
 		{"calls-no-service", transaction, "snapshots.refuse(Snapshots.NO_SERVICES);", "", misuse,
 			"expectAdvice"},
 		{"serves-no-caller", client("Gavel"), "throw new RefusedException(Snapshots.NO_SERVICES);",
-			"", misuse, passes},
+			"", misuse, "was enlisted by a call"},
 		{"lock-before-snapshots", snapshots, "exported != null && !locks.isEmpty()", "false",
 			"IsolationChecks#namedLockPrecedesTheSnapshots", "expectAdvice"},
 		{"inner-level", findJavaSource("starter", "spring/Workflow"),

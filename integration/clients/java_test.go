@@ -155,8 +155,8 @@ func junit(arguments ...string) []string {
 		}
 	}
 	return slices.Concat(options, []string{"org.junit.platform.console.ConsoleLauncher", "execute",
-		"--fail-if-no-tests", "--disable-banner", "--disable-ansi-colors", "--details-theme=ascii"},
-		classes)
+		"--fail-if-no-tests", "--disable-banner", "--disable-ansi-colors", "--details-theme=ascii",
+		"--include-classname=.*"}, classes) // The default filter hides nested classes.
 }
 
 // javaDebian adds a pool to Debian's libraries.
