@@ -72,7 +72,7 @@ export const RUN_TRIGGERS =
 export const SET_OWNER =
   "SELECT pg_catalog.set_config('role', $1, true)";
 
-/** Takes marker, registered, finisher, owner, verified. Returns xid, identity, timeline. */
+/** Takes marker, registered, finisher, owner, verified. Gives xid, identity, timeline. */
 export const CHECK =
   "SELECT pg_catalog.pg_current_xact_id()::text, COALESCE(NULLIF($2::text, ''), " +
   "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', " +

@@ -123,7 +123,7 @@ var preparing = []Constant{
 	{Name: "SET_OWNER", Doc: "Precedes CHECK_BLOCK. Takes the role that must own the branch.",
 		Text: `SELECT pg_catalog.set_config('role', $1, true)`},
 	{Name: "CHECK", Bindable: true, Text: check,
-		Doc: "Takes marker, registered, finisher, owner, verified. Returns xid, identity, timeline."},
+		Doc: "Takes marker, registered, finisher, owner, verified. Gives xid, identity, timeline."},
 	{Name: "CLOSE_GUARD", Doc: "Allows PREPARE or COMMIT.", Text: `CLOSE gavel_guard`},
 	{Name: "PREPARE", Doc: "Takes the prepared name.", Text: `PREPARE TRANSACTION $1`},
 	{Name: "POSITION", Doc: "Returns the WAL position.", Text: Position},
