@@ -18,8 +18,12 @@ import (
 // the class of the checks takes the place of the language.
 func exemptTests() map[string][]string {
 	return map[string][]string{
-		// The refusal is lifted, because it broke programs of bc893add.
-		"164c6105/python": {"test_begin_block_that_has_written_is_left_to_its_owner"},
+		"164c6105/python": {
+			// The refusal is lifted, because it broke programs of bc893add.
+			"test_begin_block_that_has_written_is_left_to_its_owner",
+			// The test counts the client's internal statements, of which two are now merged.
+			"test_cached_plans_survive_their_deallocation",
+		},
 		// The refusal of MySQL is lifted.
 		"bc893add/SpringChecks": {"wrongSettingsStopTheStart"},
 		// The test replaces a private method.
