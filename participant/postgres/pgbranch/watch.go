@@ -57,7 +57,7 @@ func (o PrepareOptions) validationStatements() []statement {
 		{sql: "SELECT gavel.insert_mark(false), " + restoreRoleColumn}}
 }
 
-// readValidationMark returns "" if the reply has no mark. The coordinator then rejects the vote.
+// readValidationMark returns "" if the insert has not run, or has failed.
 func (o PrepareOptions) readValidationMark(r reply) string {
 	if at := o.workEnd() - 1; o.NeedsValidation && at < len(r.results) {
 		if row, err := (reply{results: r.results[at : at+1]}).singleRow(2); err == nil {
