@@ -46,7 +46,7 @@ var etcdlogMutants = []mutant{{
 	name: "APPEND_UNFENCED", fault: "appends to a log without asking who owns it",
 	edits: []edit{{"txlog/etcdlog/write.go",
 		`for {
-		res, err := l.c.runTxn(l.ctx, t)`,
+		res, err := l.runTxnUnlessFailed(t)`,
 		`if mutant.On("APPEND_UNFENCED") {
 		t.If = t.If[1:]
 	}
@@ -57,7 +57,7 @@ var etcdlogMutants = []mutant{{
 		t.If = t.If[:2]
 	}
 	for {
-		res, err := l.c.runTxn(l.ctx, t)`}},
+		res, err := l.runTxnUnlessFailed(t)`}},
 	tests: []test{
 		{"S9", "txlog/etcdlog", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
 		{"S9", "integration/sim/owners", "TestFixedWorlds", "and the owner is {"},

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/gavel-tx/gavel/txlog"
 )
 
 const (
@@ -68,7 +70,7 @@ func (c *client) callWithRetry(ctx context.Context, f func(context.Context) (uin
 			return c.otherClusterError()
 		}
 		if err == nil || isDefinitive(err) || errors.Is(err, ErrOtherCluster) ||
-			!c.isOpen && needsOperator(err) {
+			errors.Is(err, txlog.ErrFailed) || !c.isOpen && needsOperator(err) {
 			c.unresponsive.Store(false)
 			return err
 		}

@@ -2,7 +2,9 @@ package etcdlog_test
 
 import (
 	"context"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,6 +92,52 @@ func TestOwnerKeepsLogOverOutageOfServer(t *testing.T) {
 		died := time.Now()
 		if err := <-came; err != nil || time.Since(died) > etcdlog.LeaseTime+time.Second/10 {
 			t.Errorf("the standby comes %v after the owner's end: %v", time.Since(died), err)
+		}
+	})
+}
+
+// stoppedServer fails every frame and every renewal while isStopped is set.
+type stoppedServer struct {
+	*server
+	isStopped atomic.Bool
+}
+
+func (s *stoppedServer) Txn(ctx context.Context, t etcdlog.Txn) (etcdlog.Result, error) {
+	if s.isStopped.Load() {
+		return etcdlog.Result{}, io.ErrUnexpectedEOF
+	}
+	return s.Conn.Txn(ctx, t)
+}
+
+func (s *stoppedServer) Renew(ctx context.Context, lease int64) error {
+	if s.isStopped.Load() {
+		return etcdlog.ErrOtherCluster
+	}
+	return s.Conn.Renew(ctx, lease)
+}
+
+// The renewal of the lease fails the log while the writer waits to retry a frame.
+func TestFailedLogDoesNotRetryItsFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBank(t)
+		s, conn := b.serverStore()
+		kv := &stoppedServer{server: conn}
+		s.KV = kv
+		failed := make(chan error, 1)
+		log, err := s.Open(t.Context(), txlog.Events{Failed: func(err error) { failed <- err }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		kv.isStopped.Store(true)
+		if _, err := log.Append([]txlog.Record{{Type: 1, Data: []byte("late")}}, true); err != nil {
+			t.Fatal(err)
+		}
+		<-failed
+		kv.isStopped.Store(false)
+		time.Sleep(time.Minute)
+		if texts, _, err := b.read(); err != nil || len(texts) > 0 {
+			t.Errorf("the failed log has written %q, %v", texts, err)
 		}
 	})
 }

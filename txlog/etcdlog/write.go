@@ -124,7 +124,7 @@ func (l *Log) appendFrame(g *group) (size int, err error) {
 		Else: []string{l.keys.ownerKey(), l.keys.frameKey(lsn)},
 	}
 	for {
-		res, err := l.c.runTxn(l.ctx, t)
+		res, err := l.runTxnUnlessFailed(t)
 		l.blocked.Store(errors.Is(err, ErrFull))
 		switch {
 		case errors.Is(err, ErrFull):
@@ -139,6 +139,18 @@ func (l *Log) appendFrame(g *group) (size int, err error) {
 			return len(b), l.classifyConflict(res, b)
 		}
 	}
+}
+
+// runTxnUnlessFailed starts no attempt after another goroutine has failed the log. Otherwise a
+// frame could appear much later, when an operator has repaired the server.
+func (l *Log) runTxnUnlessFailed(t Txn) (res Result, err error) {
+	err = l.c.callWithRetry(l.ctx, func(ctx context.Context) (uint64, error) {
+		if err = l.failure(); err == nil {
+			res, err = l.c.kv.Txn(ctx, t)
+		}
+		return res.Cluster, err
+	})
+	return res, err
 }
 
 // awaitRetry waits after etcd has rejected a frame for lack of space. It keeps confirming
