@@ -139,6 +139,8 @@ const (
 	StateCommitted
 	StateRollingBack
 	StateRolledBack
+	// StateInDoubt means that the coordinator has restarted, and its log does not determine the
+	// outcome. The coordinator is asking the resources.
 	StateInDoubt
 	StateHeuristic
 	// StateClosed means that the outcome is heuristic, and an operator has closed the transaction.

@@ -86,7 +86,7 @@ func exitCodesTopic() *cobra.Command {
   4    refused: continuing would endanger data, or another process is in charge
   5    the outcome of a transaction is unknown, or not decided yet
   6    the transaction was rolled back: none of its changes remain
-  70   the log failed; restart the coordinator to finish the transactions in doubt
+  70   the log failed; restart the coordinator to finish the prepared branches
   130  interrupted`,
 		Example: "  gavel help exit-codes",
 	}

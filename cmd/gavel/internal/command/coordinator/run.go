@@ -290,8 +290,8 @@ func explainFailure(dir string, failed error) error {
 		What: "the coordinator stopped: " + failed.Error(),
 		Data: "Every acknowledged decision is durable. Outcomes of the last requests are known " +
 			"when the log is opened again.",
-		Do: "Check the disk of " + dir + ", then start the coordinator again; it finishes what " +
-			"is in doubt."}
+		Do: "Check the disk of " + dir + ", then start the coordinator again; it finishes the " +
+			"prepared branches."}
 	switch {
 	case errors.Is(failed, etcdlog.ErrSetBack), errors.Is(failed, etcdlog.ErrOtherCluster):
 		return exit.WrapLogError(dir, failed)

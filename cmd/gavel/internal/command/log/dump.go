@@ -196,7 +196,7 @@ func (d *dumper) describeRecord(l *recordLine, r protocol.Record) {
 	}
 }
 
-// describeOtherRecord is describeRecord for what is written where a decision is in doubt, or was
+// describeOtherRecord is describeRecord for what is written where a decision is unknown, or was
 // contradicted.
 func (d *dumper) describeOtherRecord(l *recordLine, r protocol.Record) {
 	switch r := r.(type) {

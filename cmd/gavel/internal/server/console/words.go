@@ -14,8 +14,15 @@ import (
 // formatWords writes the name of a state, plan or action in lower case, with spaces.
 func formatWords(name any) string { return strings.ToLower(formatChip(name)) }
 
-// formatChip writes the name of a state with spaces.
-func formatChip(name any) string { return strings.ReplaceAll(fmt.Sprint(name), "_", " ") }
+// formatChip writes the name of a state with spaces. The state IN_DOUBT gets another name, because
+// the console uses "in doubt" only for prepared branches.
+func formatChip(name any) string {
+	text := fmt.Sprint(name)
+	if text == txn.StateInDoubt.String() {
+		return "RECOVERING"
+	}
+	return strings.ReplaceAll(text, "_", " ")
+}
 
 // describeCause says in a few words why a transaction was rolled back.
 func describeCause(c txn.Cause) string {

@@ -42,7 +42,7 @@ func rules() []rule {
 	return append(slices.Concat(witnessRules(), postgresRules(), etcdRules()),
 		ruleFor(LogFailed, "Acknowledged decisions are durable. Outcomes of the last requests are "+
 			"known when the log is opened again.", "Check the log's disk, then start the "+
-			"coordinator again; it finishes what is in doubt.",
+			"coordinator again; it finishes the prepared branches.",
 			coordinator.ErrFailed, txlog.ErrFailed),
 		matchLocked, matchCopied, matchMoved,
 		ruleFor(Refused, nothingChanged+" An empty log in place of a lost one would roll back "+

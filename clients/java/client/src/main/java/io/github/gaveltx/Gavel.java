@@ -314,7 +314,7 @@ public final class Gavel {
   }
 
   /**
-   * Returns when a transaction that was in doubt is known to be committed.
+   * Returns when a transaction with an unknown outcome is found to be committed.
    *
    * @throws GavelException an AbortedException or HeuristicException if it ended so, and an
    *     InDoubtException when the client's patience is over
@@ -430,7 +430,7 @@ public final class Gavel {
       return this;
     }
 
-    /** Sets how long a commit asks for its outcome before it is in doubt. Defaults to 60 s. */
+    /** Sets how long a commit asks for its outcome before it gives up. Defaults to 60 s. */
     public Builder patience(Duration patience) {
       this.patience = requirePositive("patience", patience);
       return this;

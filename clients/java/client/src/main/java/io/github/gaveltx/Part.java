@@ -49,7 +49,7 @@ public final class Part {
    * @param ids are the values of {@link ServiceCall#ID_HEADER}
    * @param deadlines are the values of {@link ServiceCall#DEADLINE_HEADER}
    * @param responder must send the whole response, with its argument in {@link
-   *     ServiceCall#VOTES_HEADER}. If it throws, the commit is in doubt.
+   *     ServiceCall#VOTES_HEADER}. If it throws, the outcome is unknown.
    * @throws IllegalArgumentException for a malformed header. Respond with status 400.
    */
   public Part(List<String> ids, List<String> deadlines, Consumer<String> responder) {

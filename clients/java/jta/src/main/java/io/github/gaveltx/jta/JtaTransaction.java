@@ -188,7 +188,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
    *
    * @throws RollbackException if the transaction was rolled back
    * @throws HeuristicMixedException if the databases may disagree
-   * @throws SystemException if the outcome is in doubt. Do not repeat the work.
+   * @throws SystemException if the outcome is unknown. Do not repeat the work.
    */
   @Override
   public void commit() throws RollbackException, HeuristicMixedException, SystemException {

@@ -74,7 +74,7 @@ public class GavelTransactionManager implements PlatformTransactionManager {
 
   /**
    * Commits. Nothing remains after an exception, except after an {@link AfterCommitException} or a
-   * HeuristicCompletionException. The latter has STATE_UNKNOWN if the outcome is in doubt.
+   * HeuristicCompletionException. The latter has STATE_UNKNOWN if the outcome is unknown.
    */
   @Override
   public void commit(TransactionStatus status) {
