@@ -26,23 +26,28 @@ var (
 	configurationHead string
 )
 
-// errorsPage is docs/reference/errors.md: the catalogue that `gavel help errors` prints.
+// errorsPage is docs/reference/errors.md: the catalogue that `gavel help errors` prints. Each
+// section states its usual effect on the data once.
 func errorsPage() string {
 	var b strings.Builder
 	b.WriteString(errorsHead)
-	rollback := false
+	rollback, usualEffect := false, "nothing was changed"
 	for _, e := range wire.Catalogue() {
 		if e.Rollback && !rollback {
-			rollback = true
-			b.WriteString("\n## Transactions that were rolled back\n")
+			rollback, usualEffect = true, e.Data
+			fmt.Fprintf(&b, "\n## Transactions that were rolled back\n\nAfter these errors, %s.\n",
+				usualEffect)
 		}
-		fmt.Fprintf(&b, "\n### %s\n\n- Cause: %s (gRPC code %s).\n- Data: %s.\n- What to do: %s\n",
-			e.Word, e.What, e.Code, e.Data, e.Do)
+		fmt.Fprintf(&b, "\n### %s\n\n- Cause: %s (gRPC code %s).\n", e.Word, e.What, e.Code)
+		if e.Data != usualEffect {
+			fmt.Fprintf(&b, "- Data: %s.\n", e.Data)
+		}
+		fmt.Fprintf(&b, "- What to do: %s\n", e.Do)
 	}
 	return b.String()
 }
 
-// configurationPage is docs/reference/commands.md: every flag of every command.
+// configurationPage is docs/reference/commands.md: every command, and the coordinator's flags.
 func configurationPage() string {
 	root := cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: os.Getenv, Now: time.Now})
 	var b strings.Builder
@@ -67,9 +72,12 @@ func configurationPage() string {
 	slices.SortStableFunc(commands, func(x, y *cobra.Command) int {
 		return cmp.Compare(order(x), order(y))
 	})
-	tables := newFlagTables()
 	for _, c := range commands {
-		tables.write(&b, c.CommandPath(), c.Short, flagRows(c))
+		fmt.Fprintf(&b, "\n## %s\n\n%s.\n", c.CommandPath(), c.Short)
+		if c.Name() == "coordinator" {
+			fmt.Fprintf(&b, "\n| flag | default | what it is |\n|---|---|---|\n%s\n",
+				strings.Join(flagRows(c), "\n"))
+		}
 	}
 	return b.String()
 }
@@ -79,7 +87,7 @@ func order(c *cobra.Command) int {
 }
 
 // flagRows returns the visible flags of a command.
-func flagRows(c *cobra.Command) (rows []flagRow) {
+func flagRows(c *cobra.Command) (rows []string) {
 	write := func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" {
 			return
@@ -97,7 +105,7 @@ func flagRows(c *cobra.Command) (rows []flagRow) {
 		for i := range cells {
 			cells[i] = strings.ReplaceAll(cells[i], "|", `\|`)
 		}
-		rows = append(rows, flagRow{f.Name, "| " + strings.Join(cells, " | ") + " |"})
+		rows = append(rows, "| "+strings.Join(cells, " | ")+" |")
 	}
 	c.LocalFlags().VisitAll(write)
 	c.InheritedFlags().VisitAll(write)
