@@ -39,6 +39,15 @@ func (w *world) java() []string {
 	return env
 }
 
+// buildJDBCExample returns the command of java/jdbc. TestJavaExamples in integration/guides builds
+// both Java projects with Maven.
+func buildJDBCExample(t *testing.T) []string {
+	t.Helper()
+	path := languages.JavaClient(t, root)
+	path = append(path, languages.Javac(t, root, path, "java/jdbc/src"))
+	return append(languages.JVM(path...), "example.TransferJdbc")
+}
+
 // TestClients runs the clients' own tests, with the packages as users have them.
 func TestClients(t *testing.T) {
 	clients := filepath.Join(root, "clients")

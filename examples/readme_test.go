@@ -71,7 +71,8 @@ func TestGoSamplesComeFromTestedFiles(t *testing.T) {
 		"docs/guides/groups.md", "docs/guides/locks.md", "docs/guides/reads.md",
 		"docs/guides/replicas.md", "docs/guides/services.md",
 		"docs/guides/testing-your-application.md"} {
-		text := readFile(t, page)
+		// integration/guides runs the complete programs directly from the page.
+		text := strings.ReplaceAll(readFile(t, page), "```go\npackage main\n", "")
 		got, want := len(named.FindAllString(text, -1)), strings.Count(text, "```go\n")
 		if got != want || got == 0 {
 			t.Errorf("%s: %d of %d Go blocks name their file in a comment", page, got, want)

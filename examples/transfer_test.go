@@ -43,7 +43,7 @@ func (w *world) all() []example {
 		"BANK_A=" + w.sidecars[0].GRPC, "BANK_B=" + w.sidecars[1].GRPC}
 	python, node := languages.Python(w.t), languages.Node(w.t, root)
 	client := append(web, "PYTHONPATH="+languages.PythonClient(w.t, root, python))
-	withPool := languages.PythonEnvironment(w.t, root)
+	withLibraries := languages.PythonEnvironment(w.t, root)
 	java := w.java()
 	return []example{
 		{name: "pgx", move: program(sdk, w.program("pgx"))},
@@ -55,15 +55,17 @@ func (w *world) all() []example {
 			losing: w.losingHTTP("ExecuteTransaction")},
 		{name: "python", move: program(web, python, "python/transfer.py"),
 			losing: w.losingHTTP("ExecuteTransaction")},
-		{name: "psycopg", move: program(client, withPool, "python/transfer_psycopg.py"),
+		{name: "psycopg", move: program(client, withLibraries, "python/transfer_psycopg.py"),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "SQLAlchemy", move: program(client, python, "python/transfer_sqlalchemy.py"),
+		{name: "SQLAlchemy", move: program(client, withLibraries, "python/transfer_sqlalchemy.py"),
 			losing: w.losingHTTP("CommitTransaction")},
 		{name: "pg", move: program(web, "node", node+"/transfer-pg.mjs"),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "JDBC", move: program(java, "java", languages.QuickJVM, "TransferJdbc"),
+		{name: "JDBC", move: program(java, buildJDBCExample(w.t)...),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "Spring", move: program(java, "java", languages.QuickJVM, "TransferSpring"),
+		{name: "frozen JDBC", move: program(java, "java", languages.QuickJVM, "TransferJdbc"),
+			losing: w.losingHTTP("CommitTransaction")},
+		{name: "frozen Spring", move: program(java, "java", languages.QuickJVM, "TransferSpring"),
 			losing: w.losingHTTP("CommitTransaction")},
 		{name: "node", move: program(web, "node", "node/transfer.mjs"),
 			losing: w.losingHTTP("ExecuteTransaction")},

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Moves money between two databases as one transaction, with objects of SQLAlchemy.
 
-    pip install ./clients/python sqlalchemy psycopg2
+    pip install ./clients/python sqlalchemy psycopg
     GAVEL_URL=http://127.0.0.1:7441 BANK_A=postgresql://… BANK_B=postgresql://… ./transfer_sqlalchemy.py alice bob 30
 
 The coordinator knows the databases as bank_a and bank_b. Each has a table
@@ -13,42 +13,53 @@ Exit: 0 moved, 1 not moved, 5 not known yet: gavel tx show ID tells it later.
 import os
 import sys
 
-import gavel
-from sqlalchemy import BigInteger, Column, Text, create_engine
+import gavel.sqlalchemy
+from sqlalchemy import BigInteger, create_engine, make_url
 from sqlalchemy.exc import SQLAlchemyError
-from sqlalchemy.orm import declarative_base, sessionmaker
+from sqlalchemy.orm import Mapped, mapped_column, registry, sessionmaker
 
 # With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
 # has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
 client = gavel.Client(plain_commit=True)
 
-Base = declarative_base()
 
-
-class Account(Base):
+class Account:
     __tablename__ = "acct"
-    id = Column(Text, primary_key=True)
-    bal = Column(BigInteger, nullable=False)
+    id: Mapped[str] = mapped_column(primary_key=True)
+    bal: Mapped[int] = mapped_column(BigInteger)
 
 
-def transfer(sender, receiver, amount):
-    with client.transaction("bank_a", "bank_b") as tx:
-        account(tx.join("bank_a"), sender).bal -= amount
-        account(tx.join("bank_b"), receiver).bal += amount
+# The tables have the same name, so each model needs a separate registry.
+@registry().mapped
+class AccountA(Account): ...
 
 
-def account(session, name):
-    found = session.get(Account, name, with_for_update=True)
+@registry().mapped
+class AccountB(Account): ...
+
+
+a = create_engine(make_url(os.environ["BANK_A"]).set(drivername="postgresql+psycopg"))
+b = create_engine(make_url(os.environ["BANK_B"]).set(drivername="postgresql+psycopg"))
+client.register("bank_a", a)
+client.register("bank_b", b)
+Session = sessionmaker(class_=gavel.sqlalchemy.Session, binds={AccountA: a, AccountB: b})
+
+
+def transfer(sender: str, receiver: str, amount: int) -> None:
+    with Session() as session:
+        lock_account(session, AccountA, sender).bal -= amount
+        lock_account(session, AccountB, receiver).bal += amount
+        session.commit()
+
+
+def lock_account(session: gavel.sqlalchemy.Session, model: type[Account], name: str) -> Account:
+    found = session.get(model, name, with_for_update=True)
     if found is None:
         raise LookupError(f"there is no account {name}")
     return found
 
 
-def main(sender, receiver, amount):
-    for bank in "bank_a", "bank_b":
-        # SQLAlchemy does not take the short form of the scheme.
-        engine = create_engine(os.environ[bank.upper()].replace("postgres://", "postgresql://"))
-        client.register(bank, sessionmaker(engine))
+def main(sender: str, receiver: str, amount: str) -> None:
     try:
         transfer(sender, receiver, int(amount))
     except gavel.InDoubt as e:

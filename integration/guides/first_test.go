@@ -38,12 +38,52 @@ func TestFirstProgramsAreComplete(t *testing.T) {
 	r.expectChanges(transferred)
 	r.expectAtomic("node transfer.mjs", transferred)
 
-	r.setJDBCAddresses()
-	r.write("application.yaml", "{{java.md: plain-commit: true}}")
+	r.checkFirstGoPrograms()
+	r.checkFirstJavaPrograms()
+}
+
+func (r *reader) checkFirstGoPrograms() {
+	r.Helper()
+	// The clone stands in for the reader's module.
+	r.replace("go run main.go", `go run -C "$CLONE" "$PWD/main.go"`)
+	for _, guide := range []struct{ program, transcript string }{
+		{"{{go.md: package main}}", "{{go.md: $ go run}}"},
+		{"{{services.md: package main}}", "{{services.md: $ go run}}"},
+	} {
+		r.write("main.go", guide.program)
+		r.runTranscript(".", guide.transcript)
+		r.expectChanges(transferred)
+		r.expectAtomic(`go run -C "$CLONE" "$PWD/main.go"`, transferred)
+	}
+}
+
+// withoutUnusedLibraries turns off Flyway and JPA, which only the class path of the tests has.
+const withoutUnusedLibraries = " --spring.flyway.enabled=false --spring.autoconfigure.exclude=" +
+	"org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration" +
+	" --spring.data.jpa.repositories.enabled=false"
+
+func (r *reader) writeSpringProgram(settings string) {
+	r.Helper()
+	r.write("application.yaml", settings)
 	r.write("bank/Bank.java", "{{java.md: public void transfer}}")
 	r.write("bank/Main.java", "{{java.md: class Main}}")
-	r.buildJava("boot4")
-	// The class path of the tests also has Flyway, which the guide's program does not use.
-	r.expect("$JAVA bank.Main --spring.flyway.enabled=false", transferred,
-		"{{java.md: alice has 940}}")
+}
+
+func (r *reader) checkFirstJavaPrograms() {
+	r.Helper()
+	r.setJDBCAddresses()
+	r.reserveService("http://localhost:8080")
+	r.writeSpringProgram("{{java.md: plain-commit: true}}")
+	r.write("jta/Transfer.java", "{{jta.md: class Transfer}}")
+	r.write("services/Main.java", "{{java-services.md: class Main}}")
+	r.buildJava("boot4,web")
+	r.expect("$JAVA bank.Main --spring.main.web-application-type=none"+withoutUnusedLibraries,
+		transferred, "{{java.md: alice has 940}}")
+	r.expectAtomic("$JAVA Transfer", transferred, "{{jta.md: alice has 940}}")
+
+	const services = "$JAVA services.Main --server.address=127.0.0.1 --server.port=$SERVICE_PORT" +
+		withoutUnusedLibraries
+	r.expect(services, transferred, "{{java-services.md: alice has 940}}")
+	r.exec(r.banks[0], "INSERT INTO veto DEFAULT VALUES")
+	r.expect("! "+services, "", "vetoed by the test")
 }

@@ -31,7 +31,6 @@ func TestGo(t *testing.T) {
 	t.Parallel()
 	r := startDev(t)
 	r.buildGo()
-	r.expectAtomic("steps transfer", transferred, "940 1060")
 	r.expectAtomic("steps retry; steps retry", transferred)
 	r.expectAtomic("steps delegate", transferred)
 	r.expect("steps orm", "alice -840")
@@ -53,9 +52,8 @@ func TestGo(t *testing.T) {
 func TestGoExamples(t *testing.T) {
 	t.Parallel()
 	r := startDev(t)
-	r.runTranscript("$CLONE", "{{go.md: $ go run}}")
 	r.runTranscript("$CLONE", "{{reads.md: $ go run}}")
-	r.expectChanges(transferred)
+	r.expectChanges("")
 	r.runTranscript("$CLONE", "{{groups.md: $ go run}}")
 	r.expectChanges("alice -100; bob +100")
 

@@ -50,7 +50,7 @@ func TestJava(t *testing.T) {
 	r := startDev(t)
 	r.setJDBCAddresses()
 	r.startTLSProxy()
-	r.reserveService("http://stock:8080")
+	r.env["SERVICE_PORT"] = fmt.Sprint(testmain.ReservedPort(t))
 	r.replace("{ … }", "{}")
 	r.copyProgram("java")
 	r.buildJava("boot3,jta,web")
@@ -58,10 +58,9 @@ func TestJava(t *testing.T) {
 	r.expectAtomic("$JAVA plain.Steps useJdbc", transferred)
 	r.expect("$JAVA plain.Steps execute; $JAVA plain.Steps execute", transferred)
 	r.expect("$JAVA plain.Steps publishUnderLock", "alice -30, message reports nightly ok; bob +30")
-	r.expectAtomic("$JAVA plain.Steps useJta", transferred)
 	r.expect("$JAVA plain.Steps useRouter", transferred)
 	r.expect("$JAVA plain.Steps useHibernate", "order invoice; bob +30")
-	r.expectExcerpts("examples/java/TransferJdbc.java", "{{older-modes.md: gavel.begin}}")
+	r.expectExcerpts("clients/java/frozen/TransferJdbc.java", "{{older-modes.md: gavel.begin}}")
 	r.expect("$JAVA -cp '"+languages.Java(t, root)+"' TransferJdbc alice bob 30", transferred,
 		"{{older-modes.md span: moved 30}}")
 
@@ -72,7 +71,6 @@ func TestJava(t *testing.T) {
 	r.expectAtomic(post+"/transfer", transferred)
 	r.expect(strings.Repeat(post+"/once -d requestId=17\n", 2), transferred)
 	r.expectAtomic(post+"/jpa", "order book; order invoice")
-	r.expectAtomic(post+"/call", "order book; order invoice")
 	app.Stop(t.Context(), syscall.SIGKILL)
 	r.expect("$JAVA -Dspring.profiles.active=java -Dgavel.address=http://"+
 		testmain.RefusingAddr(t)+" bank.Slice", "", "orders in the test: 1")
@@ -108,12 +106,13 @@ func TestMySQL(t *testing.T) {
 	r.buildGo()
 	r.expectAtomic("steps mysql", "alice -30")
 
-	r.replace("resources.orders", "resources.bank_a", "db-c", "127.0.0.1:"+port,
-		"db-a/orders", r.parseURL("BANK_A").Host+"/postgres")
-	r.env["ORDERS_PASSWORD"], r.env["STOCK_PASSWORD"] = "secret", "secret"
-	r.copyProgram("java-mysql")
+	r.replace("bank_b", "stock", "//b/bank", "//127.0.0.1:"+port+"/stock",
+		"//a/bank", "//"+r.parseURL("BANK_A").Host+"/postgres")
+	r.env["A"], r.env["B"] = "secret", "secret"
+	r.writeSpringProgram("{{java-mysql.md: jdbc:mysql}}")
 	r.buildJava("boot4")
-	r.expect("$JAVA mysql.Transfer", "alice -30")
+	r.expectAtomic("$JAVA bank.Main"+withoutUnusedLibraries, "alice -30",
+		"{{java-mysql.md: alice has 940}}")
 	// The constraint is refused unless bob has received exactly two transfers.
 	r.must(stock.Exec(t.Context(), "ALTER TABLE stock.acct ADD CHECK (bal = 60)"))
 }

@@ -4,6 +4,7 @@ package guides
 
 import (
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
@@ -21,7 +22,7 @@ func TestPython(t *testing.T) {
 	r.run(`cd "$CLONE"; export PIP_TARGET=$PYTHONPATH PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
 		{{python.md: pip install}}`)
 	r.startTLSProxy()
-	r.reserveService("http://bank-b")
+	r.reserveService("http://127.0.0.1:5000")
 	r.replace("    ...", "    move(tx)", `("shop", "billing")`, `("bank_a", "bank_b")`,
 		`("shop"`, `("bank_a"`, `register("billing"`, `register("bank_b"`,
 		`join("billing"`, `join("bank_b"`)
@@ -47,8 +48,7 @@ func TestPython(t *testing.T) {
 	r.expect("python steps.py execute; python steps.py execute", transferred, "940")
 	r.expect("python steps.py serialize", "alice -30")
 	r.expect(offline+"python -m pytest test_rollback.py", "", "2 passed")
-	r.expectAtomic("python services.py wsgi", transferred)
-	r.expectAtomic("python services.py asgi", transferred)
+	r.checkPythonServices()
 
 	const ordered = "order book; order invoice"
 	r.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
@@ -59,4 +59,20 @@ func TestPython(t *testing.T) {
 	r.expectAtomic("python -m shop request", ordered)
 	r.expect(offline+"python -m django test --keepdb shop.tests", "", "Ran 1 test")
 	r.expect(offline+"python -m pytest test_django.py", ordered)
+}
+
+// checkPythonServices runs the guide's caller against its service, with WSGI and with ASGI.
+func (r *reader) checkPythonServices() {
+	r.Helper()
+	r.write("service.py", "{{python-services.md: import Flask}}")
+	r.write("transfer.py", "{{python-services.md: web.post}}")
+	for _, server := range []string{
+		"{{python-services.md span: flask --app}}", "uvicorn services:app",
+	} {
+		service := r.start("python -m "+server+" --port $SERVICE_PORT", "CTRL+C")
+		r.runTranscript(".", "{{python-services.md: $ python}}")
+		r.expectChanges(transferred)
+		r.expectAtomic("python transfer.py", transferred)
+		service.Stop(r.Context(), syscall.SIGKILL)
+	}
 }

@@ -33,6 +33,9 @@ func TestTypeScript(t *testing.T) {
 	r.expect("node steps.mjs execute; node steps.mjs execute", transferred, "940")
 	r.expect("node steps.mjs commitOnce; node steps.mjs commitOnce", transferred)
 
+	r.write("orm.mjs", "{{typescript-applications.md: new EntitySchema}}")
+	r.runTranscript(".", "{{typescript-applications.md: $ node}}")
+	r.expectChanges(transferred)
 	r.expectAtomic("node orm.mjs", transferred)
 	r.expectAtomic("node nest.mjs", transferred)
 	r.expect("node steps.mjs leave", "order audit; order cache")

@@ -42,7 +42,7 @@ func TestTypeScriptClientStays(t *testing.T) {
 func TestJavaClientStays(t *testing.T) {
 	const first = "Gavel: public final class Gavel = declared\n"
 	gone := planted{first, first + "Gavel: public void gone() = declared\n", "gone() is gone"}
-	listing("java.txt", javaAPI(t, "examples/java/Gavel*.java"), gone).check(t)
+	listing("java.txt", javaAPI(t, "clients/java/frozen/Gavel*.java"), gone).check(t)
 	const dir = "clients/java/*/src/main/java/io/github/gaveltx/"
 	listing("javaclient.txt", javaAPI(t, dir+"*.java")+javaAPI(t, dir+"*/*.java"), gone,
 		planted{first, first + "GlobalIsolation: enum GlobalIsolation = (NONE)\n", "was (NONE)"},

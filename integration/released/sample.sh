@@ -9,7 +9,7 @@ paths=(
   examples/pgx/main.go client/{fakes,commit,doubt}_test.go
   examples/python/transfer_{psycopg,sqlalchemy}.py clients/python/tests/misuse/{banks,test_blocking}.py
   examples/node/transfer-pg.mjs clients/typescript/driver/{package.json,mistakes.test.js,libraries}
-  examples/java/Transfer{Jdbc,Spring}.java clients/java/driver/{checks,user/src}
+  {examples/java,clients/java/frozen}/Transfer{Jdbc,Spring}.java clients/java/driver/{checks,user/src}
 )
 # Version 0.2.0 has only tests with an imitated coordinator.
 if [[ -z $(git ls-tree "$commit" clients/python/tests/misuse) ]]; then

@@ -32,7 +32,7 @@ func JavaLibraries(t testing.TB, root, profile string) []string {
 	return filepath.SplitList(string(out))
 }
 
-// DebianJars returns the libraries of the examples in Java.
+// DebianJars returns the libraries of the frozen Java client.
 func DebianJars() []string {
 	paths := make([]string, len(jars))
 	for i, jar := range jars {

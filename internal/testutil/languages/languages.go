@@ -80,14 +80,14 @@ func Node(t testing.TB, root string) string {
 // Jars is where Debian keeps libraries of Java.
 const Jars = "/usr/share/java"
 
-// jars are the libraries of the examples in Java.
+// jars are the libraries of the frozen Java client.
 var jars = []string{"postgresql", "jackson-core", "jackson-databind", "jackson-annotations",
 	"spring3-core", "spring3-beans", "spring3-transaction", "spring3-jdbc", "commons-logging"}
 
-// Java compiles the examples in Java, and returns the class path with them and their libraries.
+// Java compiles the frozen Java client and its examples, and returns their class path.
 func Java(t testing.TB, root string) string {
 	t.Helper()
-	classes := Javac(t, root, DebianJars(), filepath.Join(root, "examples", "java"))
+	classes := Javac(t, root, DebianJars(), filepath.Join(root, "clients", "java", "frozen"))
 	return strings.Join(append([]string{classes}, DebianJars()...), string(os.PathListSeparator))
 }
 

@@ -1,1 +1,1 @@
-../../../../examples/java/Gavel.java
+../../frozen/Gavel.java

@@ -1,1 +1,1 @@
-../../../../examples/java/GavelTransactionManager.java
+../../frozen/GavelTransactionManager.java

@@ -4,7 +4,7 @@ from urllib.parse import unquote, urlsplit
 url = urlsplit(os.environ["DATABASE_URL"])
 DATABASES = {
     "default": {
-        "ENGINE": "django.db.backends.postgresql",
+        "ENGINE": "gavel.django.postgresql",
         "HOST": url.hostname,
         "PORT": url.port,
         "USER": url.username,
@@ -14,8 +14,6 @@ DATABASES = {
         "GAVEL_RESOURCE": "orders",
     }
 }
-MIDDLEWARE = ["gavel.django.AtomicRequestsMiddleware"]
-TEST_RUNNER = "gavel.django.test.Runner"
 STOCK_URL = os.environ.get("STOCK_URL", "http://127.0.0.1:3000")
 
 ALLOWED_HOSTS = ["127.0.0.1", "localhost"]

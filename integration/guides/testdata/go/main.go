@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-	// {{go.md: gavel/client/remote"}}
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/client/remote"
 )
 
 const (
@@ -33,7 +36,7 @@ func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	step := map[string]func(context.Context) error{
-		"transfer": runTransfer, "retry": retryTransfer, "delegate": delegateDecision,
+		"retry": retryTransfer, "delegate": delegateDecision,
 		"orm": useORM, "mysql": useMySQL, "kv": useStore, "group": runGroup,
 		"read-committed": useReadCommitted, "snapshot": useSnapshot, "serializable": useSerializable,
 		"read": readTotal, "standby": readStandby, "lead": electLeader, "lock": lockTransaction,

@@ -12,7 +12,6 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/kvtx"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -22,13 +21,6 @@ func transfer(ctx context.Context) error {
 	err := bankA.QueryRow(ctx, debit+` RETURNING current_setting('transaction_isolation')`).Scan(&level)
 	fmt.Println(level)
 	return errors.Join(err, bankB.QueueExactly(ctx, 1, credit))
-}
-
-func runTransfer(ctx context.Context) error {
-	from, to, amount := "alice", "bob", 30
-	// {{go.md: remote.Dial}}
-	fmt.Println(fromHas, toHas)
-	return err
 }
 
 func retryTransfer(ctx context.Context) (err error) {

@@ -73,6 +73,8 @@ var copies = [...]versionCopy{
 	{"clients/java/starter/pom.xml", mavenParent},
 	{"clients/java/README.md", `<artifactId>gavel-spring-boot-starter</artifactId>\s+<version>`},
 	{"docs/operations/without-go.md", `<gavel\.version>`},
+	{"examples/java/jdbc/pom.xml", `<gavel\.version>`},
+	{"examples/java/spring/pom.xml", `<gavel\.version>`},
 	{"deploy/helm/gavel/Chart.yaml", `(?m)^version: `},
 }
 

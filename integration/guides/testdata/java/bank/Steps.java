@@ -8,7 +8,6 @@ import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jms.core.JmsTemplate;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.*;
-import org.springframework.web.client.RestClient;
 
 /** Runs one step for each request. */
 @RestController
@@ -16,7 +15,6 @@ class Steps {
   @Autowired Bank bank;
   @Autowired Orders orders;
   @Autowired Invoices invoices;
-  @Autowired RestClient stock;
   @Autowired GavelOutbox outbox;
   @Autowired GavelTransactionManager manager;
   @Autowired(required = false) JmsTemplate jms;
@@ -35,18 +33,6 @@ class Steps {
   @Transactional
   public void saveBoth() {
     orders.save(new Order());
-    invoices.save(new Invoice());
-  }
-
-  @PostMapping("/call")
-  @Transactional
-  public void callService() {
-    orders.save(new Order());
-    stock.post().uri("/invoices").retrieve().toBodilessEntity();
-  }
-
-  @PostMapping("/invoices")
-  public void saveInvoice() {
     invoices.save(new Invoice());
   }
 

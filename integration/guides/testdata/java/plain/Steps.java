@@ -61,10 +61,6 @@ public final class Steps {
         }));
   }
 
-  static void useJta() throws Exception {
-    // {{jta.md: jta.begin()}}
-  }
-
   static class BankRouter extends AbstractRoutingDataSource {
     String key = "a";
 
