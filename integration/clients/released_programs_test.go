@@ -21,7 +21,7 @@ func exemptTests() map[string][]string {
 		"164c6105/python": {
 			// The refusal is lifted, because it broke programs of bc893add.
 			"test_begin_block_that_has_written_is_left_to_its_owner",
-			// The test counts the client's internal statements, of which two are now merged.
+			// The test counts the client's cached plans, and SET_OWNER no longer needs a plan.
 			"test_cached_plans_survive_their_deallocation",
 		},
 		// The refusal of MySQL is lifted.

@@ -18,19 +18,19 @@ type cost struct{ trips, statements, messages, sqlBytes int }
 
 // maxCosts has the costs of a transfer and of a plain commit, with one UPDATE for each branch.
 //
-// A branch has nine statements. All drivers except psycopg and pg add a savepoint. asyncpg reads
+// A branch has ten statements. All drivers except psycopg and pg add a savepoint. asyncpg reads
 // the isolation level from a command tag. psycopg2 sends its own BEGIN, and must end a transaction
 // to update its state. The starter's first branch opens without an id, so its tag is a separate
 // statement. Hibernate loads an account before it updates the account.
 var maxCosts = map[string]struct{ transfer, plain cost }{
-	"psycopg":        {cost{6, 18, 12, 1100}, cost{3, 7, 6, 300}},
-	"asyncpg":        {cost{6, 22, 6, 2000}, cost{3, 8, 3, 450}},
-	"psycopg2":       {cost{12, 28, 12, 2000}, cost{5, 8, 5, 400}},
-	"pg-client":      {cost{6, 18, 40, 300}, cost{3, 7, 9, 150}},
-	"jdbc":           {cost{6, 20, 72, 900}, cost{3, 7, 18, 100}},
-	"template-boot4": {cost{4, 21, 70, 900}, cost{2, 7, 15, 100}},
-	"jta-boot4":      {cost{6, 23, 76, 900}, cost{3, 8, 18, 100}},
-	"jpa-boot3":      {cost{6, 23, 76, 900}, cost{3, 8, 18, 100}},
+	"psycopg":        {cost{6, 20, 12, 1100}, cost{3, 7, 6, 300}},
+	"asyncpg":        {cost{6, 24, 6, 2000}, cost{3, 8, 3, 450}},
+	"psycopg2":       {cost{12, 30, 12, 2000}, cost{5, 8, 5, 400}},
+	"pg-client":      {cost{6, 20, 46, 300}, cost{3, 7, 9, 150}},
+	"jdbc":           {cost{6, 22, 80, 900}, cost{3, 7, 18, 100}},
+	"template-boot4": {cost{4, 23, 78, 900}, cost{2, 7, 15, 100}},
+	"jta-boot4":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
+	"jpa-boot3":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
 }
 
 // After warmRuns, a client has prepared all its statements.

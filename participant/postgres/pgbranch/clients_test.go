@@ -37,14 +37,14 @@ func TestFailedCheckOfClientsSkipsPrepare(t *testing.T) {
 		args                []string
 		state, stateInBlock string
 	}{
-		{[]string{"marker", here, "postgres", "", ""}, "", ""},
-		{[]string{"marker", "", "", "", ""}, "", ""},
-		{[]string{"another", here, "", "", pid}, clientSQL("STATE_ENDED"), "GV001"},
-		{[]string{"marker", "1/1", "", "", ""}, wrong, wrong},
+		{[]string{"marker", here, "postgres", ""}, "", ""},
+		{[]string{"marker", "", "", ""}, "", ""},
+		{[]string{"another", here, "", pid}, clientSQL("STATE_ENDED"), "GV001"},
+		{[]string{"marker", "1/1", "", ""}, wrong, wrong},
 		// Only the verified backend skips the identity.
-		{[]string{"marker", "1/1", "", "", pid + "0"}, wrong, wrong},
-		{[]string{"marker", "1/1", "", "", pid}, "", wrong},
-		{[]string{"marker", here, "other", "", pid}, clientSQL("STATE_NO_FINISHER"), "42501"},
+		{[]string{"marker", "1/1", "", pid + "0"}, wrong, wrong},
+		{[]string{"marker", "1/1", "", pid}, "", wrong},
+		{[]string{"marker", here, "other", pid}, clientSQL("STATE_NO_FINISHER"), "42501"},
 	} {
 		query := clientSQL("CHECK", c.args...) + ";" + clientSQL("CLOSE_GUARD")
 		block := "DO $$" + clientSQL("CHECK_BLOCK", c.args...) + "$$"

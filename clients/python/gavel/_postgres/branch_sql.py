@@ -81,12 +81,12 @@ RUN_TRIGGERS = (
     "SET CONSTRAINTS ALL IMMEDIATE"
 )
 
-#: Precedes CHECK_BLOCK. Takes the role that must own the branch.
+#: Takes the role that must own the prepared branch.
 SET_OWNER = (
-    "SELECT pg_catalog.set_config('role', $1, true)"
+    "SET LOCAL ROLE $1"
 )
 
-#: Takes marker, registered, finisher, owner, verified. Gives xid, identity, timeline.
+#: Takes marker, registered, finisher and verified. Returns xid, identity, timeline.
 CHECK = (
     "SELECT pg_catalog.pg_current_xact_id()::text, COALESCE(NULLIF($2::text, ''), "
     "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
@@ -97,18 +97,16 @@ CHECK = (
     "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "
     "$1::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work "
     "before', true, true, '') IS NULL WHEN CASE WHEN $2::text <> '' AND "
-    "pg_catalog.pg_backend_pid()::text <> $5::text THEN "
+    "pg_catalog.pg_backend_pid()::text <> $4::text THEN "
     "pg_catalog.has_database_privilege('the connection leads to ' || "
     "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
     "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
     "-2)), $2::text) || ', and ' || $2::text || ' is registered', 'connect') END THEN NULL "
-    "WHEN CASE WHEN $4::text <> '' THEN pg_catalog.set_config('role', $4::text, true) IS "
-    "NULL END THEN NULL WHEN $3::text <> '' AND NOT pg_catalog.pg_has_role($3::text::name, "
-    "current_user, CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 "
-    "THEN 'SET' ELSE 'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the "
-    "coordinator could not finish the branch', 'usage') END, "
-    "pg_catalog.set_config('client_min_messages', 'warning', true) || "
-    "pg_catalog.set_config('synchronous_commit', CASE "
+    "WHEN $3::text <> '' AND NOT pg_catalog.pg_has_role($3::text::name, current_user, CASE "
+    "WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
+    "'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the coordinator could "
+    "not finish the branch', 'usage') END, pg_catalog.set_config('client_min_messages', "
+    "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE "
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
     "'remote_apply' ELSE 'on' END, true)"
 )

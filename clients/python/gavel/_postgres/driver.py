@@ -33,8 +33,8 @@ class PrepareRequest(NamedTuple):
     """A driver runs `setup`, CHECK, CLOSE_GUARD, `statement` and POSITION, and stops at the first error."""
 
     setup: list[str]
-    #: The marker, the registered identity, the finisher and the owner.
-    check_arguments: tuple[str, str, str, str]
+    #: The marker, the registered identity and the finisher.
+    check_arguments: tuple[str, str, str]
     statement: str
     #: The index of the statement in `setup` that returns the mark, if there is one.
     mark_index: int | None

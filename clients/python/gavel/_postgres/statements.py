@@ -143,7 +143,9 @@ class Statements:
         mark_index = len(setup) if self.needs_mark else None
         if self.needs_mark:
             setup.append(SAVE_MARK)
-        arguments = (self.marker, self.registered, self.finisher, self._owner)
+        if self._owner:
+            setup.append(fill(sql.SET_OWNER, self._owner))
+        arguments = (self.marker, self.registered, self.finisher)
         return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.name), mark_index)
 
     def prepare_manually(self) -> list[str]:
@@ -152,9 +154,8 @@ class Statements:
             return ["ROLLBACK"]
         request = self.prepare()
         check = f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$"
-        set_owner = [fill(sql.SET_OWNER, self._owner)] if self._owner else []
         # Some drivers reject subclasses of str.
-        return list(map(str, [*request.setup, *set_owner, check, request.statement]))
+        return list(map(str, [*request.setup, check, request.statement]))
 
     def _for_each_lock(self, template: str) -> list[str]:
         return [substitute(template, expression(lock.name), str(lock.token)) for lock in self._scope.locks]

@@ -107,16 +107,15 @@ export function checkBranch({ preparedName }: Marker): string {
  * `verified` is the process id of a backend that is known to be in the registered database, or "".
  */
 export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: boolean, verified: string): Statement[] {
-  const check = bindCheck(text.CHECK, branch, marker, branch.owner?.role ?? "", verified);
-  return [...beforeCheck(needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
+  const check = bindCheck(text.CHECK, branch, marker, verified);
+  return [...beforeCheck(branch, needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
 /** Returns the statements with which the program ends a branch on its own connection. */
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
   const check = wrapBlock(inlineValues(bindCheck(text.CHECK_BLOCK, branch, branch)));
-  const setOwner = branch.owner?.role ? [fillText(text.SET_OWNER, branch.owner.role)] : [];
-  return [text.RUN_TRIGGERS, ...setOwner, check, fillText(text.PREPARE, branch.preparedName)];
+  return [...beforeCheck(branch, false), check, fillText(text.PREPARE, branch.preparedName)];
 }
 
 const featureNotSupported = "0A000";
@@ -142,7 +141,7 @@ export function explainPrepareError(
   branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number, needsMark: boolean,
 ): Error {
   const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
-  const before = beforeCheck(needsMark);
+  const before = beforeCheck(branch, needsMark);
   const markCure = before[completed] === text.INSERT_MARK && markCures[cause.code ?? ""];
   if (markCure) return reword(cause.code ?? "", `${cause.message} (for globalIsolation "serializable", ${markCure})`);
   if (cause.code === featureNotSupported && completed > before.length) {
@@ -209,8 +208,8 @@ function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 
-function beforeCheck(needsMark: boolean): string[] {
-  return needsMark ? [text.RUN_TRIGGERS, text.INSERT_MARK] : [text.RUN_TRIGGERS];
+function beforeCheck({ owner }: BranchAnswer, needsMark: boolean): string[] {
+  return [text.RUN_TRIGGERS, ...(needsMark ? [text.INSERT_MARK] : []), ...(owner?.role ? [fillText(text.SET_OWNER, owner.role)] : [])];
 }
 
 function bindCheck(template: string, branch: BranchAnswer, marker: Marker, ...more: string[]): Statement {

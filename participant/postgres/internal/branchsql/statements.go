@@ -87,18 +87,17 @@ const (
 // error, and a DO block is compiled each time. So each failed check looks up an object that does
 // not exist, and the kind of the object determines the SQLSTATE.
 //
-// The arms of the CASE run in order, so the finisher is checked against the new owner.
+// The owner must be set by an earlier statement. The server checks EXECUTE on all functions before
+// it evaluates the first, and the application's current role may lack that privilege.
 //
 // Reading the identity opens a file. A backend cannot change its database, so the backend with the
-// process id $5 skips that read. Roles, settings and the timeline are read each time.
+// process id $4 skips that read. Roles, settings and the timeline are read each time.
 var check = `SELECT pg_catalog.pg_current_xact_id()::text,
 	COALESCE(NULLIF($2::text, ''), ` + Identity + `), ` + Timeline + `, CASE
 	WHEN ` + hasEnded + `
 		THEN pg_catalog.cursor_to_xmlschema(` + endedMessage + `, true, true, '') IS NULL
-	WHEN CASE WHEN ` + hasRegistered + ` AND pg_catalog.pg_backend_pid()::text <> $5::text
+	WHEN CASE WHEN ` + hasRegistered + ` AND pg_catalog.pg_backend_pid()::text <> $4::text
 		THEN pg_catalog.has_database_privilege(` + wrongDatabaseMessage + `, 'connect') END
-		THEN NULL
-	WHEN CASE WHEN $4::text <> '' THEN pg_catalog.set_config('role', $4::text, true) IS NULL END
 		THEN NULL
 	WHEN ` + cannotFinish + `
 		THEN pg_catalog.has_schema_privilege(` + cannotFinishMessage + `, 'usage')
@@ -120,10 +119,10 @@ var preparing = []Constant{
 			AND ` + isolation + ` <> 'serializable'`},
 	{Name: "RUN_TRIGGERS", Doc: "Runs deferred triggers, as the application's role.",
 		Text: RunTriggers},
-	{Name: "SET_OWNER", Doc: "Precedes CHECK_BLOCK. Takes the role that must own the branch.",
-		Text: `SELECT pg_catalog.set_config('role', $1, true)`},
+	{Name: "SET_OWNER", Doc: "Takes the role that must own the prepared branch.",
+		Text: `SET LOCAL ROLE $1`},
 	{Name: "CHECK", Bindable: true, Text: check,
-		Doc: "Takes marker, registered, finisher, owner, verified. Gives xid, identity, timeline."},
+		Doc: "Takes marker, registered, finisher and verified. Returns xid, identity, timeline."},
 	{Name: "CLOSE_GUARD", Doc: "Allows PREPARE or COMMIT.", Text: `CLOSE gavel_guard`},
 	{Name: "PREPARE", Doc: "Takes the prepared name.", Text: `PREPARE TRANSACTION $1`},
 	{Name: "POSITION", Doc: "Returns the WAL position.", Text: Position},

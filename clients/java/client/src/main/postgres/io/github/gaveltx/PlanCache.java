@@ -18,7 +18,7 @@ final class PlanCache {
   private static final String PREFIX = "gavel_" + UUID.randomUUID().toString().substring(24);
   private static final String CHECK = PREFIX + "_check";
   private static final String POSITION = PREFIX + "_position";
-  private static final String RUN_CHECK = "EXECUTE " + CHECK + "($1, $2, $3, $4, $5)";
+  private static final String RUN_CHECK = "EXECUTE " + CHECK + "($1, $2, $3, $4)";
   private static final String RUN_POSITION = "EXECUTE " + POSITION;
   private static final String SAVEPOINT = "SAVEPOINT gavel_plans";
   private static final String UNKNOWN_STATEMENT = "26000";

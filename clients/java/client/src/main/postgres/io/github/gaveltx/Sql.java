@@ -98,9 +98,14 @@ final class Sql {
    */
   static List<String> prepare(
       Slot slot, String marker, String verified, String check, String position) {
-    return List.of(
-        inlineArgs(check, marker, registered(slot), slot.finisher(), slot.owner(), verified),
+    List<String> texts = new ArrayList<>();
+    if (!slot.owner().isEmpty()) {
+      texts.add(inlineArgs(BranchSql.SET_OWNER, slot.owner()));
+    }
+    texts.add(inlineArgs(check, marker, registered(slot), slot.finisher(), verified));
+    texts.add(
         BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
+    return texts;
   }
 
   /** The system identifier is unsigned in the API, and signed in PostgreSQL. */

@@ -1,0 +1,34 @@
+//go:build integration || soak
+
+package clients
+
+import "testing"
+
+// TestEvidenceIsReadAsOwner switches to a role that may not call the functions for the evidence.
+// It changes the package's banks meanwhile, so it does not run in parallel with other tests.
+func TestEvidenceIsReadAsOwner(t *testing.T) {
+	const privilege = "EXECUTE ON FUNCTION pg_control_system, pg_walfile_name"
+	w, tenant := newWorld(t), newName()
+	run := func(text string) {
+		if _, err := w.admin[bankA].Exec(t.Context(), text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run("CREATE ROLE " + tenant + " ROLE app; GRANT " + privilege + " TO gavel_owner;" +
+		"REVOKE " + privilege + " FROM PUBLIC")
+	defer run("GRANT " + privilege + " TO PUBLIC; DROP ROLE " + tenant)
+
+	row := behaviour{name: "tenant-role", check: func(c *trial) {
+		move := func(what string) {
+			tx := transaction(c.debit, sql(bankA, "SET LOCAL ROLE "+tenant), c.credit)
+			c.expect(c.attemptOnly(tx), what, ok)
+			c.expectChanges(-30, 30)
+		}
+		move("a transfer on new connections")
+		c.warmUp()
+		move("a transfer with cached plans")
+	}}
+	w.runRows(t, []behaviour{row}, func(l *library, _ behaviour) bool {
+		return l.isIn(transports + " psycopg2")
+	})
+}
