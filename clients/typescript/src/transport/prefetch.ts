@@ -3,8 +3,8 @@ import { formatDuration, parseDuration } from "../base/time.js";
 import type { Answer } from "./api.js";
 import type { Coordinators } from "./coordinators.js";
 
-// How long a prefetched transaction may wait for a caller, in milliseconds.
-const maxAge = 200;
+/** How long a prefetched transaction may wait for a caller, in milliseconds. */
+export const maxAge = 200;
 const maxQueues = 64;
 const maxHeaderLength = 1024;
 const returnLimits = { attempt: 1000, start: 0, total: 0 };

@@ -8,7 +8,7 @@ import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
 import type { Coordinators, Hints, Limits } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
 import type { Claim } from "./idempotency.js";
-import { Prefetcher } from "./prefetch.js";
+import { maxAge, Prefetcher } from "./prefetch.js";
 import type { BeginRequest, Begun } from "./prefetch.js";
 
 // How long the coordinator may keep an answer back, until all databases have committed, in milliseconds.
@@ -43,6 +43,7 @@ export class Service {
   readonly #connectTimeout: number;
   readonly #patience: number;
   readonly #prefetcher: Prefetcher;
+  #lastCommitDuration = 0;
 
   constructor(coordinators: Coordinators, connectTimeout: number, patience: number) {
     this.#coordinators = coordinators;
@@ -162,8 +163,11 @@ export class Service {
     const begun = performance.now();
     const limits = { attempt: applyWait + responseMargin, start: this.#patience, total: this.#patience };
     const request = { transactionId: id, votes, wait: formatDuration(applyWait), complete: complete || undefined };
+    // The next transaction would arrive expired, and returning it adds load.
+    if (this.#lastCommitDuration >= maxAge) nextBegin = undefined;
     try {
       const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
+      this.#lastCommitDuration = performance.now() - begun;
       if (nextBegin && isBegun(next)) this.#prefetcher.add(nextBegin, { answer: next, sentAt: begun, failures });
       return pendingResources;
     } catch (error) {
