@@ -15,11 +15,15 @@ func mysqlMetadataLocks(c *trial, bank string) {
 		return
 	}
 	defer c.withMySQL(c.settings.Databases)
-	c.settings.Databases[bank] += "&autocommit=false"
-	table := newName()
-	c.exec(bank, "CREATE TABLE "+table+" (n INT)")
-	c.expectCommit(c.attemptOnly(c.transferThen(sql(bank, "INSERT INTO "+table+" VALUES (1)"))))
-	c.exec(bank, "DROP TABLE "+table+" WAIT 20")
+	for _, option := range []string{"", "&autocommit=false"} {
+		c.settings.Databases[bank] += option
+		c.openAccount()
+		table := newName()
+		c.exec(bank, "CREATE TABLE "+table+" (n INT)")
+		insert := sql(bank, "INSERT INTO "+table+" VALUES (1)")
+		c.expectCommit(c.attemptOnly(c.transferThen(insert)))
+		c.exec(bank, "DROP TABLE "+table+" WAIT 20")
+	}
 }
 
 // mysqlReuseInDoubt: the session commits other work while its former branch has no decision.
@@ -64,4 +68,14 @@ func mysqlKilledAfterDecision(c *trial) {
 	}
 	c.awaitFree(banks[:]...)
 	c.expectChanges(-30, 30)
+}
+
+// expectAttached checks whether the committed branch's row names a session. Without a session, the
+// coordinator commits immediately, which could hide an attached branch.
+func (c *trial) expectAttached(bank string, want bool) {
+	session := c.number(bank, `SELECT connection FROM gavel.branch JOIN gavel.touched USING (name)
+		WHERE account = $1`, c.account)
+	if (session != 0) != want {
+		c.errorf("the branch's row names session %d, and attached is %v", session, want)
+	}
 }

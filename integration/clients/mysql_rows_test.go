@@ -204,6 +204,7 @@ func mysqlSession(c *trial, bank string) {
 	c.expect(o, "the session after a rollback", ok)
 	c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
 	c.expect(c.attemptOnly(isKept), "the session after a commit", ok)
+	c.expectAttached(bank, false)
 	c.openAccount()
 	attach := "SET xa_detach_on_prepare = OFF"
 	if c.mysql[bank].product == "mariadb" {
@@ -212,6 +213,7 @@ func mysqlSession(c *trial, bank string) {
 	c.expectCommit(c.attemptOnly(local(bank, sql(bank, attach)), c.transferThen()))
 	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
 	c.expect(c.attemptOnly(isNew), "the session after an attached branch", ok)
+	c.expectAttached(bank, true)
 
 	c.openAccount()
 	o = c.attemptOnly(local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -79,12 +80,14 @@ func (c *finishCall) runRound(
 	if err != nil {
 		return nil, err
 	}
-	settle := xabranch.Settle + time.Since(began)
+	sightTime := time.Since(began)
+	var settle time.Duration
 	var free, gone []int
 	for _, i := range todo {
 		switch at := seen[c.Branches[i].Name]; c.nextStep(s, i, at) {
 		case stepFinish:
 			free = append(free, i)
+			settle = max(settle, settleDelay(at, sightTime))
 		case stepFindOutcome:
 			gone = append(gone, i)
 		case stepWait:
@@ -99,7 +102,7 @@ func (c *finishCall) runRound(
 	if err := c.r.findOutcomes(ctx, s, c.Branches, gone, c.Findings); err != nil {
 		return nil, err
 	}
-	if len(free) == 0 || !pause.For(ctx, settle) {
+	if len(free) == 0 || settle > 0 && !pause.For(ctx, settle) {
 		return waiting, nil
 	}
 	// The server may have become a replica since this session was opened.
@@ -108,6 +111,14 @@ func (c *finishCall) runRound(
 	}
 	again, err := c.sendFinish(ctx, s, free, seen)
 	return append(waiting, again...), err
+}
+
+// settleDelay returns the delay before a free branch can be finished; see xabranch.Settle.
+func settleDelay(at xabranch.Seen, sightTime time.Duration) time.Duration {
+	if at.HasRow && at.Row.Connection == 0 {
+		return 0
+	}
+	return xabranch.Settle + sightTime
 }
 
 // step is the next action for a branch.
@@ -140,7 +151,7 @@ func (c *finishCall) nextStep(s *session, i int, at xabranch.Seen) step {
 		return stepFinish
 	}
 	c.Findings[i] = participant.Finding{Reason: fmt.Sprintf(
-		"its session, connection %d, has not ended", at.Row.Connection)}
+		"its session, connection %d, has not ended", cmp.Or(at.Session, at.Row.Connection))}
 	return stepWait
 }
 

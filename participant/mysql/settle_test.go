@@ -4,6 +4,7 @@ package mysql
 
 import (
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
@@ -34,6 +35,19 @@ func TestPureSettleTellsTheNumber(t *testing.T) {
 		at, err := r.durablePosition(t.Context(), nil, txn.Position{Timeline: 1, LSN: 5}, number)
 		if err != nil || at.LSN != want || at.Timeline != 1 {
 			t.Errorf("at %+v for %d: %v, want %d", at, number, err, want)
+		}
+	}
+}
+
+func TestPureOnlyADetachedBranchSkipsTheDelay(t *testing.T) {
+	const sightTime = time.Millisecond
+	for at, want := range map[xabranch.Seen]time.Duration{
+		{HasRow: true}:  0,
+		{HasRow: false}: xabranch.Settle + sightTime,
+		{HasRow: true, Row: xabranch.Row{Connection: 7}}: xabranch.Settle + sightTime,
+	} {
+		if got := settleDelay(at, sightTime); got != want {
+			t.Errorf("delay %v for %+v, want %v", got, at, want)
 		}
 	}
 }

@@ -38,7 +38,7 @@
 //	number      of the branch, from AUTO_INCREMENT: the XID of its evidence
 //	name        unique, so that a name is prepared once
 //	db          the database that was current when it was prepared
-//	connection  the id of its session
+//	connection  the id of its session, or 0 if XA PREPARE is known to detach the branch
 //
 // Each session that runs a branch also holds a user lock named after the branch, from before XA
 // START. The lock shows whether the branch is attached, even after a server restart, when

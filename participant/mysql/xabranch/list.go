@@ -43,8 +43,10 @@ func Recover(ctx context.Context, conn *sql.Conn) (Prepared, error) {
 
 // Row is the row that a branch has written to gavel.branch.
 type Row struct {
-	Number     uint64
-	Database   string
+	Number   uint64
+	Database string
+	// Connection is the session that may keep the prepared branch until the session terminates. It
+	// is 0 if XA PREPARE is known to detach the branch.
 	Connection uint64
 	User       string
 	Age        time.Duration

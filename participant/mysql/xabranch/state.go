@@ -16,7 +16,7 @@ type State uint8
 const (
 	// StateAbsent means that the server shows no prepared branch.
 	StateAbsent State = iota
-	// StateFree means that the branch is prepared and its session has terminated; see [Settle].
+	// StateFree means that the branch is prepared and has left its session; see [Settle].
 	StateFree
 	// StateAttached means that the branch is prepared and its session is still connected. XA COMMIT
 	// would return "unknown XID".
@@ -40,6 +40,9 @@ func (s State) String() string {
 // not observable. CPU overload widens the gap. In measurements, 2 of 48,000 branches became hidden
 // without a delay, and 1 of 96,000 with a delay of 10 ms. With both delays and a much higher load,
 // none of 48,000 did. A hidden branch is recoverable; see [FinishHidden].
+//
+// A branch needs no delay if its [Row] has Connection 0. XA PREPARE detaches that branch, and a
+// session cannot lose its user lock before the statement has ended, even if it is killed.
 const Settle = 10 * time.Millisecond
 
 // Seen is the result of [Sight] for one branch.
@@ -103,12 +106,14 @@ func endingSessions(
 	ctx context.Context, conn *sql.Conn, rows map[txn.Name]Row,
 ) (map[uint64]bool, error) {
 	ending := map[uint64]bool{}
-	if len(rows) == 0 {
-		return ending, nil
-	}
-	ids := make([]string, 0, len(rows))
+	var ids []string
 	for _, r := range rows {
-		ids = append(ids, fmt.Sprint(r.Connection))
+		if r.Connection != 0 {
+			ids = append(ids, fmt.Sprint(r.Connection))
+		}
+	}
+	if len(ids) == 0 {
+		return ending, nil
 	}
 	found, err := conn.QueryContext(ctx, `SELECT id FROM information_schema.processlist
 		WHERE command IN ('Killed', 'Busy') AND id IN (`+strings.Join(ids, ", ")+`)`)

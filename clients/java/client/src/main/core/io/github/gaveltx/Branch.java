@@ -48,6 +48,7 @@ abstract class Branch {
   final Wrapped wrapped;
   /** The outermost wrapper. */
   final Connection connection;
+  final boolean wasAutoCommit;
   /** A statement has reported changed rows. Other statements may have written too. */
   volatile boolean hasWritten;
   /** The mark of a prepared branch that the coordinator must validate, or null. */
@@ -56,7 +57,6 @@ abstract class Branch {
   volatile Statement cancellable;
 
   private final Background background;
-  private final boolean wasAutoCommit;
   /** It is null without global isolation. */
   private final Barrier barrier;
 

@@ -28,6 +28,12 @@ final class MysqlBranch extends Branch {
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
   private static final int XID_FORMAT = 0x47564C31;
   private static final String COMMIT = "COMMIT AND NO CHAIN NO RELEASE";
+  /**
+   * The session that will keep the prepared branch, or 0. The coordinator waits for that session to
+   * terminate. MariaDB runs the first comment, and MySQL the second.
+   */
+  private static final String KEEPING_SESSION =
+      "IF(/*M! @@pseudo_slave_mode */ /*!80029 @@xa_detach_on_prepare */, 0, CONNECTION_ID())";
   /** The groups are the gtrid and the bqual. Neither needs escaping. */
   private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
   private static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
@@ -49,7 +55,7 @@ final class MysqlBranch extends Branch {
   private volatile SQLException firstError;
   /** The session has no branch, user lock or setting of this class. */
   private volatile boolean isClean;
-  /** The session has pseudo_slave_mode on. */
+  /** This class has switched pseudo_slave_mode on. */
   private boolean isInReplayMode;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
@@ -109,7 +115,8 @@ final class MysqlBranch extends Branch {
       throw new SQLException("another session runs the branch " + name, "XAE08");
     }
     // The server frees the rows of a paused process at least a second after the timeout.
-    setWaitTimeout(Math.min(server.waitTimeout(), transaction.deadline.left().toSeconds() + 2));
+    query("SET SESSION wait_timeout = "
+        + Math.min(server.waitTimeout(), transaction.deadline.left().toSeconds() + 2));
     for (String mode : StandardSql.modes(transaction.isolation(), List.of(), slot.readOnly())) {
       query(mode);
     }
@@ -247,8 +254,8 @@ final class MysqlBranch extends Branch {
       return null;
     }
     checkCanPrepare(current);
-    String number = insertRow();
     boolean detaches = current.isMariaDb() ? enterReplayMode() : current.detaches();
+    String number = insertRow();
     query("XA END " + xid);
     state = State.ENDED;
     try {
@@ -258,7 +265,7 @@ final class MysqlBranch extends Branch {
       throw e;
     }
     if (detaches) {
-      resetSession();
+      resetSession(true);
     } else {
       disconnect(); // No other session can finish the branch while this session exists.
     }
@@ -286,13 +293,6 @@ final class MysqlBranch extends Branch {
     return isInReplayMode;
   }
 
-  private void leaveReplayMode() throws SQLException {
-    // COMMIT frees the session's metadata locks. It fails if the branch is still attached.
-    query(COMMIT);
-    query("SET SESSION pseudo_slave_mode = 0");
-    isInReplayMode = false;
-  }
-
   private MysqlServer checkCanCommit() throws SQLException {
     if (firstError != null) {
       throw firstError;
@@ -307,7 +307,7 @@ final class MysqlBranch extends Branch {
     try (Statement insert = wrapped.findDriver().createStatement()) {
       runCancellably(insert, () -> insert.executeUpdate(
           "INSERT INTO gavel.branch (name, db, connection, user) VALUES (" + name
-              + ", COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())",
+              + ", COALESCE(DATABASE(), ''), " + KEEPING_SESSION + ", CURRENT_USER())",
           Statement.RETURN_GENERATED_KEYS));
       return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
     } catch (SQLException e) {
@@ -326,7 +326,7 @@ final class MysqlBranch extends Branch {
     } catch (SQLException | RuntimeException | Error e) {
       throw new InDoubtException("", "XA COMMIT failed at " + slot.resource()).causedBy(e);
     }
-    resetSession();
+    resetSession(true);
   }
 
   @Override
@@ -352,18 +352,29 @@ final class MysqlBranch extends Branch {
     }
     query("XA ROLLBACK " + xid);
     unproven = false;
-    resetSession();
+    resetSession(false);
   }
 
-  /** The branch has ended, so an error here costs only the connection. */
-  private void resetSession() {
+  /**
+   * The branch has ended, so an error here costs only the connection.
+   *
+   * @param isChecked means that the program has run nothing since {@link #checkCanCommit}
+   */
+  private void resetSession(boolean isChecked) {
     try {
-      if (isInReplayMode) {
-        leaveReplayMode();
+      if (!isChecked) {
+        server.checkUnchanged(readServer());
       }
-      server.checkUnchanged(MysqlServer.parse(
-          query("SELECT " + MysqlServer.COLUMNS + ", RELEASE_LOCK(" + name + ")")));
-      setWaitTimeout(server.waitTimeout());
+      // A commit frees the session's metadata locks, and fails if the branch is still attached.
+      // Switching autocommit on also commits, and MariaDB's driver then skips its own statement.
+      if (isInReplayMode && !wasAutoCommit) {
+        query(COMMIT);
+      }
+      // The IF only saves a round trip for the release.
+      long seconds = server.waitTimeout();
+      query("SET SESSION wait_timeout = IF(RELEASE_LOCK(" + name + "), " + seconds + ", " + seconds
+          + ")" + (isInReplayMode ? ", pseudo_slave_mode = 0" : "")
+          + (isInReplayMode && wasAutoCommit ? ", autocommit = 1" : ""));
       isClean = true;
     } catch (SQLException e) {
       warn("could not be reset, and is closed", e);
@@ -389,10 +400,6 @@ final class MysqlBranch extends Branch {
       disconnect();
       eviction.run();
     }
-  }
-
-  private void setWaitTimeout(long seconds) throws SQLException {
-    query("SET SESSION wait_timeout = " + seconds);
   }
 
   private MysqlServer readServer() throws SQLException {
