@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 )
 
-// mysqlMetadataLocks: without autocommit, MariaDB leaves a detached branch's metadata locks with
-// the session. An idle connection would then block a migration.
+// mysqlMetadataLocks: the session keeps no metadata lock of its detached branch, with or without
+// autocommit. An idle connection would otherwise block a migration.
 func mysqlMetadataLocks(c *trial, bank string) {
 	if c.mysql[bank].product != "mariadb" {
 		return

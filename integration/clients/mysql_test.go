@@ -64,7 +64,6 @@ func mysqlMutants() []mutant {
 		javaClient("mysql-session", branch, "= server.waitTimeout();", "= 600;",
 			"the session after a rollback"),
 		javaClient("mysql-reuse-in-doubt", branch, "mode = 1", "mode = 0", "the next work"),
-		javaClient("mysql-metadata-locks", branch, "!wasAutoCommit", "false", "1205"),
 		javaClient("mysql-session", branch, `.contains("0")`, " != null", "an attached branch"),
 		javaClient("mysql-session", branch, "*/, 0, CONNECTION_ID()", "*/, 0, 0", "session 0"),
 		javaPooled("mysql-settings", branch, "checkCanPrepare(current);", "", "a crash could lose"),

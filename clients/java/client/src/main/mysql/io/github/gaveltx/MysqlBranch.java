@@ -365,8 +365,8 @@ final class MysqlBranch extends Branch {
       if (!isChecked) {
         server.checkUnchanged(readServer());
       }
-      // A commit frees the session's metadata locks, and fails if the branch is still attached.
-      // Switching autocommit on also commits, and MariaDB's driver then skips its own statement.
+      // A commit fails if the branch is still attached. Switching autocommit on also commits,
+      // and MariaDB's driver then skips its own statement.
       if (isInReplayMode && !wasAutoCommit) {
         query(COMMIT);
       }
