@@ -46,7 +46,7 @@ func (l *Log) pendingWork() Work {
 // OnPersisted as usual. It commits the oldest group if that group is forced or full, or if due is
 // true. If due is true and nothing is queued, Step writes the empty frame that confirms the last
 // group. wrote reports whether a group was committed; more groups may then be queued. The flusher
-// of a normal log sets due after 5 ms of idleness.
+// of a normal log does this due work after 5 to 15 ms of idleness.
 //
 // An error that wraps ErrNoSpace means that the disk has no room for another segment: the group
 // stays in the queue, and the next Step tries again. Other errors are ErrFailed and ErrClosed.

@@ -5,9 +5,12 @@ import (
 	"time"
 )
 
-// lazyDelay is how long an unforced record may stay queued. It is also the delay between the last
-// group commit and the empty frame that confirms it.
-const lazyDelay = 5 * time.Millisecond
+// confirmDelay is the delay between the last group commit and the empty frame that confirms it.
+const confirmDelay = 5 * time.Millisecond
+
+// lazyDelay is the longest time that an unforced record stays queued. It is longer than a typical
+// transaction, so the END record of one transaction shares the sync of the next decision.
+const lazyDelay = 15 * time.Millisecond
 
 // lazyLimit is the number of bytes of unforced records that triggers an immediate group commit.
 const lazyLimit = 64 << 10
@@ -16,12 +19,12 @@ const lazyLimit = 64 << 10
 // immediately. The next group accumulates while the sync runs, so the disk's speed determines the
 // group size and a forced record never waits for a timer.
 //
-// The timer flushes lazy records. If the log is idle, the timer also writes an empty frame, which
-// confirms that the last group was durable. From then on, the loss of that group is detected as
-// corruption. The empty frame is not synced, because it holds no data.
+// After a group, the timer first writes an empty frame, which confirms that the group was durable.
+// From then on, the loss of that group is detected as corruption. The empty frame is not synced,
+// because it holds no data. The next expiry of the timer flushes lazy records.
 func (l *Log) runFlusher() {
 	defer close(l.flusherDone)
-	timer := time.NewTimer(lazyDelay)
+	timer := time.NewTimer(confirmDelay)
 	defer timer.Stop()
 	armed := true
 	for {
@@ -34,17 +37,32 @@ func (l *Log) runFlusher() {
 			armed, due = false, true
 		case <-l.flushNeeded:
 		}
-		wrote, err := l.flushGroups(due)
+		wrote, err := l.confirmOrFlush(due)
 		if err != nil {
 			l.stopWriting(err)
 			<-l.closing
 			return
 		}
 		if wrote || !armed && l.needsTimer() {
-			timer.Reset(lazyDelay)
+			timer.Reset(l.nextDelay())
 			armed = true
 		}
 	}
+}
+
+// confirmOrFlush is flushGroups, but lets lazy records wait while it confirms the last group.
+func (l *Log) confirmOrFlush(due bool) (wrote bool, err error) {
+	if due && l.pendingWork().Vouch {
+		return false, l.confirmLastGroup()
+	}
+	return l.flushGroups(due)
+}
+
+func (l *Log) nextDelay() time.Duration {
+	if l.w.unconfirmed {
+		return confirmDelay
+	}
+	return lazyDelay - confirmDelay
 }
 
 // needsTimer reports whether records are queued or the last group is not yet confirmed.

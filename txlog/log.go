@@ -190,7 +190,7 @@ func (l *Log) Room() bool { return l.room.Load() }
 // indexes are consecutive. The data is copied.
 //
 // Forced records start a group commit as soon as the current group commit finishes. Other records
-// are written with the next group, or after 5 ms.
+// are written with the next group, or after at most 15 ms.
 //
 // After ErrTooLarge, ErrBacklog or ErrClosed the records were not written. After ErrFailed it is
 // not known which unreported records are durable.

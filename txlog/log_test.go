@@ -186,6 +186,14 @@ func TestSyncsPerGroup(t *testing.T) {
 		expect("a lazy append alone", 1, 1)
 		idle()
 		expect("the empty frame behind it", 1, 0)
+		r.put(1, 100)
+		r.must(1, 100, false)
+		time.Sleep(confirmDelay)
+		synctest.Wait()
+		expect("a group is confirmed while a lazy append waits", 2, 1)
+		time.Sleep(lazyDelay - confirmDelay)
+		synctest.Wait()
+		expect("that lazy append", 1, 1)
 	})
 }
 
