@@ -7,16 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/bench"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const (
@@ -43,11 +39,6 @@ After each measurement, the sum of the balances was unchanged.
 `
 
 func (r *rig) measureIsolation(ctx context.Context) error {
-	for _, resource := range r.Resources {
-		if err := createWatchedTable(ctx, resource.DSN); err != nil {
-			return fmt.Errorf("set up %s: %w", resource.Name, err)
-		}
-	}
 	embedded, err := r.OpenEmbedded(ctx, r.Resources[2:])
 	if err == nil {
 		err = embedded.Settle(ctx)
@@ -70,16 +61,6 @@ func (r *rig) measureIsolation(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// createWatchedTable sets a database up for the serializable level.
-func createWatchedTable(ctx context.Context, dsn string) error {
-	conn, err := pgconn.Connect(ctx, dsn)
-	if err != nil {
-		return err
-	}
-	err = conn.Exec(ctx, strings.Join(pgbranch.WatchSchema(), ";")).Close()
-	return errors.Join(err, conn.Close(ctx))
 }
 
 // workload is a kind of transfer. Its levels are compared with the first level.

@@ -29,7 +29,7 @@ type rig struct {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	var r rig
+	r := rig{Section: section.Section{UsesInit: true}}
 	fs := r.NewFlagSet("reads", 3*time.Second, out)
 	fs.StringVar(&r.before, "before", "", "another build of gavel, to compare the writers with")
 	isolation := fs.Bool("isolation", false, "measure the isolation levels of writers instead")

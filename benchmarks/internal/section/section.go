@@ -36,12 +36,14 @@ func Main(run func(ctx context.Context, args []string, out io.Writer) error) {
 // Section is one run of a program.
 type Section struct {
 	// These fields are set by flags.
-	Gavel, file string
+	Gavel, File string
 	Rounds      int
 	Duration    time.Duration
 
 	// ExtraClients raises the limits of the servers, which allow 64 clients. Defaults to 0.
 	ExtraClients int
+	// UsesInit gives Resources the tables and roles of `gavel init`. Defaults to a superuser.
+	UsesInit bool
 
 	// These fields are valid during [Section.Run].
 	*bench.Session
@@ -61,7 +63,7 @@ func (s *Section) NewFlagSet(name string, duration time.Duration, out io.Writer)
 	fs.SetOutput(out)
 	s.Report = out
 	fs.StringVar(&s.Gavel, "gavel", "bin/gavel", "the program that is measured")
-	fs.StringVar(&s.file, "out", "build/bench/"+name+".md", "the report")
+	fs.StringVar(&s.File, "out", "build/bench/"+name+".md", "the report")
 	fs.IntVar(&s.Rounds, "rounds", 9, "how often figures that are compared are measured")
 	fs.DurationVar(&s.Duration, "duration", duration, "duration of one measurement")
 	return fs
@@ -97,6 +99,11 @@ func (s *Section) Run(
 		s.Resources = append(s.Resources,
 			bench.Resource{Name: srv.Name(), DSN: srv.DSN("postgres")})
 	}
+	if s.UsesInit {
+		if err := s.initResources(ctx); err != nil {
+			return err
+		}
+	}
 	var text bytes.Buffer
 	s.Report = io.MultiWriter(s.Report, &text)
 	cfg := bench.Config{Resources: s.Resources, Dir: s.Dir, Duration: s.Duration, Rounds: s.Rounds}
@@ -106,15 +113,39 @@ func (s *Section) Run(
 			return err
 		}
 		fmt.Fprintf(s.Report, "\n- PostgreSQL: %s\n%s", s.Postgres.Version, s.Machine.Markdown())
-		return os.WriteFile(s.file, text.Bytes(), 0o644)
+		return os.WriteFile(s.File, text.Bytes(), 0o644)
 	})
+}
+
+func (s *Section) initResources(ctx context.Context) error {
+	var names []string
+	for _, r := range s.Resources {
+		names = append(names, r.Name)
+	}
+	if _, err := child.Init(ctx, s.Gavel, s.Dir, s.Servers, names); err != nil {
+		return err
+	}
+	for i, srv := range s.Servers {
+		err := srv.Exec(ctx, names[i], "GRANT CREATE ON SCHEMA public TO "+child.ApplicationRole)
+		if err != nil {
+			return err
+		}
+		urls := child.URLsFor(srv.DSN(names[i]))
+		s.Resources[i] = bench.Resource{Name: names[i], DSN: urls.Application,
+			CoordinatorDSN: urls.Coordinator, OwnerRole: child.OwnerRole}
+	}
+	return nil
 }
 
 // NewCoordinator returns a process that is not started yet. The end of the run kills the process.
 func (s *Section) NewCoordinator(binary, name string, resources []bench.Resource) *child.Process {
 	p := child.Coordinator(binary, s.Dir, name)
 	for _, r := range resources {
-		p.AddResource("--resource", r.Name, r.DSN)
+		address := r.DSN
+		if s.UsesInit {
+			address = r.CoordinatorDSN + "&gavel_owner_role=" + r.OwnerRole
+		}
+		p.AddResource("--resource", r.Name, address)
 	}
 	s.Defer(func(context.Context) error { p.Kill(); return nil })
 	return p
