@@ -212,6 +212,7 @@ bench-workers: build
 bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; twenty minutes
 	$(RUN_PEERS) -out $(BENCH)/peers.md
 	$(call publish_peers,$(BENCH)/peers.md)
+	$(if $(findstring -only,$(PEERS_ARGS)),,cp $(BENCH)/peers.svg docs/peers.svg)
 
 bench-recovery: bench-workers ## measure how long each fault blocks other work, for docs; ten minutes
 	rm -rf $(BENCH)/recovery

@@ -63,7 +63,7 @@ func (r *rig) measureRates(ctx context.Context) error {
 		audit: r.banks.audit}
 	for _, step := range []func(context.Context) error{c.startWorkers, c.warmUpOtherRuntimes,
 		c.warmUpWorkers, c.measureLocal, c.measureApart, c.countStatements, c.measureMySQL,
-		c.writeReport} {
+		c.writeReport, c.writeChart} {
 		if err := step(ctx); err != nil {
 			return err
 		}

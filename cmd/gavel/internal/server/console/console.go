@@ -164,6 +164,7 @@ func (c *Console) registerRoutes() {
 	c.mux.HandleFunc("POST /console/logout", c.signOut)
 	c.mux.Handle("GET /console/static/", staticHandler())
 	c.mux.Handle("GET /console/docs/bench.svg", imageHandler())
+	c.mux.Handle("GET /console/docs/peers.svg", imageHandler())
 	c.mux.Handle("GET /console/docs/concepts.svg", imageHandler())
 }
 
