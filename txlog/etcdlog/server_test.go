@@ -2,6 +2,7 @@ package etcdlog_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -133,7 +134,9 @@ func TestFailedLogDoesNotRetryItsFrame(t *testing.T) {
 		if _, err := log.Append([]txlog.Record{{Type: 1, Data: []byte("late")}}, true); err != nil {
 			t.Fatal(err)
 		}
-		<-failed
+		if err := <-failed; !errors.Is(err, etcdlog.ErrOtherCluster) {
+			t.Fatal(err)
+		}
 		kv.isStopped.Store(false)
 		time.Sleep(time.Minute)
 		if texts, _, err := b.read(); err != nil || len(texts) > 0 {

@@ -95,7 +95,7 @@ func (s *subject) wantAccepted(t *testing.T, reason string) {
 	t.Helper()
 	c := s.wantStopped(t, reason)
 	// Close waits for an attempt that was sent before the failure, and whose outcome is unknown.
-	wantStopped(t, s.Close(), reason)
+	_ = wantStopped(t, s.Close(), reason)
 	for _, isFirst := range []bool{true, false} {
 		if change, err := c.Accept(t.Context(), s.witness.Hello); err != nil ||
 			isFirst != (change != "") {
