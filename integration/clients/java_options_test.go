@@ -24,8 +24,32 @@ func (s jtaSuite) checkPools(t *testing.T, boot string) {
 		Settings: map[string]string{"max_connections": "900", "max_prepared_transactions": "900"}})
 	url := languages.JDBC(t, dsn(fmt.Sprint("127.0.0.1:", standby.Port()), bankA))
 	path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",embedded")...)
+	publisher, subscriber := startSubscription(t)
 	s.mustRun(t, path, junit("-Dstandby="+url, "-Doutage="+s.startOutageGateway(t),
+		"-Dpublisher="+publisher, "-Dsubscriber="+subscriber,
 		"RouterChecks", "OptionChecks", "EmbeddedChecks", "OwnFactoryChecks", "LateLockChecks")...)
+}
+
+// startSubscription returns the JDBC URLs of two databases. One of their two tables is replicated.
+func startSubscription(t *testing.T) (publisher, subscriber string) {
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "logical",
+		Settings: map[string]string{"wal_level": "logical"}})
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE clerk LOGIN PASSWORD 'clerk'")
+	create := func(database string) string {
+		testdb.CreateDatabase(t, srv, database)
+		testdb.Exec(t, srv, database, `CREATE TABLE copied (); CREATE TABLE sharded ();
+			GRANT ALL ON copied, sharded TO clerk`)
+		return fmt.Sprintf("jdbc:postgresql://127.0.0.1:%d/%s?user=clerk&password=clerk",
+			srv.Port(), database)
+	}
+	publisher, subscriber = create("publisher"), create("subscriber")
+	testdb.Exec(t, srv, "publisher", "CREATE PUBLICATION p FOR TABLE copied")
+	// Within one server, CREATE SUBSCRIPTION would wait for itself if it created the slot.
+	testdb.Exec(t, srv, "publisher", "SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+	testdb.Exec(t, srv, "subscriber", `REVOKE ALL ON FUNCTION pg_control_system FROM PUBLIC;
+		CREATE SUBSCRIPTION s CONNECTION '`+srv.TCPDSN("publisher")+`' PUBLICATION p
+		WITH (create_slot = false, enabled = false)`)
+	return publisher, subscriber
 }
 
 // startOutageGateway returns the URL of a coordinator that has lost contact with bank_b.

@@ -87,6 +87,7 @@ final class RouterChecks extends Checks {
   @AfterEach
   void clearThread() throws Exception {
     Shards.KEY.remove();
+    jta.setStrictPools(false);
     if (jta.getTransaction() != null) {
       jta.rollback();
     }
@@ -149,6 +150,21 @@ final class RouterChecks extends Checks {
     take(router, "b").prepareCall("{call now()}").execute();
     jta.setStrictPools(true);
     expectAdvice(CURE, () -> replica.execute("SELECT 1"));
+  }
+
+  /** The role may not call pg_control_system at the subscriber. */
+  @Test
+  void writeForALogicalReplicaRunsAtItsPublisher() throws Exception {
+    JdbcTemplate router = new JdbcTemplate(jta.dataSource("bank_a", new Shards(
+        connect(System.getProperty("publisher")), connect(System.getProperty("subscriber")))));
+    jta.begin();
+    Shards.KEY.set("a");
+    router.update("INSERT INTO copied DEFAULT VALUES");
+    Shards.KEY.set("b");
+    expectWarning("logical replica", () -> router.update("INSERT INTO copied DEFAULT VALUES"));
+    expectAdvice(CURE, () -> router.update("INSERT INTO sharded DEFAULT VALUES"));
+    Shards.KEY.set("a");
+    assertEquals(2, router.queryForList("SELECT 1 FROM copied").size());
   }
 
   @Test

@@ -16,6 +16,8 @@ record Database(String system, String catalog, String primary) {
   private static final String POSTGRES = "SELECT system_identifier, CASE WHEN NOT "
       + "pg_is_in_recovery() THEN concat(extract(epoch FROM pg_postmaster_start_time()), "
       + "current_schema()) END FROM pg_control_system()";
+  private static final String POSTGRES_HAS_IDENTITY =
+      "SELECT 1 WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
   private static final String MYSQL = "SELECT `system`, NULL FROM gavel.identity";
   /** A server for test mode needs no tables of gavel. */
   private static final String MYSQL_HAS_IDENTITY = "SELECT 1 FROM information_schema.tables "
@@ -25,7 +27,9 @@ record Database(String system, String catalog, String primary) {
     String catalog = connection.getCatalog();
     try (Statement statement = connection.createStatement()) {
       ResultSet row = switch (connection.getMetaData().getDatabaseProductName()) {
-        case "PostgreSQL" -> statement.executeQuery(POSTGRES);
+        case "PostgreSQL" -> statement.executeQuery(POSTGRES_HAS_IDENTITY).next()
+            ? statement.executeQuery(POSTGRES)
+            : null;
         case "MySQL", "MariaDB" -> statement.executeQuery(MYSQL_HAS_IDENTITY).next()
             ? statement.executeQuery(MYSQL)
             : null;

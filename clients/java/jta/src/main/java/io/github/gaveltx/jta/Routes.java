@@ -77,6 +77,8 @@ final class Routes {
   private final Map<DataSource, Database> databases =
       Collections.synchronizedMap(new WeakHashMap<>());
   private final Map<DataSource, Probe> probes = Collections.synchronizedMap(new WeakHashMap<>());
+  private final Map<DataSource, LogicalReplica> replicas =
+      Collections.synchronizedMap(new WeakHashMap<>());
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
   Routes(GavelJta manager, String resource, DataSource pool) {
@@ -197,14 +199,27 @@ final class Routes {
     if (other == null || own.hasDataOf(other)) {
       return;
     }
-    if (manager.hasStrictPools() || mayWrite && !Database.isReadOnly(joined)) {
+    if (manager.hasStrictPools()
+        || mayWrite && !Database.isReadOnly(joined) && !isReplicated(joined, own, wanted, sql)) {
+      replicas.remove(wanted);
       probes.remove(wanted);
       databases.remove(first); // A failover may have outdated either entry.
       databases.remove(wanted);
       throw newRefusal("now routes to another database, but a resource is one database: " + CURE);
     }
-    warnOnce("routes a query to another database; gavel assumes a logical replica, and runs the "
-        + "query on the transaction's first connection. If the data differs, " + CURE, null);
+    warnOnce("routes SQL to another database; gavel assumes a logical replica, and runs the "
+        + "SQL on the transaction's first connection. If the data differs, " + CURE, null);
+  }
+
+  /** Reports whether a write on the joined connection reaches the wanted target. */
+  private boolean isReplicated(Connection joined, Database own, DataSource wanted, String sql)
+      throws SQLException {
+    LogicalReplica replica = replicas.get(wanted);
+    if (replica == null || !replica.publisher().equals(own)) {
+      replica = LogicalReplica.find(joined, own, wanted);
+      replicas.put(wanted, replica);
+    }
+    return replica != null && replica.canReceive(sql);
   }
 
   static boolean mayWrite(String sql) {
