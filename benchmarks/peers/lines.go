@@ -96,6 +96,15 @@ func (l line) isJava() bool         { return strings.HasPrefix(l.name, "java-") 
 func (l line) usesGavel() bool      { return strings.Contains(l.name, "-gavel") }
 func (l line) hasLoad(ld load) bool { return slices.Contains(l.loads, ld) }
 
+// family is the same for lines that are compared with each other.
+func (l line) family() string {
+	if l.name == goGavel {
+		return "java"
+	}
+	language, _, _ := strings.Cut(l.name, "-")
+	return language
+}
+
 func (l line) poolSize() int {
 	if l.hasLoad(crowded) {
 		return maxPool

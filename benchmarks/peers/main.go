@@ -92,8 +92,8 @@ func (r *rig) parseFlags(args []string, out io.Writer) (err error) {
 	fs.StringVar(&r.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
 	fs.TextVar(&r.only, "only", regexp.MustCompile(""),
 		"measure only the lines that match; with -recovery, the rows PART/FAULT/LINE")
-	fs.DurationVar(&r.warmUp, "warm-up", 5*time.Minute,
-		"time limit for warming up all JVMs, and again for all other workers")
+	fs.DurationVar(&r.warmUp, "warm-up", 12*time.Minute,
+		"time limit for warming up the workers that are compared with each other")
 	fs.BoolVar(&r.isRecovery, "recovery", false, "measure recovery times instead of rates")
 	fs.DurationVar(&r.observation, "observe", 40*time.Second, "the longest outage of a part")
 	fs.DurationVar(&r.patience, "patience", 6*time.Minute,

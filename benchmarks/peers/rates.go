@@ -61,9 +61,8 @@ type comparison struct {
 func (r *rig) measureRates(ctx context.Context) error {
 	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{},
 		audit: r.banks.audit}
-	for _, step := range []func(context.Context) error{c.startWorkers, c.warmUpOtherRuntimes,
-		c.warmUpWorkers, c.measureLocal, c.measureApart, c.countStatements, c.measureMySQL,
-		c.writeReport, c.writeChart} {
+	for _, step := range []func(context.Context) error{c.startWorkers, c.measureLocal,
+		c.measureApart, c.countStatements, c.measureMySQL, c.writeReport, c.writeChart} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -110,10 +109,6 @@ func (c *comparison) warmUpOtherRuntimes(ctx context.Context) error {
 // warmShare is the [sample.compilerShare] below which a JVM is warm.
 const warmShare = 0.04
 
-func (c *comparison) warmUpWorkers(ctx context.Context) error {
-	return c.warmUpLoads(ctx, listLocalLoads()...)
-}
-
 // warmUpLoads runs the loads of each worker twice. It then keeps running the JVM whose compiler
 // was busiest, until all JVMs are warm or the time is over.
 func (c *comparison) warmUpLoads(ctx context.Context, loads ...load) error {
@@ -144,8 +139,26 @@ func (c *comparison) warmUpLoads(ctx context.Context, loads ...load) error {
 	}
 }
 
+// measureLocal finishes one family of lines before it warms up the next. A worker that is idle for
+// minutes loses its warm state, such as its HTTP connections.
 func (c *comparison) measureLocal(ctx context.Context) error {
-	return c.measureRounds(ctx, listLocalLoads()...)
+	all, families := c.workers, map[string][]*worker{}
+	defer func() { c.workers = all }()
+	for _, w := range all {
+		families[w.family()] = append(families[w.family()], w)
+	}
+	for _, c.workers = range families {
+		if err := c.warmUpOtherRuntimes(ctx); err != nil {
+			return err
+		}
+		if err := c.warmUpLoads(ctx, listLocalLoads()...); err != nil {
+			return err
+		}
+		if err := c.measureRounds(ctx, listLocalLoads()...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // measureRounds measures the lines of a load one after the other, so a slow period of the machine
