@@ -9,6 +9,7 @@ from typing import Any
 
 import django
 from django.apps import apps
+from django.core import checks
 from django.db import connections
 from django.db.backends.postgresql import base
 
@@ -18,6 +19,7 @@ from ..._libraries.django_engine import BACKEND, BACKEND_CLASS, EngineAdapter, c
 from ..._scope import current_scope, detached
 from ...testing import local_commits
 from .._blocks import can_manage, find_view_exemptions, open_block, patch_atomic
+from .._checks import check_engines
 from .._middleware import patch_handler
 from .._registration import get_client
 
@@ -27,6 +29,7 @@ require_version("Django", django.__version__, "4.2")
 BACKEND_CLASS.require(base.DatabaseWrapper)
 patch_atomic()
 patch_handler()
+checks.register(check_engines)
 
 _test_mode = contextlib.ExitStack()
 

@@ -1,7 +1,9 @@
 """Runs with Django's own test runner, without a coordinator."""
 
 import multiprocessing
+from unittest import mock
 
+from django.core import checks
 from django.db import connections, transaction
 from django.test import TestCase, TransactionTestCase
 
@@ -26,6 +28,11 @@ class TestWithCommits(blocks.Blocks, TransactionTestCase):
 
 
 class TestWithOneDatabase(TestCase):
+    def test_forgotten_engine_causes_a_warning(self) -> None:
+        for mirror, resource, expected in [(None, "c", 1), ("default", "c", 0), (None, "bank_a", 0)]:
+            with mock.patch.dict(connections.settings["plain"], TEST={"MIRROR": mirror}, GAVEL_RESOURCE=resource):
+                self.assertEqual([found.id for found in checks.run_checks()].count("gavel.W001"), expected)
+
     def test_other_database_is_not_needed(self) -> None:
         with self.assertNumQueries(1), transaction.atomic(savepoint=False):
             Order.objects.create()
