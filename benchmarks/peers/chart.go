@@ -11,8 +11,8 @@ import (
 
 // These sizes of the chart are in pixels.
 const (
-	chartWidth, chartTop, rowHeight = 720, 44, 26
-	labelWidth, longestBar          = 220, 430
+	chartWidth, chartTop, rowHeight = 740, 44, 26
+	labelWidth, longestBar          = 240, 430
 )
 
 // bar is a line of the report under a name that needs no legend.
