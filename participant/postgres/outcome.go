@@ -220,7 +220,7 @@ func (r *Resource) checkHistory(
 		return check.OK("the history of a failover can be read")
 	}
 	if row[0][1] == "false" && place.Position.Timeline == 1 {
-		return check.OK("no standby is connected")
+		return check.OK("no database standby is connected")
 	}
 	reader, err := r.dialReplication(ctx)
 	if err != nil {
