@@ -65,8 +65,13 @@ func TestRecallAfterARestore(t *testing.T) {
 		txn.StandingCommitted)
 	standing(t, r.Rollback, f, left, txn.StandingRolledBack)
 	conn := connect(t, srv, "gavel", "bank")
-	if _, err := xabranch.Prune(t.Context(), conn.Conn, testLog, again.Name.Seq+1); err != nil {
-		t.Fatal(err)
+	// The rows of earlier tests come first, and can fill a batch.
+	for removed := xabranch.MaxPruned; removed == xabranch.MaxPruned; {
+		var err error
+		removed, err = xabranch.Prune(t.Context(), conn.Conn, testLog, again.Name.Seq+1)
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 	recall(txn.StandingGone, txn.StandingGone, txn.StandingGone, txn.StandingGone)
 }
