@@ -162,7 +162,7 @@ func (l *Log) deleteFramesBelow(lsn uint64) error {
 // commitIfOwner applies ops if this process owns the log and the extra conditions are true. It also
 // succeeds if an earlier attempt has already stored the first op's value.
 func (l *Log) commitIfOwner(more []Cond, ops ...Op) error {
-	res, err := l.c.runTxn(l.ctx, Txn{
+	res, err := l.runTxnUnlessFailed(Txn{
 		If:   append([]Cond{{Key: l.keys.ownerKey(), Value: l.ownerValue}}, more...),
 		Then: ops, Else: []string{l.keys.ownerKey(), ops[0].Key},
 	})

@@ -142,7 +142,7 @@ func (l *Log) appendFrame(g *group) (size int, err error) {
 }
 
 // runTxnUnlessFailed starts no attempt after another goroutine has failed the log. Otherwise a
-// frame could appear much later, when an operator has repaired the server.
+// write could appear much later, when an operator has repaired the server.
 func (l *Log) runTxnUnlessFailed(t Txn) (res Result, err error) {
 	err = l.c.callWithRetry(l.ctx, func(ctx context.Context) (uint64, error) {
 		if err = l.failure(); err == nil {
