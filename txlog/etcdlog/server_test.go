@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -119,6 +120,24 @@ func (s *stoppedServer) Renew(ctx context.Context, lease int64) error {
 
 // The renewal of the lease fails the log while the writer waits to retry a frame.
 func TestFailedLogDoesNotRetryItsFrame(t *testing.T) {
+	checkNoLateWrite(t, func(t *testing.T, log *etcdlog.Log, records []txlog.Record) {
+		if _, err := log.Append(records, true); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFailedLogDoesNotRetryItsSnapshot(t *testing.T) {
+	checkNoLateWrite(t, func(t *testing.T, log *etcdlog.Log, records []txlog.Record) {
+		err := log.Snapshot(log.LSN(), slices.Values(records))
+		if !errors.Is(err, etcdlog.ErrOtherCluster) {
+			t.Errorf("Snapshot returned %v, want the failure of the log", err)
+		}
+	})
+}
+
+// checkNoLateWrite starts a write at a stopped server, which returns after the log has failed.
+func checkNoLateWrite(t *testing.T, write func(*testing.T, *etcdlog.Log, []txlog.Record)) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBank(t)
 		s, conn := b.serverStore()
@@ -131,9 +150,7 @@ func TestFailedLogDoesNotRetryItsFrame(t *testing.T) {
 		}
 		defer log.Close()
 		kv.isStopped.Store(true)
-		if _, err := log.Append([]txlog.Record{{Type: 1, Data: []byte("late")}}, true); err != nil {
-			t.Fatal(err)
-		}
+		go write(t, log, []txlog.Record{{Type: 1, Data: []byte("late")}})
 		if err := <-failed; !errors.Is(err, etcdlog.ErrOtherCluster) {
 			t.Fatal(err)
 		}
