@@ -25,6 +25,8 @@ func retries(c *trial) {
 	}{
 		{"23505", 1, 1, false},
 		{"40001", 3, 3, false},
+		// Unlike a conflict, a lock timeout is recognized only in the library's error.
+		{"55P03", 3, 3, false},
 		{"40001", 2, 3, true},
 	} {
 		var attempts atomic.Int32
@@ -39,7 +41,7 @@ func retries(c *trial) {
 			c.expectCommit(o)
 		} else {
 			c.expectRollback(o)
-			c.expectState(o, r.sqlstate, r.sqlstate == "40001")
+			c.expectState(o, r.sqlstate, r.attempts > 1)
 		}
 		if n := int(attempts.Load()); n != r.attempts {
 			c.errorf("%d failures with %s led to %d attempts, want %d", r.failures, r.sqlstate, n,
