@@ -157,7 +157,7 @@ RUN_READS   = $(GO) run ./benchmarks/reads -gavel bin/gavel
 RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.md $(ISOLATION_ARGS)
 RUN_PGLOG   = $(GO) run ./benchmarks/shared -pglog -rounds 9 -kills 20 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
 PEERS       := benchmarks/peers
-RUN_PEERS   = scripts/with-postgres $(GO) run ./$(PEERS) -rounds 5 $(PEERS_ARGS)
+RUN_PEERS   = scripts/with-postgres $(GO) run ./$(PEERS) -rounds 7 $(PEERS_ARGS)
 # $(call publish_section,FILE) replaces the section of the page whose heading is the second line of FILE.
 publish_section = awk 'NR == FNR { if (FNR == 2) heading = $$0; if (FNR > 1) text = text $$0 "\n"; next } \
 	/^\#\# / { if (skip) print ""; skip = $$0 == heading; if (skip) { printf "%s", text; found = 1 } } \
