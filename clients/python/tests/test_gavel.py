@@ -425,6 +425,8 @@ class TestLoginInURL(unittest.TestCase):
                 gavel.Client(f"{login}@host", tls="certs")
             self.assertNotIn("secret", str(caught.exception))
 
+
+class TestCertificates(unittest.TestCase):
     def test_missing_authority_file_is_named(self) -> None:
         with self.assertRaisesRegex(FileNotFoundError, r"ca\.pem"):
             gavel.Client("https://host", tls=Path(__file__).parent)
