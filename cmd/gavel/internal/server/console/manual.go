@@ -152,16 +152,21 @@ func plainText(n ast.Node, page []byte) string {
 // rewriteLink leads a link of the docs to the page here, or to the source if the program lacks the
 // file.
 func rewriteLink(dir, link string) string {
-	if strings.Contains(link, "://") || strings.HasPrefix(link, "#") {
+	if strings.Contains(link, "://") {
 		return link
 	}
 	file, anchor, found := strings.Cut(link, "#")
 	if found {
 		anchor = "#" + anchor
 	}
+	// Links use GitHub's heading ids. GitHub keeps an underscore, and goldmark writes a hyphen.
+	localAnchor := strings.ReplaceAll(anchor, "_", "-")
+	if file == "" {
+		return localAnchor
+	}
 	file = path.Join(dir, file)
 	if _, err := docs.Files.Open(file); err == nil {
-		return docsPath + "/" + strings.TrimSuffix(file, ".md") + anchor
+		return docsPath + "/" + strings.TrimSuffix(file, ".md") + localAnchor
 	}
 	return repositoryURL + strings.TrimPrefix(path.Join("/docs", file), "/") + anchor
 }

@@ -83,3 +83,17 @@ func TestRender(t *testing.T) {
 		t.Error(body)
 	}
 }
+
+func TestLinksReachHeadingsWithUnderscores(t *testing.T) {
+	_, m, err := renderMarkdown("guides", []byte("## LOG_FULL\n\n[a](#log_full) "+
+		"[b](../reference/errors.md#log_full) [c](../../SECURITY.md#log_full)\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{`id="log-full"`, `href="#log-full"`,
+		`href="/console/docs/reference/errors#log-full"`, `SECURITY.md#log_full"`} {
+		if !strings.Contains(string(m.HTML), want) {
+			t.Errorf("no %s in %s", want, m.HTML)
+		}
+	}
+}
