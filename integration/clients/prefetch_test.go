@@ -54,7 +54,10 @@ func (c *trial) recordPrefetches(onOffer func(id string)) *prefetches {
 	return p
 }
 
-const burstSize = 4
+const (
+	burstSize   = 4
+	prefetchTTL = 200 * time.Millisecond
+)
 
 // burst returns transfers of 1 that follow each other as in a busy application.
 func (c *trial) burst() []step {
@@ -94,12 +97,12 @@ func nextBegin(c *trial) {
 	defer c.front.allowsPrefetch.Store(false)
 	unusedPrefetch(c)
 	endedPrefetch(c)
+	slowCommit(c)
 	if c.stopIntercepting(); c.failure() != nil {
 		return
 	}
 	c.useGateway(c.serveGateway)
 	// A takeover can end before a prefetched transaction expires. endedPrefetch covers that case.
-	const prefetchTTL = 200 * time.Millisecond
 	c.expectBurst("the transaction after a takeover", transaction(c.debit, c.credit),
 		c.call(func() {
 			expired := time.After(prefetchTTL)
@@ -140,6 +143,24 @@ func unusedPrefetch(c *trial) {
 			}
 		}
 	}
+}
+
+// slowCommit: a client with slow commits does not request transactions that would arrive expired.
+func slowCommit(c *trial) {
+	c.useGateway(c.serveGateway)
+	c.intercept("CommitTransaction", func(x *exchange) {
+		if x.forward()["next"] != nil {
+			c.errorf("the client has prefetched after a slow commit")
+		}
+		<-time.After(prefetchTTL + prefetchTTL/4)
+	})
+	c.expectMove("a slow commit")
+	// The rollback makes the client count as busy, without another commit.
+	outcomes := c.run(try("rollback", transaction(c.debit, c.credit, fail)),
+		try("it", transaction(c.debit, c.credit)))
+	c.expect(outcomes["it"], "the transaction after a slow commit", ok)
+	c.expectChanges(-30, 30)
+	c.openAccount()
 }
 
 // endedPrefetch: the coordinator has ended the transaction before its use, as a restart does.

@@ -328,9 +328,12 @@ final class Enlistment {
   private Json sendCommit(Deadline end) throws CallFailure {
     Prefetcher.Order order = prefetchEpoch == null
         ? null
-        : Prefetcher.order(new Prefetcher.Key(List.copyOf(requested), timeout), prefetchEpoch);
+        : gavel.prefetcher.order(
+            new Prefetcher.Key(List.copyOf(requested), timeout), prefetchEpoch);
+    long sentAt = System.nanoTime();
     Json response = gavel.coordinators.insist(
         Rpc.COMMIT, order == null ? "" : order.header(), commitRequest(true), ATTEMPT, end);
+    gavel.prefetcher.recordCommit(Duration.ofNanos(System.nanoTime() - sentAt));
     if (order != null) {
       gavel.prefetcher.put(order, response.get("next"));
     }

@@ -46,11 +46,13 @@ final class Prefetcher {
   private final Background background;
   private final Thread exitHook = new Thread(() -> returnUnused(true), "gavel");
 
-  /** The newest entry is first. The monitor guards this field and the next two. */
+  /** The newest entry is first. The monitor guards this field and the next three. */
   private final Deque<Entry> entries = new ArrayDeque<>();
   private final Map<Key, Deadline> busyUntil = new HashMap<>();
   /** A sweep is scheduled, and the exit hook is registered. */
   private boolean isSweeping;
+  /** The last commit took longer than the TTL. */
+  private boolean wasCommitSlow;
 
   Prefetcher(Coordinators coordinators, Background background) {
     this.coordinators = coordinators;
@@ -78,9 +80,16 @@ final class Prefetcher {
     return null;
   }
 
-  /** Call it directly before the commit, because the coordinator's timeout starts then. */
-  static Order order(Key key, Coordinators.Epoch epoch) {
-    return new Order(key, epoch, Deadline.after(TTL));
+  /**
+   * Call it directly before the commit, because the coordinator's timeout starts then. Returns null
+   * after a slow commit: the transaction would arrive expired, and returning it adds load.
+   */
+  synchronized Order order(Key key, Coordinators.Epoch epoch) {
+    return wasCommitSlow ? null : new Order(key, epoch, Deadline.after(TTL));
+  }
+
+  synchronized void recordCommit(Duration duration) {
+    wasCommitSlow = duration.compareTo(TTL) >= 0;
   }
 
   /** Keeps the transaction that came with a commit. Any other value is ignored. */
