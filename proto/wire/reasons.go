@@ -144,8 +144,9 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonGroup: {codes.FailedPrecondition, "a request could not be run in a group",
 		"this call changed nothing; an earlier one with its key may have committed",
 		"Fix the cause given in the message, and retry the call with the same key."},
-	txn.ReasonUnauthenticated: {codes.Unauthenticated, "the client proves no name", unchanged,
-		"Give the client a certificate (--tls-cert, --tls-key) or a token (--token)."},
+	txn.ReasonUnauthenticated: {codes.Unauthenticated, "the client is not authenticated", unchanged,
+		"Give the client a valid certificate or token. A command takes --tls or --token. " +
+			"Python, TypeScript and Java read GAVEL_TLS and GAVEL_TOKEN."},
 	txn.ReasonNotRecorded: {codes.DeadlineExceeded,
 		"the log has not stored the act of an operator yet",
 		"what the operator asked for is done",
