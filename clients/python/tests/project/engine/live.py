@@ -19,11 +19,14 @@ from django.core.handlers.wsgi import WSGIHandler
 from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
 from django.db import DataError, OperationalError, connection, connections, transaction
 from django.db.backends.signals import connection_created
+from django.http import HttpResponse
 from django.test import TestCase, TransactionTestCase
+from django.utils.deprecation import MiddlewareMixin
 
 import gavel.django
 import gavel.requests
 from gavel._scope import Scope, current_scope
+from gavel._transport.service import TransactionService
 
 from ..models import Invoice, Order, count_both, create_both
 from ..urls import receipts
@@ -47,6 +50,11 @@ def reconfigure(alias: str, **settings: object) -> Iterator[None]:
     connections[alias].close()
     with mock.patch.dict(connections.settings[alias], settings), contextlib.closing(connections[alias]):
         yield
+
+
+class InDoubtMiddleware(MiddlewareMixin):
+    def process_exception(self, _: object, error: Exception) -> Any:
+        return HttpResponse(status=202) if isinstance(error, gavel.InDoubt) else None
 
 
 class TestWithExistingDatabases(TestCase):
@@ -146,6 +154,19 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
     def test_request_that_loads_the_backend_keeps_its_exemptions(self) -> None:
         subprocess.run([sys.executable, "-m", "project.engine.first_request"], check=True)
         self.assertEqual(count_both(), (0, 2))
+
+    @mock.patch.object(cachalot_settings, "CACHALOT_UNCACHABLE_TABLES", {"project_order", "project_invoice"})
+    def test_middleware_receives_an_unknown_outcome(self) -> None:
+        commit = TransactionService.commit
+
+        def lose_response(*args: Any) -> None:
+            commit(*args)
+            raise gavel.InDoubt("the response was lost")
+
+        with self.settings(MIDDLEWARE=[f"{__name__}.InDoubtMiddleware"]):
+            with mock.patch.object(TransactionService, "commit", lose_response):
+                self.assertEqual(self.client.post("/order").status_code, 202)
+        self.assertEqual(count_both(), (1, 1))
 
     def test_view_can_set_its_isolation_level(self) -> None:
         def view() -> None:
