@@ -50,9 +50,10 @@ const long = `Manage permissions. The coordinator reads them from the YAML file 
       prefix: "k8s:"
       service-account: /var/run/secrets/kubernetes.io/serviceaccount
 
-A client runs transactions, and can see and decide only its own. A viewer can read everything. An
-operator can also repair transactions and resources. Anything that the file does not allow is
-denied. The coordinator reloads the file when it changes.
+A client runs transactions, and can see and decide only its own. However, any client that has the
+id of a finished transaction can read its outcome. A viewer can read everything. An operator can
+also repair transactions and resources. Anything that the file does not allow is denied. The
+coordinator reloads the file when it changes.
 
 The wildcard * matches any text, so a rule for * includes every user who can log in at an issuer.
 The name in a certificate is its first URI, or else its first DNS name, or else its common name.
