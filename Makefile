@@ -71,8 +71,9 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients mutants guides crash cluster) ./examples
 
-GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mysql-8.4 grpcurl
-SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 $(addprefix postgresql-,14 15 16 17)
+GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mariadb-11.8 mysql-8.4 grpcurl
+SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
+	$(addprefix postgresql-,14 15 16 17)
 
 .PHONY: test tools test-gate test-race
 test: ## the quick tests, on real PostgreSQL; needs no root
@@ -85,7 +86,7 @@ test-gate: tools ## the tests with the tag integration, of all areas, except the
 	@$(call run_tests,-tags=integration,$(SLOW) $(filter-out $(SLOW) $(RACED),$(TAGGED)))
 
 test-race: ## the SDK, replicas and their log, the servers and the relay under the race detector
-	@scripts/install-tools etcd
+	@scripts/install-tools etcd mariadb-11.8
 	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,./txlog/pglog $(RACED))
 
 # $(call test_area,TOOLS,PACKAGES)
@@ -93,7 +94,7 @@ test_area = scripts/install-tools $(1) && $(call run_tests,-tags=integration,$(2
 
 .PHONY: test-clients test-replicas test-console test-brokers test-deployment test-mutants released
 test-clients: ## the clients for Python, TypeScript and Java
-	@$(call test_area,clients etcd,./integration/clients)
+	@$(call test_area,clients etcd mariadb-11.8,./integration/clients)
 
 test-replicas: ## replicas, and the log in PostgreSQL or etcd
 	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/etcdkv ./internal/node)
@@ -105,13 +106,13 @@ test-brokers: ## the relay, also with Kafka, NATS and nginx
 	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries/brokers)
 
 test-deployment: ## packages, the image, Compose files and the chart; needs root
-	@$(call test_area,kubernetes etcd,./integration/deploy/...)
+	@$(call test_area,kubernetes etcd mariadb-11.8,./integration/deploy/...)
 
 test-mutants: ## a sample of the wrong lines that tests must notice
-	@$(call test_area,etcd,./integration/mutants)
+	@$(call test_area,etcd mariadb-11.8,./integration/mutants)
 
 released: ## compare the APIs, commands, routes and stored data with what was released
-	@$(call test_area,clients,./integration/released)
+	@$(call test_area,clients mariadb-11.8,./integration/released)
 
 # The seed of soak. Pass the printed one to repeat a run.
 SEED := $(shell date +%s)
@@ -123,7 +124,7 @@ soak: ## the packages with tests of the tag soak, with a fresh seed
 	@$(call run_tests,-tags=soak -timeout=4h,$(call packages_with,^//go:build soak))
 
 soak-long: ## the explorer, the simulations and the crash tests at their largest size
-	@echo SEED=$(SEED) && scripts/install-tools etcd
+	@echo SEED=$(SEED) && scripts/install-tools etcd mariadb-11.8
 	@GAVEL_EXPLORE=deep GAVEL_FULL=1 GAVEL_KILLS=200 GAVEL_READS=100000 \
 		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,explore crash cluster reads))
 	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/sim/...)
@@ -139,7 +140,7 @@ ROWS ?=
 # The table of versions in docs is rewritten only in the copy.
 .PHONY: soak-newest
 soak-newest: ## the clients' contract on the newest release of each library, in a copy of the tree
-	@echo SEED=$(SEED) && scripts/pin-newest
+	@echo SEED=$(SEED) && scripts/pin-newest && build/_newest/scripts/install-tools mariadb-11.8
 	@$(MAKE) -C build/_newest test PKG=./integration/clients EVENTS='$(abspath $(EVENTS))' \
 		TESTFLAGS='-tags=soak -timeout=4h -run "^TestContract\b/$(ROWS)" -rewrite'
 

@@ -3,13 +3,13 @@
 package released
 
 import (
-	"context"
 	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -56,17 +56,8 @@ func TestStoredMariaDB(t *testing.T) {
 // startMariaDB starts a server that ends with the test. Its id is a part of its identity.
 func startMariaDB(t *testing.T) *mariahost.Server {
 	t.Helper()
-	inst, err := mariahost.Find()
-	must(t, err)
-	s, err := inst.Start(t.Context(), mariahost.Config{Name: "released",
+	return testdb.StartMariaDB(t, mariahost.Config{Name: "released",
 		Settings: []string{"server_id=7"}})
-	must(t, err)
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	return s
 }
 
 // resetMariaDB removes the databases of the previous release, and runs some statements.

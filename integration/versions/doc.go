@@ -1,3 +1,3 @@
-// Package versions runs the tests of the adapters on the versions of PostgreSQL and MySQL that
-// gavel supports and this host does not have. The server programs come from conda-forge.
+// Package versions runs the tests of the adapters on the versions of PostgreSQL, MySQL and MariaDB
+// that gavel supports. scripts/install-tools installs the server programs.
 package versions

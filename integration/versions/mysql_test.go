@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 )
 
@@ -32,19 +31,17 @@ const (
 
 // TestLongTermMySQL is the gate's share of TestEachMySQL.
 func TestLongTermMySQL(t *testing.T) {
-	dir := t.TempDir()
-	adapter, prefix := buildTests(t, dir, "participant/mysql"), testmain.Tool(t, "mysql-"+longTerm)
-	adapter(t, filepath.Join(prefix, "bin"), "^Test(Conformance|Describe)$")
+	t.Setenv(testdb.MySQLEnv, "mysql-"+longTerm)
+	buildTests(t, t.TempDir(), "participant/mysql")(t, "^Test(Conformance|Describe)$")
 }
 
-// buildTests returns a function that runs some tests of a package with a PATH.
-func buildTests(t *testing.T, dir, pkg string) func(t *testing.T, path, tests string) {
+// buildTests returns a function that runs some tests of a package.
+func buildTests(t *testing.T, dir, pkg string) func(t *testing.T, tests string) {
 	program := filepath.Join(dir, filepath.Base(pkg)+".test")
 	run(t, root, nil, "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-s -w",
 		"-o", program, "./"+pkg)
-	return func(t *testing.T, path, tests string) {
-		out := run(t, filepath.Join(root, pkg), []string{"PATH=" + path}, program, "-test.v",
-			"-test.run="+tests)
+	return func(t *testing.T, tests string) {
+		out := run(t, filepath.Join(root, pkg), nil, program, "-test.v", "-test.run="+tests)
 		if !strings.Contains(out, "--- PASS: Test") {
 			t.Errorf("no test of %s ran:\n%s", pkg, out)
 		}
@@ -53,15 +50,8 @@ func buildTests(t *testing.T, dir, pkg string) func(t *testing.T, path, tests st
 
 // checkFacts starts a server, and holds it against what the adapter relies on.
 func checkFacts(t *testing.T) {
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !inst.MySQL() {
-		t.Fatalf("found %+v", inst)
-	}
 	s := testdb.StartMariaDB(t, mariahost.Config{Name: "facts"})
-	err = s.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER app@localhost",
+	err := s.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER app@localhost",
 		"CREATE TABLE bank.effects (k VARCHAR(64) PRIMARY KEY) ENGINE = InnoDB",
 		"GRANT ALL ON bank.* TO app@localhost")
 	if err != nil {

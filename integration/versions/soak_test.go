@@ -3,15 +3,13 @@
 package versions
 
 import (
-	"path/filepath"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
 // TestEachMySQL runs the tests of the adapter, of `gavel init schema` and of an application's
-// transfers between PostgreSQL and MySQL with each server on the PATH, and then what is known of
-// it.
+// transfers between PostgreSQL and MySQL on each series, and then checks its facts.
 func TestEachMySQL(t *testing.T) {
 	dir := t.TempDir()
 	adapter := buildTests(t, dir, "participant/mysql")
@@ -19,17 +17,14 @@ func TestEachMySQL(t *testing.T) {
 	client := buildTests(t, dir, "client/sqltx")
 	for _, version := range mysqls {
 		t.Run(version, func(t *testing.T) {
-			prefix := testmain.Tool(t, "mysql-"+version)
-			// Nothing else: a MariaDB on the PATH would be taken first.
-			path := filepath.Join(prefix, "bin")
+			t.Setenv(testdb.MySQLEnv, "mysql-"+version)
 			if version != longTerm {
-				adapter(t, path, mysqlTests)
+				adapter(t, mysqlTests)
 			} else {
-				adapter(t, path, mysqlTests+mysqlSlow)
-				schema(t, path, mysqlSchema)
-				client(t, path, mysqlTransfer)
+				adapter(t, mysqlTests+mysqlSlow)
+				schema(t, mysqlSchema)
+				client(t, mysqlTransfer)
 			}
-			t.Setenv("PATH", path)
 			checkFacts(t)
 		})
 	}

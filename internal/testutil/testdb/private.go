@@ -35,10 +35,10 @@ func startPostgres(ctx context.Context, conf pghost.Config) (*pghost.Server, err
 	return srv, err
 }
 
-// StartMariaDB starts a server for one test. It is MySQL if the PATH has only that.
+// StartMariaDB starts a server of [FindMariaDB] for one test.
 func StartMariaDB(t testing.TB, conf mariahost.Config) *mariahost.Server {
 	t.Helper()
-	inst, err := mariahost.Find()
+	inst, err := FindMariaDB()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,15 +54,14 @@ func Databases(at **pghost.Server, names []string, sql ...string) testmain.Need 
 	})
 }
 
-// MariaDB starts a MariaDB server, or a MySQL server where the PATH has one, puts it at a variable
-// of the package, and runs statements as root. In the quick tier it starts none: that needs only
-// PostgreSQL.
+// MariaDB starts a server of [FindMariaDB], puts it at a variable of the package, and runs
+// statements as root. In the quick tier it starts none: that needs only PostgreSQL.
 func MariaDB(at **mariahost.Server, conf mariahost.Config, statements ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
 		if testmain.Quick {
 			return nil
 		}
-		inst, err := mariahost.Find()
+		inst, err := FindMariaDB()
 		if err != nil {
 			return err
 		}

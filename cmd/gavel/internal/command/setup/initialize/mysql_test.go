@@ -4,7 +4,6 @@ package initialize_test
 
 import (
 	"bytes"
-	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,23 +13,16 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	adapter "github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 )
 
-// startMariaDB starts MariaDB, or MySQL where the PATH has one. It has the databases my_stock and
-// depot, and the account app@localhost. The function returns the URL of a login.
+// startMariaDB starts a server that has the databases my_stock and depot, and the account
+// app@localhost. The function returns the URL of a login.
 func startMariaDB(t *testing.T) (*mariahost.Server, func(login, database string) string) {
 	t.Helper()
-	installed, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv, err := installed.Start(t.Context(), mariahost.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = srv.Stop(context.Background()) })
+	srv := testdb.StartMariaDB(t, mariahost.Config{})
 	mustExec(t, srv, "CREATE DATABASE my_stock", "CREATE DATABASE depot",
 		"CREATE USER app@localhost", "GRANT ALL ON my_stock.* TO app@localhost")
 	config, err := mysql.ParseDSN(srv.DSN("root", ""))
