@@ -270,6 +270,7 @@ modules:
 generate: ## write the generated code again: the protos, and the clients' SQL
 	proto/generate.sh
 	$(GO) run ./participant/postgres/internal/branchsql/generate
+	$(GO) run ./participant/mysql/internal/branchsql/generate
 
 .PHONY: generated
 generated:

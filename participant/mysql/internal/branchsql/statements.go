@@ -1,0 +1,112 @@
+// Package branchsql is the one definition of the SQL, the error numbers and the limits of a branch
+// at MySQL and MariaDB. Package xabranch uses it directly, and the Java client gets a generated
+// copy. After a change, run "make generate".
+//
+// A client replaces $1, $2 and so on with literals, and sends the statements in this order:
+//
+//	identify    CHECK_IDLE, IDENTIFY, COMMIT        cached for each connection
+//	begin       LOCK, XA START
+//	two phases  INSERT_ROW, XA END, XA PREPARE, XA COMMIT if the branch is attached, UNLOCK
+//	one phase   XA END, XA COMMIT ONE PHASE, UNLOCK
+//
+// IDENTIFY returns a fingerprint of the session and the settings. LOCK, INSERT_ROW and UNLOCK fail
+// with [CheckFailed] if the fingerprint has changed. The client then reads the settings again.
+package branchsql
+
+import "strings"
+
+// Database is the current database in UTF-8, whatever the character set of the session is. An
+// application and the adapter must find the same identity.
+const Database = `CAST(COALESCE(DATABASE(), '') AS BINARY)`
+
+const (
+	// MariaDB skips the comment, and MySQL runs it.
+	detaches = `0 /*!80029 + @@xa_detach_on_prepare */`
+
+	fingerprint = `CRC32(CONCAT_WS(',', CONNECTION_ID(), ` + Database + `, @@server_id, ` +
+		`@@read_only, @@innodb_flush_log_at_trx_commit, @@global.binlog_format, ` +
+		`@@session.binlog_format, ` + detaches + `))`
+
+	serverColumns = `@@version, ` + Database + `, @@read_only, ` +
+		`@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, ` +
+		`@@log_bin AND @@global.binlog_format = 'STATEMENT', ` +
+		`@@log_bin AND @@session.binlog_format = 'STATEMENT', @@server_id, CONNECTION_ID(), ` +
+		detaches + `, @@session.wait_timeout, @@autocommit, ` + fingerprint +
+		`, GREATEST(CRC32(` + Database + `), 1)`
+
+	// An expression cannot signal an error. So require + condition + then + value + ")" overflows
+	// unless the condition is true, which is an error in every sql_mode.
+	require = `IF(~0 + ((`
+	then    = `) IS NOT TRUE) = 0, 0, `
+)
+
+// The statements of a branch. [Texts] describes each of them.
+const (
+	CheckIdle  = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`
+	ReadServer = `SELECT ` + serverColumns
+	Identify   = ReadServer + ", `system`, high FROM gavel.identity"
+	Commit     = `COMMIT AND NO CHAIN NO RELEASE`
+	Rollback   = `ROLLBACK AND NO CHAIN NO RELEASE`
+
+	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
+		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))`
+	InsertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
+		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2` + then +
+		`IF(` + detaches + `, 0, CONNECTION_ID())), CURRENT_USER())`
+	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
+		` = $2, RELEASE_LOCK($1), 0)` + then + `$3)`
+
+	SetGuard   = `SAVEPOINT gavel_guard`
+	CheckGuard = `RELEASE SAVEPOINT gavel_guard`
+)
+
+// PlainWords start the statements that cannot commit, separated by "|". ROLLBACK TO is also such a
+// statement.
+const PlainWords = "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|" +
+	"DESCRIBE|DESC|SAVEPOINT|RELEASE"
+
+// Constant is a value that every client gets under the same name.
+type Constant[T any] struct {
+	// Name is in upper case, with underscores.
+	Name  string
+	Value T
+	// Doc is the comment of the generated constant.
+	Doc string
+}
+
+// Texts returns the clients' statements and keywords.
+func Texts() []Constant[string] {
+	return []Constant[string]{
+		{"CHECK_IDLE", CheckIdle, "Fails with IN_TRANSACTION if a transaction is open. " +
+			"Otherwise it sets the level of the next transaction, until COMMIT or ROLLBACK."},
+		{"READ_SERVER", ReadServer, "Returns version, database, read_only, flush setting, " +
+			"log_bin, whether the binary log is synced, whether the server and the session log " +
+			"statements, server_id, session, whether XA PREPARE detaches, wait_timeout, " +
+			"autocommit, fingerprint, and the database's number."},
+		{"IDENTIFY", Identify, "Is READ_SERVER with system and position. It precedes XA START, " +
+			"because a SERIALIZABLE branch would keep the row locked."},
+		{"COMMIT", Commit, "Commits an ordinary transaction, whatever completion_type is."},
+		{"ROLLBACK", Rollback, "Rolls an ordinary transaction back."},
+		{"LOCK", Lock, "Takes name, fingerprint, the session's wait_timeout, and the idle limit " +
+			"in seconds. Gets the branch's user lock. After CHECK_FAILED nothing has changed."},
+		{"INSERT_ROW", InsertRow, "Takes name and fingerprint. The generated key is the xid."},
+		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK."},
+		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
+		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
+		{"PLAIN_WORDS", PlainWords, "The first words of statements that cannot commit."},
+	}
+}
+
+// Fill replaces the parameters of a statement with literals.
+func Fill(statement string, literals ...string) string {
+	var b strings.Builder
+	for {
+		before, after, found := strings.Cut(statement, "$")
+		b.WriteString(before)
+		if !found {
+			return b.String()
+		}
+		b.WriteString(literals[after[0]-'1'])
+		statement = after[1:]
+	}
+}
