@@ -31,3 +31,21 @@ func TestEachMySQL(t *testing.T) {
 }
 
 func TestEachVersion(t *testing.T) { checkPostgres(t, majors) }
+
+// TestMigrationsOnEachServer covers the servers that the gate leaves out.
+func TestMigrationsOnEachServer(t *testing.T) {
+	for _, server := range []string{"mariadb-10.5", "mariadb-10.11", "mysql-8.0", "mysql-8.4",
+		"mysql-9"} {
+		t.Run(server+"/detached", func(t *testing.T) { checkDetachedBranches(t, server) })
+	}
+}
+
+func TestOlderMariaDB(t *testing.T) {
+	adapter := buildTests(t, t.TempDir(), "participant/mysql")
+	for _, server := range []string{"mariadb-10.5", "mariadb-10.11"} {
+		t.Run(server, func(t *testing.T) {
+			t.Setenv(testdb.MySQLEnv, server)
+			adapter(t, mysqlTests+mysqlSlow)
+		})
+	}
+}

@@ -98,7 +98,7 @@ func (r *Resource) describeServer(
 		d.Checks = append(d.Checks, run(ctx, s))
 	}
 	d.Checks = append(d.Checks, checkPrivileges(ctx, s, known),
-		checkWaits(ctx, s, known),
+		checkWaits(ctx, s, known), checkMigrations(ctx, s, known),
 		checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
 		checkEncryption(ctx, s, r.config))
 	// Checks that failed because the connection was lost say nothing about the set-up.

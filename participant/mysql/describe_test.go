@@ -20,7 +20,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// describe returns the description, and its findings that are not ok.
+// describe returns the description, and its findings by level. The findings omit MariaDB's warning
+// about migrations, which no set-up removes.
 func describe(
 	t *testing.T, c mysql.Config,
 ) (participant.Description, map[participant.Level]string) {
@@ -36,7 +37,9 @@ func describe(
 	}
 	found := map[participant.Level]string{}
 	for _, check := range d.Checks {
-		found[check.Level] += check.What + " | " + check.Fix + "\n"
+		if onMySQL || !strings.Contains(check.What, migrationRisk) {
+			found[check.Level] += check.What + " | " + check.Fix + "\n"
+		}
 		if (check.Fix == "") != (check.Level == participant.LevelOK) || check.What == "" {
 			t.Errorf("check %+v", check)
 		}
@@ -192,6 +195,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 			for _, c := range d.Checks {
 				switch {
 				case c.Level == participant.LevelOK, strings.HasPrefix(c.Fix, "compare a replica"):
+				case strings.Contains(c.What, migrationRisk): // It has a separate test.
 				case again == 1:
 					t.Errorf("%s: after the advice: %+v", fault, c)
 				default:

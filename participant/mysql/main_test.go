@@ -23,8 +23,7 @@ var (
 	onMySQL bool
 )
 
-// pick returns what fits the server: MariaDB, which most hosts have, or MySQL, which
-// integration/versions puts on the PATH.
+// pick returns what fits the server: MariaDB, or MySQL if integration/versions selects it.
 func pick(maria, my string) string {
 	if onMySQL {
 		return my
