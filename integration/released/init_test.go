@@ -37,6 +37,35 @@ func TestStoredGrants(t *testing.T) {
 	}.check(t)
 }
 
+// hideGrantSQL gives gavel.watched to a role that cannot grant REPLICATION. The server then has no
+// trace of that grant, so init depends on its file.
+const hideGrantSQL = "ALTER TABLE gavel.watched OWNER TO migrator"
+
+// TestStoredChoices: init still accepts the comment on a publication that a release has accepted,
+// and does not repeat a grant of REPLICATION that the release has recorded.
+func TestStoredChoices(t *testing.T) {
+	const existing = `CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN REPLICATION PASSWORD 'secret';
+		CREATE PUBLICATION events FOR ALL TABLES;
+		COMMENT ON PUBLICATION events IS 'May include the schema gavel.';
+		CREATE ROLE migrator; CREATE SCHEMA gavel; CREATE UNLOGGED TABLE gavel.watched ();`
+	stored{file: "choices.txt", tell: repeatInitAfterRevocation,
+		make:   func(t *testing.T) string { return makeInit(t, existing+hideGrantSQL, "secret\n") },
+		damage: []planted{{"has had REPLICATION", "is new", "gavel can replicate was false"}},
+	}.check(t)
+}
+
+func repeatInitAfterRevocation(t *testing.T, store string) string {
+	server, dir := restoreInit(t, store)
+	conn := dial(t, server.DSN("postgres"))
+	execute(t, conn, hideGrantSQL) // The dump has no owners.
+	execute(t, conn, "ALTER ROLE gavel NOREPLICATION")
+	out := runInit(t, server, dir, 1)
+	t.Log(out)
+	rows := execute(t, conn, "SELECT FROM pg_roles WHERE rolname = 'gavel' AND rolreplication")
+	return fmt.Sprintf("gavel can replicate = %t\ninit asks for a comment = %t\n", rows == 1,
+		strings.Contains(out, "COMMENT ON PUBLICATION"))
+}
+
 func removeInit(t *testing.T, store string) (result string) {
 	server, dir := restoreInit(t, store)
 	t.Setenv("ADMIN", server.TCPDSN("postgres"))

@@ -53,6 +53,7 @@ call-timeout: 8s
 drain: 1m
 history: 2GiB
 max-calls: 5000
+silent-client: 7s
 explain: true
 tls: /etc/gavel/tls
 tls-cert: /etc/gavel/cert.pem

@@ -20,15 +20,25 @@ import (
 // TestStoredWatched: a transaction that is serializable across databases commits with the table
 // gavel.watched and the grants of a release.
 func TestStoredWatched(t *testing.T) {
-	stored{
-		file: "watched.sql",
-		make: func(t *testing.T) string {
-			return dumpPostgres(t, newDatabase(t, strings.Join(pgbranch.WatchSchema("app"), ";\n")+
-				"; CREATE TABLE sale (item text); GRANT ALL ON sale TO app"))
-		},
-		tell:   commitSerializable,
+	stored{file: "watched.sql", tell: commitSerializable,
+		make:   func(t *testing.T) string { return makeWatched(t, "") },
 		damage: []planted{{"GRANT SELECT,INSERT", "GRANT SELECT", "commits was true"}},
 	}.check(t)
+}
+
+// TestStoredMarks: the coordinator validates such a transaction with the table gavel.mark_seed and
+// the functions of a release. In [TestStoredWatched], its role cannot reach them.
+func TestStoredMarks(t *testing.T) {
+	const seed = "GRANT USAGE ON SCHEMA gavel TO gavel; SELECT gavel.validate_marks('{}')"
+	stored{file: "marks.sql", tell: commitSerializable,
+		make:   func(t *testing.T) string { return makeWatched(t, seed) },
+		damage: []planted{{"RETURN NEXT true", "RETURN NEXT false", "commits was true"}},
+	}.check(t)
+}
+
+func makeWatched(t *testing.T, moreSQL string) string {
+	return dumpPostgres(t, newDatabase(t, strings.Join(pgbranch.WatchSchema("app"), ";\n")+
+		"; CREATE TABLE sale (item text); GRANT ALL ON sale TO app; "+moreSQL))
 }
 
 func commitSerializable(t *testing.T, store string) string {
