@@ -347,7 +347,7 @@ func (c *Coordinator) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun,
 	if r.ID.IsZero() && !c.Reachable() {
 		return txn.Begun{}, txn.Refusef(txn.ReasonLogUnreachable, "", "the log does not answer")
 	}
-	r.Resources = slices.Clone(r.Resources)
+	r.Resources, r.Attached = slices.Clone(r.Resources), slices.Clone(r.Attached)
 	if caller := CallerOf(ctx); caller.Name != "" {
 		r.Principal, r.Quota = caller.Name, caller.Quota
 	}
@@ -383,7 +383,7 @@ func (c *Coordinator) deadlineOf(ctx context.Context) protocol.Instant {
 //
 // Retry if the error wraps txn.ErrUnknown. Any other error is a *txn.Refusal, and changed nothing.
 func (c *Coordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
-	r.Votes = slices.Clone(r.Votes)
+	r.Votes, r.Attached = slices.Clone(r.Votes), slices.Clone(r.Attached)
 	begun := time.Now()
 	result, err := c.resultOf(c.requestCommit(ctx, r))
 	c.observeCommit(ctx, result, err, time.Since(begun))

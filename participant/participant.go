@@ -374,6 +374,10 @@ type Description struct {
 	// ReadOnly reports whether transactions can only read there. Each branch votes ReadOnly, or No
 	// if it may have written, and none is ever prepared.
 	ReadOnly bool
+	// MayStayAttached reports whether a client may keep a prepared branch on its connection, and
+	// finish the branch there. Commit and Rollback then give the client a second before they
+	// terminate its session. The adapter must have Evidence.
+	MayStayAttached bool
 	// Owner is the role that must own prepared branches, so this adapter can finish them. The
 	// coordinator passes it to each client that prepares a branch.
 	Owner  txn.Owner

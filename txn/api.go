@@ -59,6 +59,10 @@ type BeginRequest struct {
 	// Preparing requests prepared slots for the existing branches at Resources, and requires ID.
 	// The call returns when each branch has a slot. See [Begun.Ask].
 	Preparing bool
+	// Attached lists prepared branches that a part keeps on its connections, and requires ID. Such
+	// a request enlists nothing. It waits as [CommitRequest.Attached] does, but does not request
+	// the decision. [Begun.Existing] has the result, unless the coordinator is too old.
+	Attached []BranchNo
 	// Body identifies the request that Key belongs to. The same key with another body is rejected.
 	// Only a hash of it is stored.
 	Body []byte
@@ -104,7 +108,7 @@ type Begun struct {
 	// Timeout is the remaining time until the transaction is rolled back if it is undecided.
 	Timeout time.Duration
 	// Existing is set if the idempotency key was used before. It is the result of that transaction,
-	// and the work must not be done again.
+	// and the work must not be done again. It is also the response to [BeginRequest.Attached].
 	Existing *Result
 }
 
@@ -123,6 +127,9 @@ type Enlisted struct {
 	// ReadOnly reports whether the resource is read-only. Such a branch must not be prepared, and
 	// votes No if it has written.
 	ReadOnly bool
+	// MayStayAttached reports whether the prepared branch may stay on the client's connection; see
+	// [CommitRequest.Attached]. Otherwise the client must detach the branch before it votes.
+	MayStayAttached bool
 }
 
 // Owner names the role that must own a prepared branch. It applies to resources such as PostgreSQL,
@@ -192,6 +199,11 @@ type CommitRequest struct {
 	// GroupSize is the number of members if the transaction is a group, and otherwise 0. It is used
 	// only for display and metrics.
 	GroupSize uint32
+	// Attached lists prepared branches that the caller keeps on its connections. With any Ack, the
+	// call then returns when phase two begins or the transaction rolls back. The caller commits
+	// the branches that are [BranchStatus.Released], and rolls back after OutcomeRolledBack. In all
+	// other cases it closes the connections, and the coordinator finishes the branches.
+	Attached []BranchNo
 }
 
 // Result has the state and outcome of a transaction. A final decision to commit or roll back never
@@ -268,6 +280,9 @@ type BranchStatus struct {
 	// NeedsOperator reports whether the branch waits for an operator although the resource is
 	// reachable. LastError says what to do.
 	NeedsOperator bool
+	// Released reports whether the client may commit this attached branch now. OutcomeCommitted
+	// alone does not permit that. The branch stays pending until its resource proves the commit.
+	Released bool
 }
 
 // Pending reports whether the branch has not yet reached the outcome.

@@ -132,7 +132,11 @@ func (c *Client) Close() error {
 // most an empty transaction that expires, with or without a delegate.
 func (c *Client) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	var begun txn.Begun
-	err := c.retry(ctx, func(ctx context.Context) (err error) {
+	timeout := c.retryTimeout
+	if deadline, ok := ctx.Deadline(); ok && len(r.Attached) > 0 {
+		timeout = time.Until(deadline) // The call lasts until the transaction is decided.
+	}
+	err := c.retryFor(ctx, timeout, func(ctx context.Context) (err error) {
 		begun, err = c.begin(ctx, r)
 		return err
 	})
@@ -185,7 +189,7 @@ func (c *Client) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, erro
 func (c *Client) enlist(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	resp, err := c.dispatcher.enlist(ctx, &gavelv1.EnlistBranchRequest{
 		TransactionId: r.ID.String(), Resources: slices.Clone(r.Resources), Delegate: r.Delegate,
-		Part: r.Part, Preparing: r.Preparing,
+		Part: r.Part, Preparing: r.Preparing, Attached: encodeBranchNumbers(r.Attached),
 	})
 	if err != nil {
 		return txn.Begun{}, err
@@ -197,6 +201,13 @@ func (c *Client) enlist(ctx context.Context, r txn.BeginRequest) (txn.Begun, err
 	}
 	if begun.Delegate, err = wire.DecodeDelegate(resp.GetDelegate(), begun.Branches); err != nil {
 		return txn.Begun{}, &invalidResponse{err}
+	}
+	if resp.GetTransaction() != nil {
+		result, err := decodeResult(r.ID, resp.GetTransaction(), nil)
+		if err != nil {
+			return txn.Begun{}, err
+		}
+		begun.Existing = &result
 	}
 	return begun, nil
 }

@@ -16,9 +16,10 @@ import (
 // of the results. A rollback is a result, not an error.
 //
 // The votes belong to branches that the caller prepared. After the first attempt the caller must
-// not finish such a branch itself, whatever Commit returns: an attempt without a response may have
-// committed the transaction. A vote of Committed means that the delegate has already committed;
-// every error then wraps txn.ErrUnknown, even if the call was not sent.
+// not finish such a branch itself, except as txn.CommitRequest.Attached describes: an attempt
+// without a response may have committed the transaction. A vote of Committed means that the
+// delegate has already committed; every error then wraps txn.ErrUnknown, even if the call was not
+// sent.
 func (c *Client) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	if ctx.Err() != nil {
 		return txn.Result{}, fmt.Errorf("client/remote: commit of %s was not sent: %w",
@@ -128,6 +129,13 @@ func wrapIfInDoubt(doubt, cause error) error {
 	return fmt.Errorf("%w: %w, and then: %w", txn.ErrUnknown, doubt, cause)
 }
 
+func encodeBranchNumbers(branches []txn.BranchNo) (numbers []uint32) {
+	for _, no := range branches {
+		numbers = append(numbers, uint32(no))
+	}
+	return numbers
+}
+
 func commitRequest(r txn.CommitRequest) *gavelv1.CommitTransactionRequest {
 	out := &gavelv1.CommitTransactionRequest{
 		TransactionId: r.ID.String(),
@@ -137,6 +145,7 @@ func commitRequest(r txn.CommitRequest) *gavelv1.CommitTransactionRequest {
 		Plan:          wire.EncodePlan(r.Plan),
 		Complete:      r.Complete,
 		GroupSize:     r.GroupSize,
+		Attached:      encodeBranchNumbers(r.Attached),
 	}
 	if r.Wait != 0 {
 		out.Wait = durationpb.New(r.Wait)

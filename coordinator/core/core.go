@@ -266,6 +266,10 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 	e = withReq(e, c.lastReq)
 	switch r := e.(type) {
 	case protocol.Begin:
+		if len(r.Request.Attached) > 0 && !r.Request.ID.IsZero() {
+			c.machine.Step(e) // The request enlists nothing, so a draining resource admits it.
+			break
+		}
 		if r.Request.Preparing && !r.Request.ID.IsZero() {
 			c.requestSlots(r)
 			break
@@ -451,12 +455,13 @@ func (c *Core) handleReply(rep protocol.Reply) {
 	}
 }
 
-// setOwners sets each branch's owner role and read-only flag from its resource's description.
+// setOwners sets each branch's owner role and flags from its resource's description.
 func (c *Core) setOwners(branches []txn.Enlisted) {
 	for i, b := range branches {
 		if rq := c.byName[b.Resource]; rq != nil {
 			d := rq.monitor.status.Description
 			branches[i].Owner, branches[i].ReadOnly = d.Owner, d.ReadOnly
+			branches[i].MayStayAttached = d.MayStayAttached
 			if c.cfg.Machine.Shared {
 				branches[i].Owner.Right = rq.monitor.resolverLock
 			}
@@ -476,6 +481,8 @@ func (c *Core) sendMessage(m protocol.Message) {
 	case rq == nil:
 		c.keepUnsent(m)
 		c.machine.Step(unknownResultEvent(m, "the resource is not configured"))
+	case m.Deferred:
+		rq.pending.addDeferred(m, c.now)
 	case !rq.pending.add(m):
 		c.machine.Step(unknownResultEvent(m, "too many messages already wait for this resource"))
 	}

@@ -97,6 +97,10 @@ func (q *retryQueue) add(m protocol.Message) bool {
 	}
 	if it := q.items[key]; it != nil {
 		it.withdrawn = false
+		if it.msg.Deferred && q.removeDelayed(it) {
+			it.msg.Deferred, it.retryAt = false, 0
+			q.enqueue(it)
+		}
 		return true
 	}
 	if !m.Act.Lasting() && len(q.items) >= q.limit {
@@ -106,6 +110,22 @@ func (q *retryQueue) add(m protocol.Message) bool {
 	q.items[key] = it
 	q.enqueue(it)
 	return true
+}
+
+// deferInterval is the minimum delay of a deferred message, and the interval between their batches.
+// Most clients have committed by then, so one query and one sync prove all of their commits.
+const deferInterval = protocol.Instant(25e6)
+
+// addDeferred queues a Deferred message for a later batch. Adding the message again ends the delay.
+func (q *retryQueue) addDeferred(m protocol.Message, now protocol.Instant) {
+	key := itemKey{m.Act, m.Name}
+	if q.items[key] != nil {
+		q.add(m)
+		return
+	}
+	it := &item{msg: m, retryAt: (now/deferInterval + 2) * deferInterval}
+	q.items[key] = it
+	heap.Push(&q.delayed, it)
 }
 
 // enqueue makes an item ready.
@@ -178,6 +198,9 @@ func (q *retryQueue) nextBatch(
 	for i := range actsByPriority {
 		act := actsByPriority[(first+i)%len(actsByPriority)]
 		size := min((q.ready[act].Len()+freeCalls-1)/freeCalls, participant.MaxBatch)
+		if e := q.ready[act].Front(); e != nil && e.Value.(*item).msg.Deferred {
+			size = participant.MaxBatch
+		}
 		if q.failures > 0 {
 			size = 1
 		}
@@ -192,12 +215,16 @@ func (q *retryQueue) nextBatch(
 	return nil, 0
 }
 
-// takeReady takes up to size ready items of one operation, oldest first.
+// takeReady takes up to size ready items of one operation, oldest first. Deferred messages get
+// separate batches, because their resource may have to wait for a client.
 func (q *retryQueue) takeReady(act protocol.Act, size int) []*item {
 	ready := &q.ready[act]
 	batch := make([]*item, 0, min(size, ready.Len()))
 	for len(batch) < cap(batch) {
 		it := ready.Front().Value.(*item)
+		if len(batch) > 0 && it.msg.Deferred != batch[0].msg.Deferred {
+			break
+		}
 		q.dequeue(it)
 		batch = append(batch, it)
 	}

@@ -288,3 +288,26 @@ func TestHurriedMessageGoesFirst(t *testing.T) {
 		t.Error("a second probe goes before the first is answered")
 	}
 }
+
+func TestDeferredMessagesShareOneLaterCall(t *testing.T) {
+	q, now := testQueue(100), 1000*deferInterval
+	for seq := txn.Seq(1); seq <= 10; seq++ {
+		m := message(protocol.ActCommit, seq)
+		m.Deferred = true
+		q.addDeferred(m, now+protocol.Instant(seq))
+	}
+	q.add(message(protocol.ActCommit, 3))
+	if batch, _ := q.nextBatch(now, 1); len(batch) != 1 || batch[0].msg.ID.Seq() != 3 {
+		t.Fatalf("the resent message has a batch of %d", len(batch))
+	}
+	batch, at := q.nextBatch(now+deferInterval, 4)
+	if batch != nil || at != now+2*deferInterval {
+		t.Fatalf("a batch of %d, and the next after %d ns", len(batch), at-now)
+	}
+	q.add(message(protocol.ActCommit, 11))
+	for _, want := range []int{1, 9} {
+		if batch, _ := q.nextBatch(at, 4); len(batch) != want {
+			t.Errorf("a batch of %d, want %d", len(batch), want)
+		}
+	}
+}

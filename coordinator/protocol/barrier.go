@@ -98,6 +98,7 @@ func (m *Machine) handleBarrier(e AwaitCommits) error {
 	if err := m.reads.Await(m.readEnv(), call, readtracker.Instant(e.Until)); err != nil {
 		return err
 	}
+	m.expediteForBarrier(r)
 	b.barrier = cmp.Or(b.barrier, barrierMark{true, call.Target.Timeline})
 	return nil
 }

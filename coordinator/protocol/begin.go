@@ -15,6 +15,9 @@ func (m *Machine) handleBegin(e Begin) { m.replyIfError(e.Req, m.tryBegin(e)) }
 
 func (m *Machine) tryBegin(e Begin) error {
 	if !e.Request.ID.IsZero() {
+		if len(e.Request.Attached) > 0 {
+			return m.awaitRelease(e)
+		}
 		return m.enlist(e)
 	}
 	if err := m.cfg.validateBegin(e.Request); err != nil {

@@ -1,7 +1,6 @@
 package protocol
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -46,8 +45,7 @@ func (m *Machine) handleCommit(e Commit) error {
 	}
 	t.markUsed(m.now - longestWorkTime(r.Votes))
 	if !r.Intent {
-		t.addWaiter(waiter{req: e.Req, ack: r.Ack,
-			timeout: Instant(cmp.Or(r.Wait, txn.DefaultWait))}, m.now)
+		m.addCommitWaiter(t, e)
 	}
 	if t.isUndecided() {
 		planOf(t.plan).handleVotes(m, t, r)
@@ -63,7 +61,7 @@ func (m *Machine) handleCommit(e Commit) error {
 
 // validateCommit returns an error for an invalid request. A rejected request has no effect.
 func (m *Machine) validateCommit(t *transaction, r txn.CommitRequest) error {
-	if err := m.cfg.checkWaiterLimit(t.id, len(t.waiters)); err != nil {
+	if err := m.checkWaiterLimit(t, false); err != nil {
 		return err
 	}
 	if r.Wait < 0 {
@@ -350,7 +348,10 @@ func (m *Machine) startPhaseTwo(t *transaction) {
 	m.sendToBranches(t, ActCommit, txn.BranchPrepared)
 	if m.holdCommit(t) {
 		m.ready.Messages = m.ready.Messages[:before]
+		return
 	}
+	t.inPhaseTwo = true
+	m.deferAttached(t, m.ready.Messages[before:])
 }
 
 // sendToBranches sends act to every branch in the given state, and adds them to the backlog.

@@ -308,6 +308,9 @@ type Message struct {
 	Evidence txn.Evidence
 	// Ordered marks an operator's order, which replaces all other messages about the branch.
 	Ordered bool
+	// Deferred marks the commit of an attached branch, which its client will probably commit first.
+	// No caller waits for the response, so the driver may delay the message briefly.
+	Deferred bool
 }
 
 // Removal asks one resource to remove markers that are no longer needed.

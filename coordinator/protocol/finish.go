@@ -214,7 +214,7 @@ func (m *Machine) handleRollback(e Rollback) error {
 		m.replyKnown(e.Req, e.ID)
 		return nil
 	}
-	if err := m.cfg.checkWaiterLimit(t.id, len(t.waiters)); err != nil {
+	if err := m.checkWaiterLimit(t, false); err != nil {
 		return err
 	}
 	if t.isDecided() {

@@ -97,6 +97,7 @@ func (m *Machine) advanceReads() {
 		for _, t := range held.commits {
 			if t.state == txn.StateCommitting {
 				m.startPhaseTwo(t)
+				m.replyToWaiters(t)
 			}
 		}
 		for _, t := range held.begins {

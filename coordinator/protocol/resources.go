@@ -44,6 +44,8 @@ type resource struct {
 	unconfigured bool
 	// cleanBelow is a sequence below which the last complete sweep found no branch.
 	cleanBelow txn.Seq
+	// hasDeferred: a message was Deferred since the last barrier.
+	hasDeferred bool
 }
 
 // resources is indexed by RM-1.

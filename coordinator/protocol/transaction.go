@@ -36,6 +36,8 @@ type transaction struct {
 	aborting     bool
 	commitRecord recordState
 	waiters      []waiter
+	// inPhaseTwo: the COMMIT messages were sent.
+	inPhaseTwo bool
 
 	// resourceDecides: in the one-phase plan, the only resource decides while the state is
 	// DECIDING.
@@ -83,6 +85,8 @@ type branch struct {
 	slot            slotState
 	asksForSlot     bool
 	barrier         barrierMark
+	// attached: the client finishes the branch. deferred: its COMMIT message is Deferred.
+	attached, deferred bool
 	// held: the resource's responses about the branch cannot be used until an operator intervenes.
 	held     bool
 	attempts int
@@ -259,6 +263,7 @@ func (m *Machine) buildResult(t *transaction) *txn.Result {
 			Branch: b.no, Resource: m.resources[b.rm-1].Name, Name: txn.NameOf(t.id, b.no),
 			State:    b.state,
 			Attempts: b.attempts, LastError: b.describeLastError(), NeedsOperator: b.held,
+			Released: m.isReleased(t, &b),
 		}
 		if b.isOpen() && b.lastErr != "" {
 			status.Failing = txn.Nanoseconds(int64(m.now - b.failingSince))

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol/internal/locktable"
@@ -8,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// waiter is a caller of Commit or Rollback.
+// waiter is a caller of Commit or Rollback, or a part with attached branches.
 type waiter struct {
 	req ReqID
 	ack txn.AckLevel
@@ -17,6 +18,31 @@ type waiter struct {
 	timeout  Instant
 	// rollback marks a caller of Rollback.
 	rollback bool
+	// awaitsRelease marks a caller with attached branches. isPart means that it has sent a Begin.
+	awaitsRelease, isPart bool
+}
+
+// awaitsProof reports whether the caller waits until the resources have proven all commits.
+func (w waiter) awaitsProof() bool { return w.ack == txn.AckApplied && !w.awaitsRelease }
+
+func (w waiter) buildReply(r *txn.Result) Reply {
+	if w.isPart {
+		return Reply{Req: w.req, Begun: &txn.Begun{ID: r.ID, Existing: r}}
+	}
+	return Reply{Req: w.req, Result: r}
+}
+
+func (m *Machine) addCommitWaiter(t *transaction, e Commit) {
+	r := e.Request
+	w := waiter{req: e.Req, ack: r.Ack, timeout: Instant(cmp.Or(r.Wait, txn.DefaultWait))}
+	if len(r.Attached) > 0 {
+		t.markAttached(r.Attached)
+		w = newAttachedWaiter(w.req, w.timeout)
+	}
+	if w.awaitsProof() {
+		m.expediteDeferred(t)
+	}
+	t.addWaiter(w, m.now)
 }
 
 // addWaiter adds a caller that waits for the decision, and then for the branches until its timeout.
@@ -30,6 +56,17 @@ func (t *transaction) restartWaits(now Instant) {
 	for i := range t.waiters {
 		t.waiters[i].deadline = now + t.waiters[i].timeout
 	}
+}
+
+// checkWaiterLimit counts parts and other callers separately, so parts cannot lock out the Commit.
+func (m *Machine) checkWaiterLimit(t *transaction, isPart bool) error {
+	n := 0
+	for _, w := range t.waiters {
+		if w.isPart == isPart {
+			n++
+		}
+	}
+	return m.cfg.checkWaiterLimit(t.id, n)
 }
 
 // checkWaiterLimit refuses another caller if n of them wait for a transaction already.
@@ -49,7 +86,8 @@ func (m *Machine) replyToWaiters(t *transaction) {
 	}
 	keep := t.waiters[:0]
 	for _, w := range t.waiters {
-		unapplied := t.visibleState() == txn.StateCommitting && w.ack == txn.AckApplied
+		unapplied := t.visibleState() == txn.StateCommitting &&
+			(w.awaitsProof() || w.awaitsRelease && !t.inPhaseTwo)
 		if (unapplied || t.awaitsResourceDecision()) && m.now < w.deadline ||
 			deciding && w.ack == txn.AckApplied {
 			keep = append(keep, w)
@@ -59,7 +97,7 @@ func (m *Machine) replyToWaiters(t *transaction) {
 			m.reply(Reply{Req: w.req, Err: m.notRunningError(t.id, "roll back")})
 			continue
 		}
-		m.reply(Reply{Req: w.req, Result: m.buildResult(t)})
+		m.reply(w.buildReply(m.buildResult(t)))
 	}
 	t.waiters = keep
 }
@@ -85,6 +123,7 @@ func (m *Machine) cancelRequest(of Event) {
 			t.keyWaiters = slices.DeleteFunc(t.keyWaiters, same)
 		}
 		m.cancelBegin(e)
+		m.removeWaiter(e.Request.ID, e.Req)
 	case Commit:
 		m.removeWaiter(e.Request.ID, e.Req)
 	case Rollback:

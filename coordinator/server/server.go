@@ -224,6 +224,9 @@ func (s *Server) EnlistBranch(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
+	if begun.Existing != nil {
+		return &gavelv1.EnlistBranchResponse{Transaction: wire.EncodeResult(*begun.Existing)}, nil
+	}
 	return &gavelv1.EnlistBranchResponse{
 		Branches:  wire.EncodeEnlisted(begun.Branches),
 		Timeout:   durationpb.New(begun.Timeout),

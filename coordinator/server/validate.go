@@ -72,9 +72,13 @@ func enlistRequest(r *gavelv1.EnlistBranchRequest) (txn.BeginRequest, error) {
 	if n := len(r.GetPart()); n > txn.MaxPartLen {
 		return txn.BeginRequest{}, tooLong("part", n, txn.MaxPartLen)
 	}
+	attached, err := parseAttached(r.GetAttached())
+	if err != nil {
+		return txn.BeginRequest{}, err
+	}
 	return txn.BeginRequest{
 		ID: id, Resources: r.GetResources(), Delegate: r.GetDelegate(), Part: r.GetPart(),
-		Preparing: r.GetPreparing(),
+		Preparing: r.GetPreparing(), Attached: attached,
 	}, nil
 }
 
@@ -102,11 +106,30 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 	if _, known := gavelv1.Plan_name[int32(r.GetPlan())]; !known {
 		return none, invalidField("plan", "must be one of the values of Plan (got %d)", r.GetPlan())
 	}
+	attached, err := parseAttached(r.GetAttached())
+	if err != nil {
+		return none, err
+	}
 	return txn.CommitRequest{
 		ID: id, Votes: votes, Ack: wire.DecodeAckLevel(r.GetAckLevel()), Wait: wait,
 		Intent: r.GetIntent(), Plan: wire.DecodePlan(r.GetPlan()), Complete: r.GetComplete(),
-		GroupSize: r.GetGroupSize(),
+		GroupSize: r.GetGroupSize(), Attached: attached,
 	}, nil
+}
+
+func parseAttached(numbers []uint32) (branches []txn.BranchNo, err error) {
+	if len(numbers) > txn.MaxBranches {
+		return nil, invalidField("attached", "must have at most %d branches (got %d)",
+			txn.MaxBranches, len(numbers))
+	}
+	for _, no := range numbers {
+		if no < 1 || no > txn.MaxBranches {
+			return nil, invalidField("attached", "a branch must be between 1 and %d (got %d)",
+				txn.MaxBranches, no)
+		}
+		branches = append(branches, txn.BranchNo(no))
+	}
+	return branches, nil
 }
 
 func (s *Server) listRequest(r *gavelv1.ListTransactionsRequest) (txn.ListRequest, error) {

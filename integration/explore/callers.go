@@ -39,6 +39,8 @@ func (w *world) takeCallerStep(a, b int, k kind) {
 		w.listAll()
 	case doLockCall:
 		w.sendLockCall(a)
+	case doAwaitRelease:
+		w.awaitRelease(a, b)
 	case doBarrier:
 		w.callBarrier(a)
 	case doObserve:

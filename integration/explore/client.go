@@ -236,7 +236,7 @@ func (w *world) commit(i int) {
 		votes = w.withUnknown(i, votes)
 	}
 	w.ask(i, req, protocol.Commit{Req: req, Request: txn.CommitRequest{ID: e.id, Votes: votes,
-		Complete: complete, Ack: w.sc.Transactions[i].Ack}})
+		Complete: complete, Ack: w.sc.Transactions[i].Ack, Attached: w.listAttached(i, 0)}})
 }
 
 // announce says that the branches are being prepared. When it is heard, if ever, depends on nothing
@@ -315,7 +315,7 @@ func (w *world) replied(rep protocol.Reply) {
 	}
 	r := w.requests[at]
 	w.requests = slices.Delete(w.requests, at, at+1)
-	if w.deliverToCaller(r, rep) {
+	if w.deliverToCaller(r, rep) || w.finishAttached(r, rep) {
 		return
 	}
 	run := runOf(r.event)

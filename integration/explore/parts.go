@@ -123,6 +123,8 @@ type run struct {
 	call int
 	// refused: the coordinator gives it no branches.
 	refused bool
+	// awaited: it has asked for the release of its attached branches.
+	awaited bool
 	// votes are of the branches that it has prepared.
 	votes []txn.BranchVote
 }

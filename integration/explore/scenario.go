@@ -87,6 +87,8 @@ type Transaction struct {
 	// ByClient are those of Resources where the client prepares the branch itself, and sends its
 	// vote. The others are the coordinator's to ask.
 	ByClient []string
+	// Attached is the one of ByClient where the client also finishes the branch, or empty.
+	Attached string
 	// Calls are the resources of each call of another process that takes the transaction along, and
 	// works in a separate part. The client waits for their votes.
 	Calls [][]string

@@ -27,6 +27,7 @@ func Scenarios(d Depth) []Scenario {
 		all = append(append(append(all, resolving()...), auditing()...), lost()...)
 		all = slices.Concat(all, strictReads(), troubledReads(), sessionLocks(), transactionLocks())
 		all = slices.Concat(all, troubledBarriers(), failoverBarriers(), abandoned())
+		all = append(all, attachedScenarios()...)
 	}
 	if d >= Deep {
 		all = append(append(all, deeper()...), parallelDeeper()...)

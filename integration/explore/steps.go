@@ -77,6 +77,7 @@ const (
 	doFindMarkers
 	doDeliverMarkers
 	doFailLookup
+	doAwaitRelease
 	doFlaw
 )
 
@@ -145,7 +146,7 @@ func (w *world) requestChoices(all []choice, i int) []choice {
 	all = some(all, w.left.Rollbacks > 0, doRollback, i, 0)
 	all = some(all, w.left.Asks > 0, doAsk, i, 0)
 	all = some(all, w.left.Enlists > 0, doEnlist, i, 0)
-	return w.runChoices(all, i)
+	return w.runChoices(w.releaseChoices(all, i), i)
 }
 
 // givesUp reports whether a client's PREPARE can stay unanswered: the session must be there.

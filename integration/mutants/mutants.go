@@ -52,7 +52,7 @@ func rule(promise, name, checker string) test {
 
 func allMutants() []mutant {
 	return slices.Concat(protocolMutants, coordinatorMutants, clientMutants, participantMutants,
-		connectionMutants,
+		connectionMutants, releaseMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,

@@ -125,6 +125,7 @@ func (k *work) preparePart() {
 func (k *work) goHome() {
 	c, votes := k.cause, k.allVotes()
 	k.c.w.travel(between, back, func() { c.answered(k, votes) })
+	k.awaitRelease()
 }
 
 // allVotes are the votes of a client, or of a part, with one for each of its branches. Those that

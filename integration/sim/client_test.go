@@ -58,6 +58,8 @@ type branch struct {
 	session *session
 	// self: the client prepares it, and leaves it to the coordinator to find that out.
 	self, asked, voted bool
+	// attached: the client has prepared it, and will ask for its release.
+	attached bool
 	// at is where it has to be, if the decision is left to one of the branches.
 	at txn.Evidence
 }
@@ -408,6 +410,7 @@ func (k *work) execute(b *branch, answer func(txn.Vote, txn.Evidence)) {
 
 // vote keeps a vote for the Commit, in the order of the branches.
 func (k *work) vote(b *branch, v txn.Vote, ev txn.Evidence) {
+	b.attached = k.c.w.opt.attaches && v == txn.VoteYes && !b.d.spec.hosted
 	k.votes = inOrder(append(k.votes,
 		txn.BranchVote{Branch: b.name.Branch, Vote: v, Evidence: ev}))
 }
@@ -438,7 +441,14 @@ func (k *work) commit() {
 }
 
 func (k *work) askCommit(done func(protocol.Reply, bool)) {
-	k.c.w.request(protocol.Commit{Request: k.commitRequest()}, done)
+	r := k.commitRequest()
+	r.Attached = k.takeAttached()
+	k.c.w.request(protocol.Commit{Request: r}, func(rep protocol.Reply, ok bool) {
+		if ok && rep.Err == nil {
+			k.finishAttached(r.Attached, rep.Result)
+		}
+		done(rep, ok)
+	})
 }
 
 func (k *work) commitRequest() txn.CommitRequest {

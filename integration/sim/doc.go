@@ -42,6 +42,8 @@
 // In a quarter of the full worlds an answer that rests on the log alone waits until a database has
 // confirmed the epoch, as with a log in a directory. No copy of the log runs there.
 //
+// In a fifth of the worlds, clients and called processes finish their own prepared branches.
+//
 // In half of the worlds somebody reads several databases as they were at one moment, and compares
 // each read that the coordinator accepts with what has happened.
 //

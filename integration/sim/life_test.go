@@ -178,6 +178,8 @@ func (l *life) replied(rep protocol.Reply) {
 	case rep.Err != nil:
 		w.say("%s: request %d is refused", string(txn.ReasonOf(rep.Err)), uint64(rep.Req))
 		w.checkRefusal(r.event, rep.Err)
+	case rep.Begun != nil && len(r.event.(protocol.Begin).Request.Attached) > 0:
+		w.checkResult(rep.Begun.Existing)
 	case rep.Begun != nil && rep.Begun.Existing != nil:
 		w.count[keyAgain]++
 		w.say("a key is that of %d", "", uint64(rep.Begun.ID.Seq()))

@@ -48,6 +48,8 @@ type options struct {
 	reads bool
 	// confirms: the log is in a directory, and the databases confirm the epoch.
 	confirms bool
+	// attaches: clients finish the branches that they have prepared.
+	attaches bool
 
 	machine       protocol.Config
 	workers       int
@@ -135,6 +137,7 @@ func draw(seed uint64, full bool, f flaw) options {
 	// Reads show what other flaws have done, and their checkers are to say so.
 	o.reads = (f == noFlaw || f == readsUnchecked) && s.some(500)
 	o.confirms = full && f == noFlaw && seed%4 == 1
+	o.attaches = f == noFlaw && seed%5 == 2
 	return o
 }
 

@@ -30,6 +30,10 @@ const (
 	lookedAgain
 	unconfirmed
 
+	// Of attached branches that their clients have finished.
+	clientCommit
+	clientRollback
+
 	// Of the network.
 	lost
 	duplicated
@@ -123,6 +127,7 @@ func (k kind) String() string {
 		"rotten snapshots made up for", "snapshots",
 		"tables of keys made", "tables of keys removed", "keys looked for again",
 		"answers without a confirmation",
+		"commits by clients", "rollbacks by clients",
 		"lost", "duplicated", "delayed", "reordered", "partitions", "timeouts",
 		"database crashes", "cut batches", "failovers with loss", "failovers without loss",
 		"restores", "old primaries", "strangers", "prepared astray", "human commits",

@@ -64,6 +64,7 @@ func (r *Resource) describeServer(
 		return participant.Description{}, err
 	}
 	d.Identity, d.Position, d.Evidence = known.Identity, known.Position, true
+	d.MayStayAttached = known.MariaDB()
 	verifyErr := r.connector.verifyServer(known, before)
 	d.Checks = append(d.Checks, checkServer(known, verifyErr), checkFlush(known),
 		checkBinaryLog(ctx, s, known), checkFormat(known))

@@ -40,7 +40,7 @@
 // RECOVER on another connection and finishes the branches that are still listed. An unlisted branch
 // is Committed if its row exists. Without a row it is RolledBack, or Gone if the caller has no
 // evidence that the row ever existed. If a branch is still attached to its session, the adapter
-// kills that session and waits for up to a second.
+// gives the client a second to finish the branch, and then kills the session.
 //
 // # Row retention
 //

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/pause"
@@ -16,11 +17,12 @@ import (
 const (
 	// minChunk is the number of branches that justifies another connection within a call.
 	minChunk = 4
-	// detachAfter is how long a session may keep a decided branch before it is killed.
-	detachAfter = 100 * time.Millisecond
+	// detachAfter is how long a session may keep a decided branch before it is killed. A client
+	// that needs longer to finish its branch discards the connection.
+	detachAfter = time.Second
 	// detachWait bounds the wait for sessions to terminate. The coordinator retries the remaining
 	// branches.
-	detachWait = time.Second
+	detachWait = detachAfter + time.Second
 	// minPoll and maxPoll bound the polling interval.
 	minPoll, maxPoll = time.Millisecond, 20 * time.Millisecond
 )
@@ -51,10 +53,35 @@ func (r *Resource) finishBranches(
 	ctx context.Context, f txn.Fence, b []participant.Branch, commit bool,
 ) ([]participant.Finding, error) {
 	return r.shared.Finish(ctx, f, b, commit, func(c *sqlresource.Finishing[*session]) error {
+		call := &finishCall{c, r}
+		if len(b) > minChunk {
+			// Clients may have finished most branches. One session proves that with one sync.
+			err := c.Each(ctx, len(b), func(s *session, todo []int) error {
+				return call.proveUnlisted(ctx, s, todo)
+			})
+			if err != nil {
+				return err
+			}
+		}
 		return c.Each(ctx, minChunk, func(s *session, todo []int) error {
-			return (&finishCall{c, r}).runRounds(ctx, s, todo)
+			return call.runRounds(ctx, s, todo)
 		})
 	})
+}
+
+// proveUnlisted finds the outcomes of the branches that are not prepared.
+func (c *finishCall) proveUnlisted(ctx context.Context, s *session, todo []int) error {
+	prepared, err := xabranch.Recover(ctx, s.Conn)
+	if err != nil {
+		return err
+	}
+	var gone []int
+	for _, i := range todo {
+		if _, isListed := prepared.Names[c.Branches[i].Name]; !isListed {
+			gone = append(gone, i)
+		}
+	}
+	return c.r.findOutcomes(ctx, s, c.Branches, gone, c.Findings)
 }
 
 // runRounds calls runRound until all branches have a result or detachWait has elapsed.
@@ -91,12 +118,13 @@ func (c *finishCall) runRound(
 		case stepFindOutcome:
 			gone = append(gone, i)
 		case stepWait:
-			waiting = append(waiting, i)
 			if detach && at.State == xabranch.StateAttached {
-				if err := s.trackError(xabranch.Detach(ctx, s.Conn, at.Session)); err != nil {
+				if err := s.trackError(killHolder(ctx, s, c.Branches[i].Name)); err != nil {
 					c.Findings[i].Reason += ": " + err.Error()
+					continue
 				}
 			}
+			waiting = append(waiting, i)
 		}
 	}
 	if err := c.r.findOutcomes(ctx, s, c.Branches, gone, c.Findings); err != nil {
@@ -111,6 +139,21 @@ func (c *finishCall) runRound(
 	}
 	again, err := c.sendFinish(ctx, s, free, seen)
 	return append(waiting, again...), err
+}
+
+// numUnknownThread is the server's error for a KILL of a session that does not exist.
+const numUnknownThread = 1094
+
+// killHolder terminates the session to which a branch is attached. The KILL itself looks the session
+// up, because the client may have finished the branch and reused its connection since Sight.
+func killHolder(ctx context.Context, s *session, name txn.Name) error {
+	// Without a holder, the ID must match no session. MariaDB 11.8 can have sessions with ID 0.
+	_, err := s.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION COALESCE(IS_USED_LOCK('%s'), %d)",
+		name, uint32(math.MaxUint32)))
+	if xabranch.Number(err) == numUnknownThread {
+		return nil
+	}
+	return err
 }
 
 // settleDelay returns the delay before a free branch can be finished; see xabranch.Settle.

@@ -276,6 +276,8 @@ func EncodeDescription(d participant.Description) *gavelv1.DescribeResponse {
 		Owner:    encodeOwner(d.Owner),
 		ReadOnly: d.ReadOnly,
 		Checks:   make([]*gavelv1.Check, len(d.Checks)),
+
+		MayStayAttached: d.MayStayAttached,
 	}
 	for i, c := range d.Checks {
 		out.Checks[i] = &gavelv1.Check{
@@ -303,6 +305,8 @@ func DecodeDescription(d *gavelv1.DescribeResponse) participant.Description {
 		Delegate: d.GetDelegate(),
 		Owner:    decodeOwner(d.GetOwner()),
 		ReadOnly: d.GetReadOnly(),
+
+		MayStayAttached: d.GetMayStayAttached(),
 	}
 	for _, c := range d.GetChecks() {
 		out.Checks = append(out.Checks, participant.Check{

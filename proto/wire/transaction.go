@@ -120,6 +120,7 @@ func encodeStatus(b txn.BranchStatus) *gavelv1.Branch {
 		LastError:    clean(b.LastError),
 
 		NeedsOperator: b.NeedsOperator,
+		Released:      b.Released,
 	}
 }
 
@@ -172,6 +173,7 @@ func decodeStatus(b *gavelv1.Branch) (txn.BranchStatus, error) {
 		LastError: b.GetLastError(),
 
 		NeedsOperator: b.GetNeedsOperator(),
+		Released:      b.GetReleased(),
 		Failing:       b.GetFailing().AsDuration(),
 		NextAttempt:   b.GetNextAttempt().AsDuration(),
 	}, nil
@@ -189,6 +191,8 @@ func EncodeEnlisted(branches []txn.Enlisted) []*gavelv1.Branch {
 			At:           EncodeEvidence(b.At),
 			Owner:        encodeOwner(b.Owner),
 			ReadOnly:     b.ReadOnly,
+
+			MayStayAttached: b.MayStayAttached,
 		}
 	}
 	return out
@@ -219,7 +223,7 @@ func decodeEnlisted(b *gavelv1.Branch) (txn.Enlisted, error) {
 	}
 	return txn.Enlisted{Branch: name.Branch, Resource: b.GetResource(), Name: name,
 		At: DecodeEvidence(b.GetAt()), Owner: decodeOwner(b.GetOwner()),
-		ReadOnly: b.GetReadOnly()}, nil
+		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached()}, nil
 }
 
 // DecodeDelegate reads which of the branches is the delegate; 0 is none. One that is none of them

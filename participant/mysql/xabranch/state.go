@@ -74,7 +74,7 @@ func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]
 	if err != nil {
 		return nil, err
 	}
-	ending, err := endingSessions(ctx, conn, rows)
+	ending, err := endingSessions(ctx, conn, prepared, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -101,14 +101,14 @@ func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]
 	return seen, nil
 }
 
-// endingSessions returns the sessions of the given rows that may be terminating.
+// endingSessions returns the sessions of the prepared branches that may be terminating.
 func endingSessions(
-	ctx context.Context, conn *sql.Conn, rows map[txn.Name]Row,
+	ctx context.Context, conn *sql.Conn, prepared Prepared, rows map[txn.Name]Row,
 ) (map[uint64]bool, error) {
 	ending := map[uint64]bool{}
 	var ids []string
-	for _, r := range rows {
-		if r.Connection != 0 {
+	for name, r := range rows {
+		if _, listed := prepared.Names[name]; listed && r.holder == 0 && r.Connection != 0 {
 			ids = append(ids, fmt.Sprint(r.Connection))
 		}
 	}

@@ -770,9 +770,12 @@ type DescribeResponse struct {
 	// may own them.
 	Owner *Owner `protobuf:"bytes,11,opt,name=owner,proto3" json:"owner,omitempty"`
 	// Whether transactions can only read at the resource. No branch is prepared there.
-	ReadOnly      bool `protobuf:"varint,12,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReadOnly bool `protobuf:"varint,12,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	// Whether a client may keep a prepared branch on its connection, and finish the branch there.
+	// Commit and Rollback then give the client a second before they terminate its session.
+	MayStayAttached bool `protobuf:"varint,13,opt,name=may_stay_attached,json=mayStayAttached,proto3" json:"may_stay_attached,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -885,6 +888,13 @@ func (x *DescribeResponse) GetOwner() *Owner {
 func (x *DescribeResponse) GetReadOnly() bool {
 	if x != nil {
 		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *DescribeResponse) GetMayStayAttached() bool {
+	if x != nil {
+		return x.MayStayAttached
 	}
 	return false
 }
@@ -3363,7 +3373,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\rHelloResponse\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\"-\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
-	"\bresource\x18\x02 \x01(\tR\bresource\"\x8c\x03\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"\xb8\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12.\n" +
@@ -3377,7 +3387,8 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\bdelegate\x18\n" +
 	" \x01(\bR\bdelegate\x12%\n" +
 	"\x05owner\x18\v \x01(\v2\x0f.gavel.v1.OwnerR\x05owner\x12\x1b\n" +
-	"\tread_only\x18\f \x01(\bR\breadOnly\"\x84\x01\n" +
+	"\tread_only\x18\f \x01(\bR\breadOnly\x12*\n" +
+	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\"\x84\x01\n" +
 	"\x0ePrepareRequest\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12/\n" +

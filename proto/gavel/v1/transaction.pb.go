@@ -495,7 +495,13 @@ type Branch struct {
 	// The time since the first error of a branch that has not ended.
 	Failing *durationpb.Duration `protobuf:"bytes,11,opt,name=failing,proto3" json:"failing,omitempty"`
 	// The time until the next attempt to finish the branch. Unset during an attempt.
-	NextAttempt   *durationpb.Duration `protobuf:"bytes,12,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	NextAttempt *durationpb.Duration `protobuf:"bytes,12,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	// Whether the prepared branch may stay on the client's connection, set by BeginTransaction and
+	// EnlistBranch. See CommitTransactionRequest.attached.
+	MayStayAttached bool `protobuf:"varint,13,opt,name=may_stay_attached,json=mayStayAttached,proto3" json:"may_stay_attached,omitempty"`
+	// Whether the client may commit this attached branch now. OUTCOME_COMMITTED alone does not permit
+	// that. The branch stays pending until its resource proves the commit.
+	Released      bool `protobuf:"varint,14,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -612,6 +618,20 @@ func (x *Branch) GetNextAttempt() *durationpb.Duration {
 		return x.NextAttempt
 	}
 	return nil
+}
+
+func (x *Branch) GetMayStayAttached() bool {
+	if x != nil {
+		return x.MayStayAttached
+	}
+	return false
+}
+
+func (x *Branch) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
 }
 
 // BranchVote is the vote of a branch that the client has prepared, or has committed as the
@@ -1211,7 +1231,11 @@ type EnlistBranchRequest struct {
 	// Requests prepared slots for the existing branches at these resources. The call returns when
 	// each branch has a slot. Otherwise it fails with PREPARED_EXHAUSTED after 10 s, or shortly
 	// before its deadline. See BeginTransactionResponse.ask.
-	Preparing     bool `protobuf:"varint,5,opt,name=preparing,proto3" json:"preparing,omitempty"`
+	Preparing bool `protobuf:"varint,5,opt,name=preparing,proto3" json:"preparing,omitempty"`
+	// The numbers of at most 64 prepared branches that the part keeps on its connections. Such a call
+	// enlists nothing. It waits as CommitTransactionRequest.attached does, but does not request the
+	// decision.
+	Attached      []uint32 `protobuf:"varint,6,rep,packed,name=attached,proto3" json:"attached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1281,6 +1305,13 @@ func (x *EnlistBranchRequest) GetPreparing() bool {
 	return false
 }
 
+func (x *EnlistBranchRequest) GetAttached() []uint32 {
+	if x != nil {
+		return x.Attached
+	}
+	return nil
+}
+
 // Response of EnlistBranch.
 type EnlistBranchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1293,7 +1324,9 @@ type EnlistBranchResponse struct {
 	// See BeginTransactionResponse.ask.
 	Ask bool `protobuf:"varint,4,opt,name=ask,proto3" json:"ask,omitempty"`
 	// See BeginTransactionResponse.validates.
-	Validates     bool `protobuf:"varint,5,opt,name=validates,proto3" json:"validates,omitempty"`
+	Validates bool `protobuf:"varint,5,opt,name=validates,proto3" json:"validates,omitempty"`
+	// The transaction, if the request has attached branches. Older coordinators do not set it.
+	Transaction   *Transaction `protobuf:"bytes,6,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1363,6 +1396,13 @@ func (x *EnlistBranchResponse) GetValidates() bool {
 	return false
 }
 
+func (x *EnlistBranchResponse) GetTransaction() *Transaction {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
 // Request of CommitTransaction.
 type CommitTransactionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1393,7 +1433,12 @@ type CommitTransactionRequest struct {
 	// transaction rolls back, and the coordinator does not prepare that branch.
 	Complete bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The number of members, if the transaction is a group. It is used only for display and metrics.
-	GroupSize     uint32 `protobuf:"varint,8,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	GroupSize uint32 `protobuf:"varint,8,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	// The numbers of at most 64 prepared branches that the client keeps on its connections. Each needs
+	// Branch.may_stay_attached. With any ack_level, the call then returns when phase two begins. Commit
+	// the branches that have Branch.released, and roll back after ABORTED. In all other cases close
+	// the connections, and the coordinator finishes the branches.
+	Attached      []uint32 `protobuf:"varint,9,rep,packed,name=attached,proto3" json:"attached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1482,6 +1527,13 @@ func (x *CommitTransactionRequest) GetGroupSize() uint32 {
 		return x.GroupSize
 	}
 	return 0
+}
+
+func (x *CommitTransactionRequest) GetAttached() []uint32 {
+	if x != nil {
+		return x.Attached
+	}
+	return nil
 }
 
 // Response of CommitTransaction. It is returned only for a committed transaction, and for an
@@ -4605,7 +4657,7 @@ var File_gavel_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcb\x03\n" +
+	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x93\x04\n" +
 	"\x06Branch\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12#\n" +
@@ -4620,7 +4672,9 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\tread_only\x18\n" +
 	" \x01(\bR\breadOnly\x123\n" +
 	"\afailing\x18\v \x01(\v2\x19.google.protobuf.DurationR\afailing\x12<\n" +
-	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\"\xc4\x02\n" +
+	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\x12*\n" +
+	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\x12\x1a\n" +
+	"\breleased\x18\x0e \x01(\bR\breleased\"\xc4\x02\n" +
 	"\n" +
 	"BranchVote\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\"\n" +
@@ -4668,19 +4722,21 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bdelegate\x18\x05 \x01(\rR\bdelegate\x12\x10\n" +
 	"\x03ask\x18\x06 \x01(\bR\x03ask\x12\x14\n" +
 	"\x05ahead\x18\a \x01(\bR\x05ahead\x12\x1c\n" +
-	"\tvalidates\x18\b \x01(\bR\tvalidates\"\xa8\x01\n" +
+	"\tvalidates\x18\b \x01(\bR\tvalidates\"\xc4\x01\n" +
 	"\x13EnlistBranchRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x1c\n" +
 	"\tresources\x18\x02 \x03(\tR\tresources\x12\x1a\n" +
 	"\bdelegate\x18\x03 \x01(\tR\bdelegate\x12\x12\n" +
 	"\x04part\x18\x04 \x01(\tR\x04part\x12\x1c\n" +
-	"\tpreparing\x18\x05 \x01(\bR\tpreparing\"\xc5\x01\n" +
+	"\tpreparing\x18\x05 \x01(\bR\tpreparing\x12\x1a\n" +
+	"\battached\x18\x06 \x03(\rR\battached\"\xfe\x01\n" +
 	"\x14EnlistBranchResponse\x12,\n" +
 	"\bbranches\x18\x01 \x03(\v2\x10.gavel.v1.BranchR\bbranches\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1a\n" +
 	"\bdelegate\x18\x03 \x01(\rR\bdelegate\x12\x10\n" +
 	"\x03ask\x18\x04 \x01(\bR\x03ask\x12\x1c\n" +
-	"\tvalidates\x18\x05 \x01(\bR\tvalidates\"\xc4\x02\n" +
+	"\tvalidates\x18\x05 \x01(\bR\tvalidates\x127\n" +
+	"\vtransaction\x18\x06 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\"\xe0\x02\n" +
 	"\x18CommitTransactionRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12*\n" +
 	"\x05votes\x18\x02 \x03(\v2\x14.gavel.v1.BranchVoteR\x05votes\x12/\n" +
@@ -4690,7 +4746,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x04plan\x18\x06 \x01(\x0e2\x0e.gavel.v1.PlanR\x04plan\x12\x1a\n" +
 	"\bcomplete\x18\a \x01(\bR\bcomplete\x12\x1d\n" +
 	"\n" +
-	"group_size\x18\b \x01(\rR\tgroupSize\"\x81\x01\n" +
+	"group_size\x18\b \x01(\rR\tgroupSize\x12\x1a\n" +
+	"\battached\x18\t \x03(\rR\battached\"\x81\x01\n" +
 	"\x19CommitTransactionResponse\x127\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\x12+\n" +
 	"\x11pending_resources\x18\x02 \x03(\tR\x10pendingResources\"\x8f\x01\n" +
@@ -5073,113 +5130,114 @@ var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	8,   // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
 	6,   // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
 	60,  // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
-	7,   // 22: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
-	4,   // 23: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	60,  // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
-	3,   // 25: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
-	8,   // 26: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	8,   // 27: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	19,  // 28: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
-	4,   // 29: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	60,  // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	63,  // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
-	64,  // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
-	8,   // 33: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	21,  // 34: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
-	65,  // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
-	8,   // 36: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	26,  // 37: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
-	24,  // 38: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
-	62,  // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
-	25,  // 40: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
-	62,  // 41: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
-	5,   // 42: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
-	60,  // 43: gavel.v1.Step.start:type_name -> google.protobuf.Duration
-	60,  // 44: gavel.v1.Step.took:type_name -> google.protobuf.Duration
-	66,  // 45: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
-	27,  // 46: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	59,  // 47: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
-	62,  // 48: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
-	62,  // 49: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
-	0,   // 50: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	60,  // 51: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,   // 52: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	0,   // 53: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	60,  // 54: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,   // 55: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	33,  // 56: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
-	60,  // 57: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
-	10,  // 58: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
-	12,  // 59: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
-	14,  // 60: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
-	16,  // 61: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
-	22,  // 62: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
-	39,  // 63: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
-	46,  // 64: gavel.v1.SessionCall.open_snapshots:type_name -> gavel.v1.OpenSnapshotsRequest
-	49,  // 65: gavel.v1.SessionCall.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsRequest
-	51,  // 66: gavel.v1.SessionCall.validate_branch:type_name -> gavel.v1.ValidateBranchRequest
-	35,  // 67: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
-	11,  // 68: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
-	13,  // 69: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
-	15,  // 70: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
-	17,  // 71: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
-	23,  // 72: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
-	36,  // 73: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
-	40,  // 74: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	47,  // 75: gavel.v1.SessionAnswer.open_snapshots:type_name -> gavel.v1.OpenSnapshotsResponse
-	50,  // 76: gavel.v1.SessionAnswer.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsResponse
-	52,  // 77: gavel.v1.SessionAnswer.validate_branch:type_name -> gavel.v1.ValidateBranchResponse
-	67,  // 78: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	68,  // 79: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	68,  // 80: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
-	45,  // 81: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	69,  // 82: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	70,  // 83: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
-	60,  // 84: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
-	48,  // 85: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
-	57,  // 86: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
-	60,  // 87: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
-	10,  // 88: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12,  // 89: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14,  // 90: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16,  // 91: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18,  // 92: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22,  // 93: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28,  // 94: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30,  // 95: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37,  // 96: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39,  // 97: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41,  // 98: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43,  // 99: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	46,  // 100: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
-	49,  // 101: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
-	51,  // 102: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
-	53,  // 103: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
-	55,  // 104: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
-	32,  // 105: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11,  // 106: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13,  // 107: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15,  // 108: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17,  // 109: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20,  // 110: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23,  // 111: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29,  // 112: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31,  // 113: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38,  // 114: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40,  // 115: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42,  // 116: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44,  // 117: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	47,  // 118: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
-	50,  // 119: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
-	52,  // 120: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
-	54,  // 121: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
-	56,  // 122: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
-	34,  // 123: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	106, // [106:124] is the sub-list for method output_type
-	88,  // [88:106] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	8,   // 22: gavel.v1.EnlistBranchResponse.transaction:type_name -> gavel.v1.Transaction
+	7,   // 23: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
+	4,   // 24: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
+	60,  // 25: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
+	3,   // 26: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
+	8,   // 27: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	8,   // 28: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	19,  // 29: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
+	4,   // 30: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
+	60,  // 31: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	63,  // 32: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
+	64,  // 33: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
+	8,   // 34: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	21,  // 35: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
+	65,  // 36: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
+	8,   // 37: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	26,  // 38: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
+	24,  // 39: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
+	62,  // 40: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
+	25,  // 41: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
+	62,  // 42: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
+	5,   // 43: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
+	60,  // 44: gavel.v1.Step.start:type_name -> google.protobuf.Duration
+	60,  // 45: gavel.v1.Step.took:type_name -> google.protobuf.Duration
+	66,  // 46: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
+	27,  // 47: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
+	59,  // 48: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	62,  // 49: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
+	62,  // 50: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
+	0,   // 51: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	60,  // 52: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 53: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	0,   // 54: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	60,  // 55: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 56: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	33,  // 57: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
+	60,  // 58: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
+	10,  // 59: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
+	12,  // 60: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
+	14,  // 61: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
+	16,  // 62: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
+	22,  // 63: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
+	39,  // 64: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
+	46,  // 65: gavel.v1.SessionCall.open_snapshots:type_name -> gavel.v1.OpenSnapshotsRequest
+	49,  // 66: gavel.v1.SessionCall.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsRequest
+	51,  // 67: gavel.v1.SessionCall.validate_branch:type_name -> gavel.v1.ValidateBranchRequest
+	35,  // 68: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
+	11,  // 69: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
+	13,  // 70: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
+	15,  // 71: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
+	17,  // 72: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
+	23,  // 73: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
+	36,  // 74: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
+	40,  // 75: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
+	47,  // 76: gavel.v1.SessionAnswer.open_snapshots:type_name -> gavel.v1.OpenSnapshotsResponse
+	50,  // 77: gavel.v1.SessionAnswer.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsResponse
+	52,  // 78: gavel.v1.SessionAnswer.validate_branch:type_name -> gavel.v1.ValidateBranchResponse
+	67,  // 79: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	68,  // 80: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	68,  // 81: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	45,  // 82: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
+	69,  // 83: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	70,  // 84: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
+	60,  // 85: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
+	48,  // 86: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
+	57,  // 87: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	60,  // 88: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
+	10,  // 89: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12,  // 90: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14,  // 91: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	16,  // 92: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	18,  // 93: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	22,  // 94: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	28,  // 95: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	30,  // 96: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	37,  // 97: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	39,  // 98: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	41,  // 99: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	43,  // 100: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	46,  // 101: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
+	49,  // 102: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
+	51,  // 103: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
+	53,  // 104: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	55,  // 105: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
+	32,  // 106: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11,  // 107: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13,  // 108: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	15,  // 109: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	17,  // 110: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	20,  // 111: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	23,  // 112: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	29,  // 113: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	31,  // 114: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	38,  // 115: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	40,  // 116: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	42,  // 117: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	44,  // 118: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	47,  // 119: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
+	50,  // 120: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
+	52,  // 121: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
+	54,  // 122: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	56,  // 123: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
+	34,  // 124: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	107, // [107:125] is the sub-list for method output_type
+	89,  // [89:107] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
