@@ -2,6 +2,7 @@ package server
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -225,4 +226,22 @@ func TestHugeMessages(t *testing.T) {
 	if status.Code(err) != codes.ResourceExhausted || !wire.Hopeless(err) {
 		t.Errorf("1 MiB: %v", err)
 	}
+}
+
+func TestInvalidAttachedBranchesAreRefused(t *testing.T) {
+	eachWay(t, func(t *testing.T, connect connector) {
+		client, id := connect(t, &fake{}, Options{}), txn.NewID(1, 1).String()
+		for name, attached := range map[string][]uint32{
+			"zero":     {0},
+			"overflow": {1<<16 + 1},
+			"too many": slices.Repeat([]uint32{1}, txn.MaxBranches+1),
+		} {
+			_, err := client.CommitTransaction(t.Context(),
+				&gavelv1.CommitTransactionRequest{TransactionId: id, Attached: attached})
+			refused(t, name, err, txn.ReasonInvalid, "attached")
+			_, err = client.EnlistBranch(t.Context(), &gavelv1.EnlistBranchRequest{
+				TransactionId: id, Resources: []string{"a"}, Attached: attached})
+			refused(t, name, err, txn.ReasonInvalid, "attached")
+		}
+	})
 }
