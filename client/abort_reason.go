@@ -64,6 +64,9 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 		// A barrier or the wait for a pool failed, but the function returned a different error.
 		e.SQLState, e.Resource = code, cmp.Or(resourceOfError(failure), e.Resource)
 	}
+	if errors.Is(failure, errOrdinary) && !errors.Is(e.Err, errOrdinary) {
+		e.Err = errors.Join(e.Err, failure) // The function has replaced the retryable error.
+	}
 	if callErr != nil {
 		// The function may have returned the RPC error, which lacks the SQLSTATE.
 		e.SQLState = cmp.Or(e.SQLState, callErr.State)

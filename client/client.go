@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -60,6 +61,7 @@ type Client struct {
 	// lastFailure is the time of the last reported failure, or nil.
 	lastFailure atomic.Pointer[time.Time]
 	poolGate    poolgate.Gate
+	silence     coordinatorSilence
 	// markSupport maps the name of a resource to a *markSupport.
 	markSupport sync.Map
 	// lastExportFailure is when the coordinator last failed to open snapshots, or nil.
@@ -107,6 +109,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 			return err
 		}
 		aborted.addLockLoss(checkLeases(ctx))
+		s.awaitsCoordinator = s.awaitsCoordinator || errors.Is(err, errOrdinary)
 		if try > 0 {
 			aborted.Tries = try + 1
 		}

@@ -50,10 +50,10 @@
 // process can ask for the outcome. A transaction with an idempotency key, or whose id was returned
 // by [IDFrom], is always decided by the coordinator.
 //
-// As soon as a Commit with votes may have been sent, the coordinator owns the prepared branches:
-// this package then neither commits nor rolls them back. As soon as a marker may have been sent, a
-// rollback is reported only if the delegate's database has refused the marker. The application may
-// die at any moment.
+// As soon as a Commit with votes may have been sent, the coordinator owns the prepared branches.
+// This package then ends only MariaDB branches, and only with the coordinator's permission. As soon
+// as a marker may have been sent, a rollback is reported only if the delegate's database has
+// refused the marker. The application may die at any moment.
 //
 // # Other processes
 //
@@ -74,7 +74,8 @@
 //
 //	event                        effect
 //	a statement fails            the transaction can only roll back, even if the function ignores
-//	                             the error, unless it rolls back to an earlier savepoint
+//	                             the error, unless it rolls back to an earlier savepoint.
+//	                             sqltx.NativeMySQL lets the server decide instead
 //	a lock is not available      as above; the error names the holder if the statement waited 200
 //	                             ms or longer, except at MariaDB and MySQL
 //	panic, runtime.Goexit        rolled back; the panic continues

@@ -7,35 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/gavel-tx/gavel/txn"
 )
-
-// voter holds a branch's state during the commit protocol.
-type voter struct {
-	*branchEntry
-	review   Review
-	branchNo txn.BranchNo
-	name     txn.Name
-	// registeredAt is the resource's registered identity and, with a delegate, its timeline.
-	registeredAt txn.Evidence
-	// owner is the role that must own the prepared branch.
-	owner txn.Owner
-	// readOnly is true if the resource is registered as read-only.
-	readOnly bool
-	vote     txn.BranchVote
-	// workTime and prepareTime are the durations of the work and the vote, shown to operators.
-	workTime, prepareTime time.Duration
-	// err, advice and cause explain a vote other than Yes or ReadOnly.
-	err    error
-	advice string
-	cause  txn.Cause
-	// isDelegate is true if this branch's COMMIT decides the transaction.
-	isDelegate bool
-	// staysOpen is true for a reader that endReader ends once the outcome is known.
-	staysOpen bool
-}
 
 // finish ends the transaction after its function has returned.
 func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
@@ -108,14 +82,23 @@ func (t *transaction) notifyCoordinator(
 		r, _ = d.Rollback(callCtx, begun.ID, reason)
 		return r
 	}
-	request := txn.CommitRequest{ID: begun.ID, Ack: txn.AckDecided}
-	for _, b := range begun.Branches {
-		request.Votes = append(request.Votes,
-			txn.BranchVote{Branch: b.Branch, Vote: vote, Reason: reason})
+	request := newUnanimousCommit(begun, vote, reason)
+	q, ok := t.client.decider.(commitQueuer)
+	if ok && vote == txn.VoteReadOnly && t.isLone() && q.QueueCommit(request) {
+		return r
 	}
 	// A Commit without any votes would commit the transaction, so skip it.
 	if len(request.Votes) > 0 {
 		r, _ = t.client.decider.Commit(callCtx, request)
+	}
+	return r
+}
+
+// newUnanimousCommit returns a Commit with the same vote for each branch.
+func newUnanimousCommit(begun txn.Begun, vote txn.Vote, reason string) txn.CommitRequest {
+	r := txn.CommitRequest{ID: begun.ID, Ack: txn.AckDecided}
+	for _, b := range begun.Branches {
+		r.Votes = append(r.Votes, txn.BranchVote{Branch: b.Branch, Vote: vote, Reason: reason})
 	}
 	return r
 }
@@ -142,6 +125,8 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	callCtx, cancel := withGracePeriod(ctx, t.settings.effectiveTimeout())
 	defer cancel()
 	voters := newVoters(entries)
+	t.voters = voters
+	defer detachVoters(voters)
 	if t.settings.isValidated() {
 		t.chooseValidation(ctx, entries, registered)
 	}
@@ -193,14 +178,6 @@ func (t *transaction) canCommitOnePhase(begun txn.Begun, writers int) bool {
 	// If a barrier was used, the coordinator must check the timeline in the writer's vote.
 	needsCoordinator := t.mu.needsCoordinator || t.settings.global.hasBarriers() && writers > 0
 	return begun.Delegate == 0 && !needsCoordinator && writers < 2
-}
-
-func newVoters(entries []*branchEntry) []*voter {
-	voters := make([]*voter, len(entries))
-	for i, e := range entries {
-		voters[i] = &voter{branchEntry: e}
-	}
-	return voters
 }
 
 // reviewBranches reviews every branch before any is ended or prepared. If one branch has failed,
@@ -364,87 +341,8 @@ func wrapWithReason(reason string, err error) error {
 	return fmt.Errorf("%s: %w", reason, err)
 }
 
-// commit commits a branch that is not prepared.
-func (v *voter) commit(ctx context.Context) Ending {
-	ctx, endSpan := v.startSpan(ctx, SpanCommit)
-	e := v.branch.Finish(ctx, true)
-	endSpan(e)
-	return e
-}
-
-// commitReader commits a reader. A COMMIT whose reply was lost counts as No: the branch wrote
-// nothing and can never be prepared, and whether its reads were serializable is not known.
-func (v *voter) commitReader(ctx context.Context) {
-	if v.staysOpen {
-		v.setVote(txn.VoteReadOnly, Ending{})
-		return
-	}
-	e := v.commit(ctx)
-	vote := txn.VoteNo
-	if e.Standing == txn.StandingCommitted {
-		vote = txn.VoteReadOnly
-	}
-	v.setVote(vote, e)
-}
-
-// prepare prepares a writer and records its vote.
-func (v *voter) prepare(ctx context.Context) {
-	if b, ok := v.branch.(OwnedBranch); ok && v.owner != (txn.Owner{}) {
-		b.Own(v.owner)
-	}
-	checker, checksIdentity := v.branch.(identityChecker)
-	if checksIdentity {
-		checker.SetRegistered(v.registeredAt.Identity)
-	}
-	ctx, endSpan := v.startSpan(ctx, SpanPrepare)
-	e := v.branch.Prepare(ctx, v.name)
-	endSpan(e)
-	if checksIdentity && checker.IsAtWrongDatabase() {
-		v.cause = txn.CauseIdentity
-	}
-	switch e.Standing {
-	case txn.StandingPrepared:
-		v.setVote(txn.VoteYes, e)
-	case txn.StandingRolledBack:
-		v.setVote(txn.VoteNo, e)
-	default:
-		v.setVote(txn.VoteUnknown, e)
-	}
-}
-
-func (v *voter) setVote(vote txn.Vote, e Ending) {
-	v.err, v.advice = e.Err, e.Advice
-	v.vote = txn.BranchVote{
-		Branch: v.branchNo, Vote: vote, Evidence: e.Evidence, Right: e.Right, Reason: e.Reason,
-		SQLState: e.SQLState,
-	}
-	if e.Reason == "" && e.Err != nil {
-		v.vote.Reason = e.Err.Error()
-	}
-}
-
-// castVote gets a branch's vote: a reader votes by plain COMMIT, and a writer by PREPARE.
-func (v *voter) castVote(ctx context.Context, id txn.ID) {
-	began := time.Now()
-	defer func() {
-		v.workTime, v.prepareTime = began.Sub(v.firstUsed), time.Since(began)
-	}()
-	if v.review.Finding == FoundReader {
-		v.commitReader(ctx)
-		return
-	}
-	v.prepare(ctx)
-}
-
-func (v *voter) abortedError() *AbortedError {
-	a := newBranchAbort(v.resource, v.vote.Reason, v.vote.SQLState, v.err)
-	a.Cause = cmp.Or(v.cause, a.Cause)
-	return a
-}
-
-// commitByVote runs two-phase commit. It prepares all writers in parallel, which releases their
-// sessions, and sends all votes in one Commit. The prepared branches then belong to the
-// coordinator, whatever happens to this process or its Commit.
+// commitByVote runs two-phase commit. It prepares all writers in parallel, and sends all votes in
+// one Commit. The coordinator then decides, whatever happens to this process or its Commit.
 func (t *transaction) commitByVote(
 	ctx, callCtx context.Context, id txn.ID, readers, writers []*voter,
 ) error {
@@ -526,7 +424,7 @@ func (t *transaction) requestDecision(
 	callCtx, cancel := withOutcomeTimeout(ctx, t.settings.outcomeTimeout(),
 		max(t.settings.wait, txn.DefaultWait))
 	defer cancel()
-	result, err = t.client.commitUntilKnown(ctx, callCtx, r)
+	result, err = t.sendVotes(ctx, callCtx, r)
 	if err != nil {
 		t.setResult(txn.Result{ID: r.ID, Outcome: txn.OutcomeUnknown, Label: t.settings.label})
 		return result, &InDoubtError{ID: r.ID, Err: err}
@@ -572,7 +470,7 @@ func (t *transaction) rollBackByVote(
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
 	defer cancel()
 	callCtx, endSpan := startSpan(callCtx, t.settings.tracer, Span{Kind: SpanDecide})
-	result, err := t.client.commitUntilKnown(ctx, callCtx, r)
+	result, err := t.sendVotes(ctx, callCtx, r)
 	endSpan(SpanEnd{ID: r.ID, Outcome: result.Outcome, Cause: result.Cause})
 	if err == nil && result.Outcome != txn.OutcomeRolledBack {
 		result.Reason = fmt.Sprintf("%s voted %s (%s), and the coordinator answered %s",

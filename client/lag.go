@@ -61,15 +61,22 @@ func (c *Client) sendCommit(ctx, callCtx context.Context, r txn.CommitRequest) (
 	if r.Ack != txn.AckApplied {
 		return c.decider.Commit(callCtx, r)
 	}
-	waitCtx, cancel := context.WithCancel(callCtx)
+	waitCtx, cancel := withBranchWait(ctx, callCtx)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(notifyTimeout, cancel) })()
 	result, err := c.decider.Commit(waitCtx, r)
 	if err == nil || waitCtx.Err() == nil || callCtx.Err() != nil {
 		return result, err
 	}
 	r.Ack, r.Plan = txn.AckDecided, txn.PlanClassic
 	return c.decider.Commit(callCtx, r)
+}
+
+// withBranchWait returns a child of callCtx that ends soon after ctx. That leaves time to ask for
+// the decision alone.
+func withBranchWait(ctx, callCtx context.Context) (context.Context, context.CancelFunc) {
+	waitCtx, cancel := context.WithCancel(callCtx)
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(notifyTimeout, cancel) })
+	return waitCtx, func() { stop(); cancel() }
 }
 
 // awaitApplied waits for the branches of a committed transaction, which Outcome does not do. It

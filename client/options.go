@@ -36,6 +36,8 @@ type settings struct {
 	report   *txn.Result
 	tracer   Tracer
 	onLag    func(ctx context.Context, id txn.ID, resources []string)
+	// awaitsCoordinator is true after an attempt has failed as an ordinary transaction.
+	awaitsCoordinator bool
 }
 
 // Level is an isolation level. The empty Level is the session's default.

@@ -21,7 +21,8 @@ import (
 // cannot commit. The sessions are rolled back, and TakePart returns fn's error or else the cause.
 // The votes that come with an error also say No; if they are lost, the other process must still
 // make the transaction roll back. TakePart decides nothing. Prepared branches are durable when it
-// returns, and belong to the coordinator.
+// returns, and belong to the coordinator. A MariaDB branch keeps its connection until the decision,
+// which a goroutine awaits.
 //
 // Remaining is how long the transaction can still commit, and limits fn's context; zero means that
 // it is not known. TakePart returns an error if the transaction has ended, is being committed, or
@@ -147,7 +148,9 @@ func (t *transaction) finishPart(
 	if err != nil {
 		return t.abortPart(ctx, entries, t.newRefusedAbort(err))
 	}
+	defer detachVoters(voters)
 	runParallel(voters, func(v *voter) { v.castVote(callCtx, begun.ID) })
+	t.finishInBackground(ctx, takeAttachments(voters))
 	votes = slices.Clone(votes)
 	for _, v := range voters {
 		if v.vote.Vote == txn.VoteNo {

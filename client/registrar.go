@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -157,12 +158,20 @@ func delegateResource(begun txn.Begun) string {
 func (r *registrar) recordResponse(begun txn.Begun, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err != nil {
-		r.mu.err = err
+	if r.mu.err = cmp.Or(r.mu.err, err); r.mu.err != nil {
 		return
 	}
 	r.mu.begun = begun
 	r.setDeadline(begun.Timeout)
+}
+
+// abandon cancels a running request, and makes all later requests fail with err. A transaction that
+// the coordinator has begun in the meantime expires there.
+func (r *registrar) abandon(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.err, r.mu.sent = err, !r.mu.begun.ID.IsZero()
+	r.stop()
 }
 
 // txID returns the id, or zero if the coordinator has not assigned one.

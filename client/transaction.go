@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/poolgate"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -32,6 +33,8 @@ type transaction struct {
 	branchErr error
 	// inheritedLocks are the locks of the context that InTx was given.
 	inheritedLocks []txn.LockToken
+	// voters are the branches of the commit.
+	voters []*voter
 	// endReaders ends the branches that stay open until the result is known.
 	endReaders func()
 	// callsAnnounced is true once the coordinator knows that called processes need barriers.
@@ -53,6 +56,8 @@ type transaction struct {
 		// needsCoordinator is true if another process may ask the coordinator for the outcome, so
 		// the coordinator must decide it.
 		needsCoordinator bool
+		// isOrdinary is true if the only branch has begun without the coordinator.
+		isOrdinary bool
 		// madeCalls is true if another process was called. pendingCalls counts the running calls,
 		// and remoteVotes has the votes of the finished calls.
 		madeCalls    bool
@@ -112,20 +117,8 @@ func NameFrom(ctx context.Context, resource string) (txn.Name, error) {
 	if t == nil {
 		return txn.Name{}, ErrNoTransaction
 	}
-	t.registrar.clearDelegate()
-	if err := t.requireCoordinator(); err != nil {
-		return txn.Name{}, err
-	}
-	begun, err := t.registrar.wait(ctx)
-	if err != nil {
-		return txn.Name{}, err
-	}
-	for _, b := range begun.Branches {
-		if b.Resource == resource {
-			return b.Name, nil
-		}
-	}
-	return txn.Name{}, fmt.Errorf("client: the transaction has no branch at %.80q", resource)
+	g, err := t.enlistEarly(ctx, resource, false)
+	return g.Name, err
 }
 
 func newTransaction(ctx context.Context, c *Client, s settings) *transaction {
@@ -231,6 +224,9 @@ func (t *transaction) findOrAddEntry(name string) (*branchEntry, bool, error) {
 			"this transaction, whose snapshots are open; add it to GlobalIsolation", ErrNoSnapshot,
 			name))
 	}
+	if t.mu.isOrdinary {
+		return nil, false, withResource(name, errOrdinary)
+	}
 	if err := checkResource(name, len(t.mu.entries)); err != nil {
 		return nil, false, err
 	}
@@ -269,6 +265,9 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 		o.Barrier = &Barrier{t: t, entry: e}
 	}
 	o.Marked = o.Watched && t.client.canUseMarks(ctx, e.resource)
+	ctx = xa.NewContext(ctx, func(ctx context.Context, mayCommitAlone bool) (xa.Grant, error) {
+		return t.enlistEarly(ctx, e.resource, mayCommitAlone)
+	})
 	b, err := t.openWatched(ctx, e.resource, open, o)
 	if err == nil && o.Barrier != nil {
 		err = requireBarrier(ctx, b, e.resource)

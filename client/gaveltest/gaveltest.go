@@ -258,8 +258,9 @@ func (g *Gavel) Settle() {
 
 // Begin implements client.Decider.
 func (g *Gavel) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
+	isEnlisting := len(r.Attached) == 0
 	for _, name := range r.Resources {
-		if g.faults.consume(Begin, name) {
+		if isEnlisting && g.faults.consume(Begin, name) {
 			return txn.Begun{}, txn.Refusef(txn.ReasonNotReady, "resources",
 				"gaveltest: FailNext makes %s fail", name).At(name)
 		}
@@ -267,7 +268,7 @@ func (g *Gavel) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 	begun, err := callCoordinator(g, func(c *coordinator.Coordinator) (txn.Begun, error) {
 		return c.Begin(ctx, r)
 	})
-	if err == nil {
+	if err == nil && isEnlisting {
 		g.mu.Lock()
 		g.mu.branches[begun.ID] = begun.Branches
 		g.mu.Unlock()
@@ -283,6 +284,10 @@ func (g *Gavel) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, er
 		return txn.Result{}, fmt.Errorf("%w: gaveltest: FailNext makes a branch vote No",
 			txn.ErrUnknown)
 	}
+	// A Commit fault must hit the branch's COMMIT, so the client may not send that COMMIT itself.
+	r.Attached = slices.DeleteFunc(slices.Clone(r.Attached), func(no txn.BranchNo) bool {
+		return g.faults.isPending(Commit, resourceOf(branches, no))
+	})
 	r.Votes = slices.Clone(r.Votes)
 	for i := range r.Votes {
 		v := &r.Votes[i]

@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -58,7 +59,9 @@ func (db *DB) openBranch(
 	opts.ReadOnly = o.ReadOnly || db.readOnly
 	var err error
 	if db.dialect.needsNameAtBegin() {
-		opts.name, err = client.NameFrom(ctx, db.resource)
+		opts.grant, err = xa.Enlist(ctx, db.isNative)
+		opts.earlierWaits = db.pool.Stats().WaitCount
+		defer db.parking.AddWaiter(opts.grant.ID)()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)
@@ -125,7 +128,7 @@ func (b *branch) sendStatement(
 		b.MarkWritten() // The statement counts as a write even while it waits for a lock.
 	}
 	b.querying = rows
-	b.Use(func() { err = b.session.watchStatement(send) })
+	err = b.sendIfAdmitted(ctx, text, send)
 	b.querying = false
 	b.syncSavepoints(text, err)
 	b.RecordStatement(err, false)
@@ -133,6 +136,16 @@ func (b *branch) sendStatement(
 		b.MarkUnwatched(branches.UntilNextStatement)
 	}
 	b.Leave()
+	return err
+}
+
+// sendIfAdmitted calls send unless the session refuses. The caller holds the connection.
+func (b *branch) sendIfAdmitted(ctx context.Context, text string, send func() error) (err error) {
+	b.Use(func() {
+		if err = b.session.admitStatement(ctx, text); err == nil {
+			err = b.session.watchStatement(send)
+		}
+	})
 	return err
 }
 
@@ -190,6 +203,9 @@ func isReadStatement(text string) bool {
 // indefinitely. The pool then loses the connection.
 func (r releasingSession) Release(usable bool) {
 	b := r.b
+	if b.Attached() != nil {
+		return // attachedBranch calls Release again.
+	}
 	defer b.session.cleanUp()
 	release := b.discardConn
 	if !usable {

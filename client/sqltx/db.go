@@ -10,7 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/login"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -42,6 +44,9 @@ type DB struct {
 	credentials  login.Source
 	fences       *postgres.Fences
 	watchers     *serializable.Watchers
+	isNative     bool
+	places       *xabranch.Cache
+	parking      *xa.Parking
 }
 
 // Option configures a DB.
@@ -77,11 +82,27 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // crash. Defaults to a refusal when the transaction commits.
 func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true } }
 
+// NativeMySQL makes MySQL and MariaDB behave as they do without gavel. New programs should set it.
+// It has no effect at PostgreSQL.
+//
+//   - A failed statement undoes only itself, so the function can handle a duplicate key and
+//     continue. After a deadlock, or another error that has ended the server's transaction, all
+//     further statements fail and the transaction rolls back.
+//   - A transaction that uses only this database commits in one phase, except at a MariaDB with a
+//     binary log. If the response to that commit is lost, the error is client.ErrInDoubt.
+//   - Such a transaction also works while the coordinator is unavailable. A second database then
+//     fails with a retryable error.
+//   - Variables, user locks and temporary tables stay on the pooled connection.
+//
+// By default, each failed statement rolls the transaction back, and each commit takes two phases.
+func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
+
 // New returns a DB that uses pool. Resource is the database's name at the coordinator. The caller
 // still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
-		fences: &postgres.Fences{}, watchers: &serializable.Watchers{}}
+		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
+		places: &xabranch.Cache{}, parking: &xa.Parking{Stats: pool.Stats}}
 	for _, o := range opts {
 		o(db)
 	}

@@ -2,7 +2,8 @@
 // is a *sql.DB and the name under which the coordinator knows its database.
 //
 //	accounts := sqltx.New("bank_a", db, sqltx.PostgreSQL)    // db of the driver "pgx"
-//	stock := sqltx.New("stock", other, sqltx.MariaDB)        // or MySQL: go-sql-driver's "mysql"
+//	stock := sqltx.New("stock", other, sqltx.MariaDB,        // or MySQL: go-sql-driver's "mysql"
+//		sqltx.NativeMySQL())
 //
 //	err := c.InTx(ctx, func(ctx context.Context) error {     // c is a client.Client
 //		_, err := accounts.ExecContext(ctx, `UPDATE acct SET bal = bal - $1`, 30)
@@ -51,26 +52,29 @@
 //
 // # MariaDB
 //
-// The rules of MariaDB are in participant/mysql/xabranch, and its Schema sets the server up. The
-// differences from PostgreSQL are:
+// The rules of MariaDB are in participant/mysql/xabranch, and its Schema sets the server up. Set
+// [NativeMySQL], which changes the first three of these differences from PostgreSQL:
 //
 //	the coordinator      decides even if the branch is the only one: MariaDB needs the name of a
 //	                     branch before its first statement, so the first call waits for it
 //	a failed statement   makes the branch roll back, unless a savepoint from before it is rolled
 //	                     back to. MariaDB itself would commit the rest
+//	session state        ends with a prepared branch: the connection is closed after SET, CALL, a
+//	                     user variable, GET_LOCK or a temporary table
 //	a branch that reads  is prepared like any other, unless client.ReadOnly is set: then it is
 //	                     only rolled back
 //	CREATE, LOCK TABLES  and other statements that commit are refused by the server. Temporary
-//	                     tables are allowed, and end with the branch's connection
+//	                     tables are allowed
 //	USE                  of another database: the branch is not prepared
-//	the connection       is closed after every branch that is prepared, because no other session
-//	                     can commit the branch while it is open. The pool reconnects
+//	the connection       keeps a prepared branch until the decision, also in a called process. It
+//	                     is closed after an error, a slow decision, or if its pool is blocked
+//	an idle branch       is disconnected after the transaction's timeout plus up to two seconds
 //	the context ends     the server may continue the running statement, and keeps its locks until
 //	                     that ends; max_statement_time bounds it
 //
-// MySQL 8.0.30 and later behaves the same, with two differences: temporary tables are refused
-// within a branch (4091), unless its session has set xa_detach_on_prepare to OFF, and
-// max_execution_time limits only SELECT.
+// MySQL 8.0.30 and later has three differences. A prepared branch frees its connection at once.
+// Temporary tables are refused within a branch (4091), unless its session has set
+// xa_detach_on_prepare to OFF. max_execution_time limits only SELECT.
 //
 // For pgx pools, package pgxtx needs fewer round trips. It also supports queued statements,
 // batches, COPY, savepoints as a pgx.Tx, and client.Delegate.

@@ -228,8 +228,8 @@ func TestMariaLockWait(t *testing.T) {
 	s := newShop(t, func(c *driversql.Config) {
 		c.Params = map[string]string{"innodb_lock_wait_timeout": "1"}
 	})
-	c := client.New(gaveltest.New(t, gaveltest.Of("stock", openStock(t)),
-		gaveltest.Of("twin", openStock(t))))
+	c := client.New(gaveltest.New(t, gaveltest.Of("stock", openStock(t, maria)),
+		gaveltest.Of("twin", openStock(t, maria))))
 	twin := sqltx.New("twin", s.goods, sqltx.MariaDB)
 	for _, end := range []func(error) error{
 		func(err error) error { return err }, func(error) error { return nil },

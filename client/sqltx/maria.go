@@ -1,9 +1,11 @@
 package sqltx
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"reflect"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -29,8 +32,16 @@ type mariaSession struct {
 	proxyPool *sql.DB
 	xa        *xabranch.Branch
 	readOnly  bool
-	// ended is true if the branch was rolled back, and the connection is idle.
-	ended bool
+	grant     xa.Grant
+	// isReusable is true if the branch has ended, and the pool may keep the connection.
+	isReusable bool
+	// isAttached is true while the prepared branch keeps the connection.
+	isAttached bool
+	// isChanged is true if a statement may have left state in the session. Without NativeMySQL,
+	// programs can rely on that state to end with a prepared branch.
+	isChanged bool
+	// unjudged is the last statement's error, until judgeError has found its effect.
+	unjudged error
 	// needsKill is true if the connection was closed while a statement ran.
 	needsKill bool
 	// ctx carries the transaction and is never cancelled.
@@ -45,14 +56,13 @@ func beginMaria(
 	if err := conn.Raw(checkMySQL); err != nil {
 		return nil, err
 	}
-	xa, err := xabranch.Begin(ctx, conn, o.name, xabranch.BeginOptions{
-		Isolation: xabranch.Isolation(o.Level), ReadOnly: o.ReadOnly})
+	b, err := beginXA(ctx, db, conn, o)
 	if err != nil {
 		return nil, err
 	}
-	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: xa, readOnly: o.ReadOnly,
-		ctx: context.WithoutCancel(ctx)}
-	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(xa.Session()), Since: time.Now(),
+	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: b, readOnly: o.ReadOnly,
+		grant: o.grant, ctx: context.WithoutCancel(ctx)}
+	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(b.Session()), Since: time.Now(),
 		Cancel: s.cancelStatement}
 	s.proxyPool = sql.OpenDB(staticConnector{conn: s.proxy})
 	if s.runner, err = s.proxyPool.Conn(ctx); err != nil {
@@ -60,6 +70,21 @@ func beginMaria(
 		return nil, err
 	}
 	return s, nil
+}
+
+func beginXA(
+	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
+) (*xabranch.Branch, error) {
+	options := xabranch.BeginOptions{Isolation: xabranch.Isolation(o.Level), ReadOnly: o.ReadOnly,
+		Timeout: o.grant.Timeout, Cache: db.places}
+	if o.grant.IsOrdinary {
+		return xabranch.BeginOrdinary(ctx, conn, options)
+	}
+	b, err := xabranch.Begin(ctx, conn, o.grant.Name, options)
+	if err == nil && db.isNative && !o.ReadOnly && !b.CanCommitOnePhase() {
+		_, err = xa.Enlist(ctx, false)
+	}
+	return b, err
 }
 
 // checkMySQL rejects drivers other than go-sql-driver. Only that driver's errors show how a branch
@@ -73,12 +98,12 @@ func checkMySQL(conn any) error {
 
 // State implements branches.Connection.
 func (s *mariaSession) State() branches.State {
-	if s.ended {
+	if s.isReusable {
 		return branches.State{Transaction: branches.Ended}
 	}
-	busy, err := s.proxy.rowsState()
+	busy, err := s.proxy.takeRowsState()
 	s.Note(err)
-	state := branches.State{Busy: busy, Transaction: branches.Running}
+	state := branches.State{Busy: busy, Transaction: branches.Running, JudgesErrors: s.db.isNative}
 	if s.xa.Failed() != nil {
 		state.Transaction = branches.Failed
 	}
@@ -91,8 +116,42 @@ func (s *mariaSession) State() branches.State {
 // Note implements branches.Reporter. MariaDB lets a transaction continue after a statement failed,
 // so the branch records the failure.
 func (s *mariaSession) Note(err error) (fromServer bool) {
-	s.xa.Fail(err)
+	if s.db.isNative {
+		s.unjudged = cmp.Or(s.unjudged, err)
+	} else {
+		s.xa.Fail(err)
+	}
 	return xabranch.Number(err) != 0
+}
+
+// judgeError returns the error that has failed the branch, if any. It asks the server only when the
+// application continues after an error, because rows may be open until then.
+func (s *mariaSession) judgeError(ctx context.Context) error {
+	if s.unjudged != nil {
+		ctx, end := s.proxy.withStop(ctx)
+		defer end()
+		s.xa.FailIfEnded(ctx, s.unjudged)
+		s.unjudged = nil
+	}
+	return s.xa.Failed()
+}
+
+func (s *mariaSession) statementError() error { return cmp.Or(s.xa.Failed(), s.unjudged) }
+
+func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
+	if !s.db.isNative {
+		s.isChanged = s.isChanged || xabranch.MayChangeSession(text)
+		return nil
+	}
+	if err := s.judgeError(ctx); err != nil {
+		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
+	}
+	if s.grant.IsOrdinary {
+		if word := xabranch.FindCommit(text); word != "" {
+			return fmt.Errorf("%w (%s was not sent)", xabranch.ErrCommits, word)
+		}
+	}
+	return nil
 }
 
 func (s *mariaSession) watchStatement(f func() error) (err error) {
@@ -101,10 +160,7 @@ func (s *mariaSession) watchStatement(f func() error) (err error) {
 	return err
 }
 
-func (s *mariaSession) clearFailure() {
-	s.proxy.clearFailure()
-	s.xa.Restored()
-}
+func (s *mariaSession) clearFailure() { s.xa.Restored() }
 
 // Advise implements branches.Reporter.
 func (s *mariaSession) Advise(r client.Review) client.Review {
@@ -119,7 +175,7 @@ const errnoLockWaitTimeout = 1205
 // same transaction. A longer timeout cannot help in that case. The hint is a guess, because listing
 // locks needs the PROCESS privilege, which applications do not otherwise need.
 func (s *mariaSession) lockWaitAdvice() string {
-	err := s.xa.Failed()
+	err := s.statementError()
 	if xabranch.Number(err) != errnoLockWaitTimeout && !errors.Is(err, context.DeadlineExceeded) {
 		return ""
 	}
@@ -138,7 +194,7 @@ func (s *mariaSession) lockWaitAdvice() string {
 
 // Explain implements branches.Reporter.
 func (s *mariaSession) Explain(err error) client.Ending {
-	failed := s.xa.Failed()
+	failed := s.statementError()
 	e := client.Ending{Standing: txn.StandingRolledBack, Reason: err.Error(), Err: err}
 	if failed != nil && branches.IsUnexplained(err) {
 		e.Reason += ": " + failed.Error()
@@ -172,27 +228,34 @@ func (s *mariaSession) identityError() error { return xabranch.ErrIdentity }
 func (s *mariaSession) prepare(
 	ctx context.Context, _ txn.Name, _ txn.Owner, expect txn.Identity,
 ) client.Ending {
-	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental})
+	_ = s.judgeError(ctx) // Prepare votes No after a failure.
+	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental,
+		KeepConnection: true})
+	s.isAttached = s.xa.IsAttached() && s.grant.MayStayAttached
+	s.isReusable = v.Vote == txn.VoteYes && !s.xa.IsAttached() && !s.isChanged
 	return postgres.Ending(pgbranch.Verdict{Vote: v.Vote, Evidence: v.Evidence, Reason: v.Reason,
 		SQLState: v.SQLState, Err: v.Err})
 }
 
-// Commit implements branches.Ender. It rolls back, which for a read-only branch is equivalent to a
-// commit. A MariaDB branch that may have written is committed only by the coordinator.
+// Commit implements branches.Ender. For a read-only branch, a rollback is equivalent to a commit.
 func (s *mariaSession) Commit(ctx context.Context, _ bool) client.Ending {
-	err := s.rollBackXA(ctx)
-	if err == nil && s.readOnly {
-		return client.Ending{Standing: txn.StandingCommitted}
-	}
+	standing, err := txn.StandingRolledBack, s.judgeError(ctx)
 	if s.readOnly {
-		return s.Explain(err)
+		err = errors.Join(err, s.rollBackXA(ctx))
+	} else {
+		standing, err = s.xa.CommitOnePhase(ctx)
+		s.isReusable = true // Otherwise CommitOnePhase has closed the connection.
 	}
-	return client.Ending{Standing: txn.StandingRolledBack, Err: err,
-		SQLState: xabranch.SQLState(err), Reason: "the branch was rolled back: one that may have " +
-			"written commits by the coordinator alone"}
+	switch {
+	case err == nil:
+		return client.Ending{Standing: txn.StandingCommitted}
+	case standing == txn.StandingUnknown:
+		return client.Ending{Standing: standing, Err: err, SQLState: xabranch.SQLState(err)}
+	}
+	return s.Explain(err)
 }
 
-// Ask implements branches.Ender. It does nothing, because Commit never returns Unknown.
+// Ask implements branches.Ender. A commit in one phase writes no row that could prove it.
 func (s *mariaSession) Ask(_ context.Context, e client.Ending) client.Ending { return e }
 
 // RollBack implements branches.Ender.
@@ -202,7 +265,7 @@ func (s *mariaSession) RollBack(ctx context.Context) { _ = s.rollBackXA(ctx) }
 // roll back.
 func (s *mariaSession) rollBackXA(ctx context.Context) error {
 	err := s.xa.Rollback(ctx)
-	s.ended = err == nil
+	s.isReusable = err == nil
 	return err
 }
 

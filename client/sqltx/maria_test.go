@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/participant/mysql"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -38,6 +39,11 @@ type shop struct {
 
 func newShop(t *testing.T, change ...func(*driversql.Config)) *shop {
 	t.Helper()
+	return newShopAt(t, maria, change...)
+}
+
+func newShopAt(t *testing.T, server *mariahost.Server, change ...func(*driversql.Config)) *shop {
+	t.Helper()
 	s := &shop{t: t}
 	account, err := postgres.Open(t.Context(), postgres.Config{Name: "bank_a",
 		DSN: srvs[0].DSN("postgres"), OwnerRole: "gavel_owner"})
@@ -45,20 +51,21 @@ func newShop(t *testing.T, change ...func(*driversql.Config)) *shop {
 		t.Fatal(err)
 	}
 	s.atEnd(account.Close)
-	s.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", account), gaveltest.Of("stock", openStock(t)))
+	s.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", account),
+		gaveltest.Of("stock", openStock(t, server)))
 	s.client = client.New(s)
 	if s.payments, err = sql.Open("pgx", srvs[0].DSN("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	s.atEnd(s.payments.Close)
-	s.goods = openMaria(t, change...)
+	s.goods = openPool(t, server, change...)
 	s.bank = sqltx.New("bank_a", s.payments, sqltx.PostgreSQL, sqltx.OwnerRole("gavel_owner"))
 	s.stock = sqltx.New("stock", s.goods, sqltx.MariaDB)
 	if err := srvs[0].Exec(t.Context(), "postgres", `TRUNCATE acct, once;
 		INSERT INTO acct VALUES ('alice', 100)`); err != nil {
 		t.Fatal(err)
 	}
-	if err := maria.Exec(t.Context(), `DELETE FROM stock.goods`,
+	if err := server.Exec(t.Context(), `DELETE FROM stock.goods`,
 		`INSERT INTO stock.goods VALUES ('apples', 100)`); err != nil {
 		t.Fatal(err)
 	}
@@ -66,10 +73,10 @@ func newShop(t *testing.T, change ...func(*driversql.Config)) *shop {
 }
 
 // openStock is the coordinator's way to the apples.
-func openStock(t *testing.T) *mysql.Resource {
+func openStock(t *testing.T, server *mariahost.Server) *mysql.Resource {
 	t.Helper()
 	r, err := mysql.Open(t.Context(), mysql.Config{Name: "stock",
-		DSN: maria.DSN("gavel", "stock")})
+		DSN: server.DSN("gavel", "stock")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +90,12 @@ func openStock(t *testing.T) *mysql.Resource {
 
 func openMaria(t *testing.T, change ...func(*driversql.Config)) *sql.DB {
 	t.Helper()
-	c, err := driversql.ParseDSN(maria.DSN("app", "stock"))
+	return openPool(t, maria, change...)
+}
+
+func openPool(t *testing.T, server *mariahost.Server, change ...func(*driversql.Config)) *sql.DB {
+	t.Helper()
+	c, err := driversql.ParseDSN(server.DSN("app", "stock"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -224,3 +224,6 @@ func (db *DB) spareConnLender(template *pgx.Conn) lockwatch.Lend {
 		return db.withPoolConn(ctx, f)
 	}
 }
+
+// admitStatement accepts all statements, because the server rejects them after a failure.
+func (s *postgresSession) admitStatement(context.Context, string) error { return nil }

@@ -70,11 +70,12 @@ func (w *proxyConn) withDriverConn(f func(driverConn) error) error {
 	}))
 }
 
-// rowsState reports whether rows are open, and returns the first error of any rows.
-func (w *proxyConn) rowsState() (open bool, failed error) {
+// takeRowsState reports whether rows are open, and returns their first error since the last call.
+func (w *proxyConn) takeRowsState() (open bool, failed error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.mu.hasOpenRows, w.mu.rowsErr
+	failed, w.mu.rowsErr = w.mu.rowsErr, nil
+	return w.mu.hasOpenRows, failed
 }
 
 // isAlive reports whether the connection is open, as far as the driver knows.
@@ -104,12 +105,6 @@ func (w *proxyConn) recordRowsError(err error) error {
 		w.mu.rowsErr = err
 	}
 	return err
-}
-
-func (w *proxyConn) clearFailure() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.rowsErr = nil
 }
 
 // withStop returns a child of ctx that w.stop also cancels. The caller must call end.

@@ -113,7 +113,7 @@ func (b *branch) runSavepointCommand(ctx context.Context, f func() error) error 
 		if err := b.Enter(b.db.dialect.controlKeyword); err != nil {
 			return err
 		}
-		b.Use(func() { err = b.session.watchStatement(f) })
+		err = b.sendIfAdmitted(ctx, "", f)
 		b.RecordStatement(err, false)
 		b.Leave()
 		return err

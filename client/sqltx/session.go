@@ -6,6 +6,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -29,6 +30,8 @@ type runner interface {
 
 // preparer has the session methods that package branches does not define.
 type preparer interface {
+	// admitStatement returns an error if the statement must not be sent.
+	admitStatement(ctx context.Context, text string) error
 	// watchStatement calls f, which runs a statement, and watches for lock waits meanwhile.
 	watchStatement(f func() error) error
 	prepare(ctx context.Context, name txn.Name, owner txn.Owner, expect txn.Identity) client.Ending
@@ -43,8 +46,10 @@ type preparer interface {
 // beginOptions configure a new session.
 type beginOptions struct {
 	client.OpenOptions
-	// name is the branch's prepared name, if the dialect needs it at the start.
-	name txn.Name
+	// grant is set if the dialect needs the prepared name at the start. earlierWaits is then the
+	// pool's WaitCount before the request for the connection.
+	grant        xa.Grant
+	earlierWaits int64
 	// fence has the lock tokens that the branch must check, or is nil.
 	fence *pgbranch.Fence
 	// firstSQL is the statement that the branch will run first.

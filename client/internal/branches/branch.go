@@ -197,6 +197,7 @@ func (b *Branch) RecordStatement(err error, wrote bool) {
 	case s.Transaction == Ended && !s.Busy:
 		// Busy is excluded because the transaction status is stale in the middle of a batch.
 		b.mu.failure = &failure{err: ErrEnded, depth: permanentDepth, outsideTx: true}
+	case s.JudgesErrors:
 	case err != nil && s.Transaction != Failed && (s.Transaction != Ended || !fromServer):
 		// The statement did not reach the server, whose transaction has therefore not failed.
 		b.failLocked(err)

@@ -55,6 +55,8 @@ type State struct {
 	// Closed: the connection is lost. Busy: rows are open.
 	Closed, Busy bool
 	Transaction  Transaction
+	// JudgesErrors: a failed statement fails the branch only if the session finds it rolled back.
+	JudgesErrors bool
 }
 
 // Transaction is the state of a session's transaction.

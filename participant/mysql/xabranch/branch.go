@@ -5,9 +5,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
+	"time"
 
 	"github.com/gavel-tx/gavel/internal/usertext/shell"
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -22,125 +24,13 @@ type Branch struct {
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
-}
-
-// BeginOptions configures [Begin].
-type BeginOptions struct {
-	// Isolation is the isolation level of the branch. Defaults to the session's level.
-	Isolation Isolation
-	// ReadOnly allows writes only to temporary tables. A read-only branch cannot insert its row, so
-	// it cannot be prepared. End it with [Branch.Rollback].
-	ReadOnly bool
-}
-
-// Isolation is an isolation level, as written in SQL.
-type Isolation string
-
-// The isolation levels of a branch.
-const (
-	IsolationDefault Isolation = ""
-	ReadUncommitted  Isolation = "READ UNCOMMITTED"
-	ReadCommitted    Isolation = "READ COMMITTED"
-	RepeatableRead   Isolation = "REPEATABLE READ"
-	Serializable     Isolation = "SERIALIZABLE"
-)
-
-// setTransactionSQL returns the SET TRANSACTION statement for the options, or "" for the defaults.
-func (o BeginOptions) setTransactionSQL() (string, error) {
-	var wanted []string
-	switch o.Isolation {
-	case IsolationDefault:
-	case ReadUncommitted, ReadCommitted, RepeatableRead, Serializable:
-		wanted = append(wanted, "ISOLATION LEVEL "+string(o.Isolation))
-	default:
-		return "", fmt.Errorf("xabranch: unknown isolation level %.40q", string(o.Isolation))
-	}
-	if o.ReadOnly {
-		wanted = append(wanted, "READ ONLY")
-	}
-	if len(wanted) == 0 {
-		return "", nil
-	}
-	return "SET TRANSACTION " + strings.Join(wanted, ", "), nil
-}
-
-// Begin starts the named branch on a connection without an open transaction. The error is
-// [ErrTaken], [ErrOpen], [ErrPooled] or a server error. After an error no branch has started, and
-// the connection remains usable unless [Broken] reports true. An earlier SET TRANSACTION does not
-// apply to the branch; use the options instead.
-func Begin(
-	ctx context.Context, conn *sql.Conn, name txn.Name, o BeginOptions,
-) (*Branch, error) {
-	setting, err := o.setTransactionSQL()
-	if err != nil {
-		return nil, err
-	}
-	// Read the identity before XA START. A SERIALIZABLE branch would keep the identity row locked
-	// while it is prepared, which would block [Vouch].
-	place, setupErr := identifyOutsideTx(ctx, conn)
-	if setupErr != nil && !errors.Is(setupErr, ErrNoSetup) {
-		return nil, fmt.Errorf("xabranch: begin %s: %w", name, setupErr)
-	}
-	// Take the user lock before XA START, so a free lock proves that the branch is not attached.
-	var got sql.NullBool
-	var session uint64
-	err = conn.QueryRowContext(ctx, "SELECT GET_LOCK("+quoteName(name)+", 0), CONNECTION_ID()").
-		Scan(&got, &session)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("xabranch: begin %s: %w", name, err)
-	case session != place.session:
-		Discard(conn)
-		return nil, fmt.Errorf("%w: session %d, then %d", ErrPooled, place.session, session)
-	case !got.Bool:
-		return nil, fmt.Errorf("%w: %s", ErrTaken, name)
-	}
-	if setting != "" {
-		err = exec(ctx, conn, setting)
-	}
-	if err == nil {
-		err = exec(ctx, conn, "XA START "+xidLiteral(name))
-	}
-	if err == nil {
-		return &Branch{conn: conn, name: name, place: place, setupErr: setupErr}, nil
-	}
-	if !Broken(err) {
-		err = errors.Join(err, exec(ctx, conn, "DO RELEASE_LOCK("+quoteName(name)+")"))
-	}
-	return nil, beginError(name, err)
-}
-
-func beginError(name txn.Name, err error) error {
-	switch Number(err) {
-	case numDuplicateXID:
-		return fmt.Errorf("%w: %s (%w)", ErrTaken, name, err)
-	case numOutside, numWrongState:
-		return fmt.Errorf("%w (%w)", ErrOpen, err)
-	}
-	return fmt.Errorf("xabranch: begin %s: %w", name, err)
-}
-
-// identifyOutsideTx calls Look and leaves no transaction open, even if autocommit is off.
-func identifyOutsideTx(ctx context.Context, conn *sql.Conn) (Place, error) {
-	// This statement fails if the caller has an open transaction.
-	err := exec(ctx, conn, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-	if Number(err) == numInTransaction {
-		return Place{}, fmt.Errorf("%w (%w)", ErrOpen, err)
-	}
-	if err != nil {
-		return Place{}, err
-	}
-	place, err := Look(ctx, conn)
-	var missing error
-	if errors.Is(err, ErrNoSetup) {
-		// Prepare returns the error. The session is identified without the tables.
-		missing = err
-		place, err = About(ctx, conn)
-	}
-	if err != nil {
-		return place, err
-	}
-	return place, errors.Join(missing, exec(ctx, conn, "COMMIT"))
+	// isOrdinary is true for a transaction without XA.
+	isOrdinary bool
+	// hasPendingLevel is true if FailIfEnded has set the level of the session's next transaction.
+	hasPendingLevel bool
+	// preparedAt is when XA PREPARE was sent. isAttached is true until FinishAttached.
+	preparedAt time.Time
+	isAttached bool
 }
 
 // Name returns the branch's prepared name.
@@ -181,6 +71,22 @@ func (b *Branch) Fail(err error) {
 	}
 }
 
+// FailIfEnded is like [Branch.Fail], unless the server confirms that it has undone only the failed
+// statement. Call it before the next statement. After a failure, send no further statement.
+func (b *Branch) FailIfEnded(ctx context.Context, err error) {
+	if err == nil || b.failed != nil {
+		return
+	}
+	if !slices.Contains(branchsql.Fatal, Number(err)) {
+		probeErr := exec(ctx, b.conn, branchsql.CheckIdle)
+		if Number(probeErr) == numInTransaction {
+			return
+		}
+		b.hasPendingLevel, err = true, errors.Join(err, probeErr)
+	}
+	b.failed = err
+}
+
 // Failed returns the first recorded statement error, or nil.
 func (b *Branch) Failed() error { return b.failed }
 
@@ -197,17 +103,15 @@ func (b *Branch) Rollback(ctx context.Context) error {
 		return nil
 	}
 	b.ended = true
-	// XA END fails for a branch that the server has marked as rolled back, or that is IDLE already.
-	// XA ROLLBACK still works in those states, so only its error matters.
-	err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name))
-	if !Broken(err) {
-		err = exec(ctx, b.conn, "XA ROLLBACK "+xidLiteral(b.name))
-		if Number(err) == numNoTA { // it has ended already
-			err = nil
-		}
+	var err error
+	if !b.isOrdinary {
+		err = b.rollBackXA(ctx)
+	}
+	if err == nil && (b.isOrdinary || b.hasPendingLevel) {
+		err = exec(ctx, b.conn, branchsql.Rollback)
 	}
 	if err == nil {
-		err = b.releaseUserLock(ctx)
+		err = b.unlockSession(ctx)
 	}
 	if err != nil {
 		Discard(b.conn)
@@ -216,19 +120,17 @@ func (b *Branch) Rollback(ctx context.Context) error {
 	return nil
 }
 
-// releaseUserLock releases the lock of Begin, and checks that session and database are unchanged.
-func (b *Branch) releaseUserLock(ctx context.Context) error {
-	var released sql.NullBool
-	var now Place
-	err := b.conn.QueryRowContext(ctx, "SELECT RELEASE_LOCK("+quoteName(b.name)+"), "+
-		"CONNECTION_ID(), "+databaseColumn).Scan(&released, &now.session, &now.Database)
-	switch {
-	case err != nil:
+func (b *Branch) rollBackXA(ctx context.Context) error {
+	// XA END fails for a branch that the server has marked as rolled back, or that is IDLE already.
+	// XA ROLLBACK still works in those states, so only its error matters.
+	if err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name)); Broken(err) {
 		return err
-	case now.session != b.place.session:
-		return fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session, now.session)
 	}
-	return now.checkSameDatabase(b.place)
+	err := exec(ctx, b.conn, "XA ROLLBACK "+xidLiteral(b.name))
+	if Number(err) == numNoTA { // it has ended already
+		return nil
+	}
+	return err
 }
 
 // PrepareOptions configures [Branch.Prepare].
@@ -237,6 +139,9 @@ type PrepareOptions struct {
 	Expect txn.Identity
 	// Experimental allows a MySQL before 8.0.30, which may lose branches in a crash.
 	Experimental bool
+	// KeepConnection leaves the connection open after Yes. If [Branch.IsAttached] then reports
+	// true, the caller must call [Branch.FinishAttached] or [Discard].
+	KeepConnection bool
 }
 
 // Verdict is the result of [Branch.Prepare]. The vote can be Unknown; see [txn.Vote].
@@ -254,8 +159,7 @@ type Verdict struct {
 
 // Prepare prepares the branch and votes:
 //
-//	SELECT settings;                 checks the settings; Begin has read the identity
-//	INSERT INTO gavel.branch         the row that proves the outcome
+//	INSERT INTO gavel.branch         the row that proves the outcome; it also checks the settings
 //	XA END; XA PREPARE
 //
 // The vote depends on the results:
@@ -270,9 +174,9 @@ type Verdict struct {
 //	(lost)      anything else, above all a connection lost at XA PREPARE: Unknown
 //
 // A prepared branch stays attached until its connection closes. So Prepare closes the connection
-// after Yes and Unknown, and after No unless the server confirmed the rollback. The caller must
-// return the connection to its pool in every case. Cancelling ctx during a statement closes the
-// connection, but the server may still prepare the branch.
+// after Unknown, after Yes without KeepConnection, and after No unless the server confirmed the
+// rollback. The caller must return the connection to its pool in every case. Cancelling ctx during
+// a statement closes the connection, but the server may still prepare the branch.
 func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
 	if b.ended {
 		return Verdict{Vote: txn.VoteNo, Reason: "the branch has ended before"}
@@ -280,35 +184,53 @@ func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
 	if b.failed != nil {
 		return b.rollbackAndVoteNo(ctx, b.failed, reasonOfFailed(b.failed)) // (swallowed)
 	}
-	place, err := About(ctx, b.conn)
-	if err == nil {
-		err = b.setupErr
+	if b.setupErr != nil {
+		return b.voteNoAfterError(ctx, b.setupErr)
 	}
-	if err != nil {
+	number, refusal, err := b.insertRowIfFit(ctx, o)
+	switch {
+	case errors.Is(refusal, ErrPooled):
+		return b.discardAndVoteNo(refusal) // (pooled)
+	case refusal != nil:
+		return b.rollbackAndVoteNo(ctx, refusal, refusal.Error()) // (unfit)
+	case err != nil:
 		return b.voteNoAfterError(ctx, err)
 	}
-	place.Identity = identityOf(b.place.system, place.serverID, place.Database)
-	if place.session != b.place.session {
-		return b.discardAndVoteNo(fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session,
-			place.session)) // (pooled)
-	}
-	if err = place.checkSameDatabase(b.place); err == nil {
-		err = place.checkCanPrepare(o)
-	}
-	if err != nil {
-		return b.rollbackAndVoteNo(ctx, err, err.Error()) // (unfit)
-	}
-	ev := txn.Evidence{Identity: place.Identity, Position: b.place.Position}
-	if ev.XID, err = b.insertRow(ctx); err != nil {
-		return b.voteNoAfterError(ctx, err)
-	}
+	ev := txn.Evidence{XID: number, Identity: b.place.Identity, Position: b.place.Position}
 	if err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name)); err != nil {
 		return b.voteNoAfterError(ctx, err)
 	}
 	if ctx.Err() != nil {
 		return b.voteNoAfterError(ctx, context.Cause(ctx))
 	}
-	return b.sendPrepare(ctx, ev)
+	return b.sendPrepare(ctx, ev, o.KeepConnection)
+}
+
+// insertRowIfFit writes the branch's row, or returns why the branch must not be prepared here. It
+// reads the settings only if the settings at Begin were unfit, or the INSERT has failed.
+func (b *Branch) insertRowIfFit(
+	ctx context.Context, o PrepareOptions,
+) (number uint64, refusal, err error) {
+	if b.place.checkCanPrepare(o) == nil {
+		if number, err = b.insertRow(ctx); err == nil || Broken(err) {
+			return number, nil, err
+		}
+	}
+	now, readErr := About(ctx, b.conn)
+	if readErr != nil {
+		return 0, nil, errors.Join(readErr, err)
+	}
+	now.Identity = identityOf(b.place.system, now.serverID, now.Database)
+	if refusal = now.checkSameSession(b.place); refusal == nil {
+		refusal = now.checkCanPrepare(o)
+	}
+	if refusal != nil || err != nil && Number(err) != branchsql.CheckFailed {
+		return 0, refusal, err
+	}
+	b.place.Identity, b.place.detaches = now.Identity, now.detaches
+	b.place.fingerprint = now.fingerprint
+	number, err = b.insertRow(ctx)
+	return number, nil, err
 }
 
 // checkCanPrepare returns an error if branches must not be prepared at this server.
@@ -335,15 +257,6 @@ func (p Place) checkCanPrepare(o PrepareOptions) error {
 	return p.checkBinlogFormat()
 }
 
-// checkSameDatabase returns ErrMoved if the current database has changed since Begin.
-func (p Place) checkSameDatabase(before Place) error {
-	if p.Database == before.Database {
-		return nil
-	}
-	return fmt.Errorf("%w (it was %q, and is %q): begin in the database that is meant, and leave "+
-		"USE out", ErrMoved, before.Database, p.Database)
-}
-
 // discardAndVoteNo handles a connection that no longer reaches the branch's session. Closing the
 // connection terminates the session, which rolls the branch back.
 func (b *Branch) discardAndVoteNo(err error) Verdict {
@@ -354,8 +267,7 @@ func (b *Branch) discardAndVoteNo(err error) Verdict {
 
 // insertRow writes the branch's row, and returns its number.
 func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
-	r, err := b.conn.ExecContext(ctx, `INSERT INTO gavel.branch (name, db, connection, user)
-		VALUES (`+quoteName(b.name)+`, COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())`)
+	r, err := b.conn.ExecContext(ctx, b.fillSQL(branchsql.InsertRow))
 	if err != nil {
 		return 0, setupError(err)
 	}
@@ -367,12 +279,20 @@ func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
 }
 
 // sendPrepare runs XA PREPARE. From this point the branch may outlive its session.
-func (b *Branch) sendPrepare(ctx context.Context, ev txn.Evidence) Verdict {
+func (b *Branch) sendPrepare(ctx context.Context, ev txn.Evidence, keep bool) Verdict {
+	b.preparedAt = time.Now()
 	err := exec(ctx, b.conn, "XA PREPARE "+xidLiteral(b.name))
 	switch {
 	case err == nil:
 		b.ended = true
-		Discard(b.conn)
+		switch {
+		case !keep:
+			Discard(b.conn)
+		case b.place.detaches:
+			b.unlockOrDiscard(ctx, lateRollback)
+		default:
+			b.isAttached = true
+		}
 		return Verdict{Vote: txn.VoteYes, Evidence: ev} // (yes)
 	case Unsent(err):
 		return b.voteNoAfterError(ctx, err)

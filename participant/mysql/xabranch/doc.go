@@ -20,6 +20,8 @@
 //     committing. The branch disappears from XA RECOVER but keeps its locks, until a server restart
 //     lists it again. So each OK is verified against the branch's row, and a branch is not finished
 //     while its session may be terminating ([Sight], [Settle]).
+//   - A branch loses its metadata locks when it leaves its session, and a schema change can then
+//     lose its rows. So clients keep the connection, and call [Branch.FinishAttached].
 //   - "Unknown XID" may mean committed, rolled back, never prepared, or still attached.
 //   - With binlog_format=STATEMENT, InnoDB rejects all writes at READ COMMITTED (1665). Listing and
 //     finishing branches need such writes, so every branch votes No.

@@ -9,15 +9,14 @@ import (
 	"slices"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 )
 
 // Server error numbers that this package handles.
 const (
 	numDuplicate     = 1062 // a row of this name exists: the name was prepared before
-	numNotAllowed    = 1142 // no privilege on a table
 	numNoTable       = 1146
-	numNoDatabase    = 1049
-	numDenied        = 1044 // no privilege on a database
 	numOption        = 1290 // --read-only
 	numChanged       = 1020 // snapshot isolation: a row is newer than the transaction's snapshot
 	numLockTimeout   = 1205
@@ -29,16 +28,16 @@ const (
 	numMemory        = 1041
 	numTableFull     = 1114
 	numTooManyLocks  = 1206
-	numNoTA          = 1397 // unknown XID
+	numNoTA          = branchsql.UnknownXID
 	numInvalid       = 1398
-	numInTransaction = 1568 // a transaction is open
-	numWrongState    = 1399 // not in this state of the branch
-	numOutside       = 1400 // work is done outside of a branch
+	numInTransaction = branchsql.InTransaction
+	numWrongState    = branchsql.WrongXAState
+	numOutside       = branchsql.OutsideXA
 	numRollback      = 1402 // the branch was rolled back
 	numRollbackTime  = 1613
 	numStatementLog  = 1665 // binlog_format is STATEMENT, and the isolation level needs rows
 	numRollbackDead  = 1614
-	numDuplicateXID  = 1440
+	numDuplicateXID  = branchsql.DuplicateXID
 	numInterrupted   = 1317
 	numKilled        = 1927
 	numShutdown      = 1053
@@ -114,10 +113,6 @@ func Number(err error) uint16 {
 	return 0
 }
 
-// retryableErrors lists the errors after which a retry of the transaction may succeed.
-var retryableErrors = []uint16{numChanged, numRollbackDead, numDeadlock, numRollbackTime,
-	numLockTimeout, numNoWait}
-
 // SQLState returns the SQLSTATE of the server error in err's chain, or "". It maps all retryable
 // errors to 40001: a deadlock, a lock timeout, and a row that has changed since the transaction's
 // snapshot. The server itself uses other codes for some of them.
@@ -126,7 +121,7 @@ func SQLState(err error) string {
 	switch {
 	case !ok:
 		return ""
-	case slices.Contains(retryableErrors, e.Number):
+	case slices.Contains(branchsql.Conflicts, e.Number):
 		return "40001"
 	case e.SQLState == [5]byte{}:
 		return ""
@@ -155,10 +150,10 @@ func Unsent(err error) bool {
 // setupError maps missing tables and privileges to ErrNoSetup, and statement-based logging to
 // ErrStatementLog.
 func setupError(err error) error {
-	switch Number(err) {
-	case numNoTable, numNoDatabase, numNotAllowed, numDenied:
+	switch n := Number(err); {
+	case slices.Contains(branchsql.NoAccess, n):
 		return fmt.Errorf("%w (%w)", ErrNoSetup, err)
-	case numStatementLog:
+	case n == numStatementLog:
 		return fmt.Errorf("%w (%w)", ErrStatementLog, err)
 	}
 	if errors.Is(err, sql.ErrNoRows) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -38,7 +39,7 @@ func Prune(
 
 func pruneInTx(ctx context.Context, tx *sql.Tx, log txn.LogID, low txn.Seq) (int, error) {
 	var database string
-	err := tx.QueryRowContext(ctx, "SELECT "+databaseColumn).Scan(&database)
+	err := tx.QueryRowContext(ctx, "SELECT "+branchsql.Database).Scan(&database)
 	if err != nil {
 		return 0, err
 	}

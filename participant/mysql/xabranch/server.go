@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -35,6 +36,10 @@ type Place struct {
 	serverID, system uint64
 	// session is the CONNECTION_ID().
 	session uint64
+	// detaches is true if XA PREPARE detaches a branch from this session.
+	detaches, autocommit bool
+	// waitTimeout is in seconds. fingerprint covers the session and the settings that can change.
+	waitTimeout, fingerprint uint64
 }
 
 // MariaDB reports whether the version string identifies the server as MariaDB.
@@ -77,24 +82,11 @@ func (p Place) Outdated(experimental bool) error {
 // timeline is used in every position, because the server has no timelines.
 const timeline = 1
 
-// databaseColumn is the current database in UTF-8, whatever the character set of the session is:
-// an application and the adapter must find the same identity.
-const databaseColumn = `CAST(COALESCE(DATABASE(), '') AS BINARY)`
-
-const (
-	serverColumns = `@@version, ` + databaseColumn + `, @@read_only,
-		@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1,
-		@@log_bin AND @@global.binlog_format = 'STATEMENT',
-		@@log_bin AND @@session.binlog_format = 'STATEMENT',
-		@@server_id, CONNECTION_ID()`
-	identifySQL = `SELECT ` + serverColumns + ", `system`" + `, high FROM gavel.identity`
-)
-
 // Look identifies a server, and returns the position of its history. It changes nothing. Without
 // the tables of [Schema] the error is [ErrNoSetup].
 func Look(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
-	if err := p.scan(conn.QueryRowContext(ctx, identifySQL),
+	if err := p.scan(conn.QueryRowContext(ctx, branchsql.Identify),
 		&p.system, &p.Position.LSN); err != nil {
 		return Place{}, setupError(err)
 	}
@@ -106,16 +98,16 @@ func Look(ctx context.Context, conn *sql.Conn) (Place, error) {
 // About is like [Look] but does not need the tables of [Schema]. Identity and Position stay zero.
 func About(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
-	err := p.scan(conn.QueryRowContext(ctx, "SELECT "+serverColumns))
+	err := p.scan(conn.QueryRowContext(ctx, branchsql.ReadServer))
 	return p, err
 }
 
-// scan reads serverColumns into p, and any further columns into more.
+// scan reads the server's columns into p, and any further columns into more.
 func (p *Place) scan(row *sql.Row, more ...any) error {
 	var readOnly string
 	err := row.Scan(append([]any{&p.Version, &p.Database, &readOnly, &p.Flush, &p.BinaryLog,
-		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.serverID, &p.session},
-		more...)...)
+		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.serverID, &p.session,
+		&p.detaches, &p.waitTimeout, &p.autocommit, &p.fingerprint, new(any)}, more...)...)
 	p.ReadOnly = isOn(readOnly)
 	return err
 }
