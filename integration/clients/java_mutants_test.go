@@ -121,8 +121,8 @@ func javaCoordinatorMutants() []mutant {
 			"did not ask for slots"),
 		javaClient("lost-answer", "Coordinators", "if (failure.isFinal()) {",
 			"if (failure.isFinal() || failure.getCause() != null) {", "Kind:refused"),
-		javaClient("in-doubt", "Enlistment", "if (failure.isOutcome()) {", "if (true) {",
-			`want one of ["in_doubt"]`),
+		javaClient("in-doubt", "Enlistment", "failure.isOutcome()) {\n        throw Outcomes",
+			"true) { throw Outcomes", `want one of ["in_doubt"]`),
 		javaClient("failover", "Coordinators", javaAdvance,
 			"if (rpc != Rpc.COMMIT) "+javaAdvance, "deadline exceeded"),
 		javaClient("killed-after-prepare", "Enlistment", `, "timeout", deadline.left()`,
@@ -200,7 +200,7 @@ func javaBarrierMutants() []mutant {
 			"= GlobalLevel.NONE;", `were at "", want "2"`),
 		pooled("barrier-refuses", "Opening", "keepsSnapshot && isIsolated", "false",
 			"changed by -30 and +30"),
-		javaClient("barrier-bypassed", "Transaction", "isIsolated && !(source", "false && !(source",
+		javaClient("barrier-bypassed", "BranchFactory", "transaction.isIsolated &&", "false &&",
 			"changed by -30 and +30"),
 		{behaviour: "barrier-waits", library: "copied-jdbc", file: "driver/copied/Gavel.java",
 			old: "passBarrier();", new: ";", says: "SQLState:22012"},
@@ -228,7 +228,7 @@ func javaServiceMutants() []mutant {
 
 func javaPlainMutants() []mutant {
 	return []mutant{
-		javaPooled("plain-commit", "Transaction", "gavel.plainCommit && ", "",
+		javaPooled("plain-commit", "Gavel", "= builder.plainCommit;", "= true;",
 			"without the option"),
 		javaPooled("plain-errors", "PostgresBranch", "throw explainCheck(refusal);", "return;",
 			"Kind:ok"),

@@ -7,6 +7,7 @@ import (
 	stdsql "database/sql"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -73,8 +75,8 @@ func newMixedWorld(t *testing.T, layout string) *world {
 }
 
 func (m *mysqlBank) findInstallation(t *testing.T) (mariahost.Installation, error) {
-	if m.product == "mariadb" {
-		return mariahost.Find()
+	if m.product == "mariadb" || strings.HasPrefix(os.Getenv(testdb.MySQLEnv), "mysql-") {
+		return testdb.FindMariaDB()
 	}
 	program := filepath.Join(testmain.Tool(t, "mysql-8.4"), "bin", "mysqld")
 	return mariahost.Installation{Server: program}, nil
@@ -86,9 +88,13 @@ func (m *mysqlBank) start(t *testing.T) error {
 		return err
 	}
 	// The server's lock timeout must not end a wait that the client has to end.
-	s, err := installation.Start(t.Context(), mariahost.Config{Name: m.name, Settings: []string{
-		"skip-networking=0", "bind-address=127.0.0.1", fmt.Sprint("port=", m.port),
-		"innodb-lock-wait-timeout=600", "log-bin=binlog", "sync-binlog=1", "server-id=7"}})
+	settings := []string{"skip-networking=0", "bind-address=127.0.0.1", fmt.Sprint("port=", m.port),
+		"innodb-lock-wait-timeout=600", "sync-binlog=1", "server-id=7",
+		fmt.Sprint("innodb-rollback-on-timeout=", m.name == bankB)}
+	if m.hasBinlog() {
+		settings = append(settings, "log-bin=binlog")
+	}
+	s, err := installation.Start(t.Context(), mariahost.Config{Name: m.name, Settings: settings})
 	if err != nil {
 		return err
 	}
@@ -104,7 +110,9 @@ func (m *mysqlBank) start(t *testing.T) error {
 	if s.MySQL() {
 		setup = append(setup, "GRANT SESSION_VARIABLES_ADMIN ON *.* TO app")
 	}
-	err = s.Exec(t.Context(), slices.Concat(setup, xabranch.Grants("app", "gavel"), mysqlSchema)...)
+	// The coordinator may not kill sessions, which would hide a branch that the client has left.
+	err = s.Exec(t.Context(), slices.Concat(setup, xabranch.ApplicationGrants("app"),
+		xabranch.FinishGrants("gavel"), mysqlSchema)...)
 	if err != nil {
 		return err
 	}
@@ -113,6 +121,9 @@ func (m *mysqlBank) start(t *testing.T) error {
 	}
 	return err
 }
+
+// hasBinlog is false for one MariaDB, which commits in one phase only without a binary log.
+func (m *mysqlBank) hasBinlog() bool { return m.product == "mysql" || m.name == bankA }
 
 func (m *mysqlBank) resourceURL() string {
 	return fmt.Sprintf("mysql://gavel@127.0.0.1:%d/%s", m.port, m.name)
@@ -198,6 +209,23 @@ func (m *mysqlBank) readColumn(ctx context.Context, query string) (values []stri
 	return values, rows.Err()
 }
 
+// readBinlog returns the description of each event.
+func (m *mysqlBank) readBinlog(ctx context.Context) (events []string, err error) {
+	rows, err := m.admin.QueryContext(ctx, "SHOW BINLOG EVENTS")
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var other, info string
+		if err := rows.Scan(&other, &other, &other, &other, &other, &info); err != nil {
+			return nil, err
+		}
+		events = append(events, info)
+	}
+	return events, rows.Err()
+}
+
 func (m *mysqlBank) findPrepared(ctx context.Context, account string) (string, error) {
 	touched, err := m.readColumn(ctx,
 		toMySQL(`SELECT name FROM gavel.touched WHERE account = $1`, account))
@@ -218,7 +246,7 @@ func (m *mysqlBank) findPrepared(ctx context.Context, account string) (string, e
 	return "", err
 }
 
-// finishPrepared fails if the client leaves the branch attached to its session.
+// finishPrepared first kills the session of an attached branch.
 func (m *mysqlBank) finishPrepared(ctx context.Context, verb, text string) error {
 	name, err := txn.ParseName(text)
 	if err != nil {
@@ -229,6 +257,15 @@ func (m *mysqlBank) finishPrepared(ctx context.Context, verb, text string) error
 		return err
 	}
 	defer conn.Close()
+	if m.product == "mariadb" {
+		seen, err := xabranch.Sight(ctx, conn, []txn.Name{name})
+		if err == nil && seen[name].State == xabranch.StateAttached {
+			err = xabranch.Detach(ctx, conn, seen[name].Session)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	began, all := time.Now(), []txn.Name{name}
 	if !testmain.Poll(hang, func() bool {
 		var seen map[txn.Name]xabranch.Seen

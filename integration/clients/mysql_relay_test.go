@@ -11,22 +11,40 @@ import (
 	"sync/atomic"
 )
 
-// prepareCutter relays connections to a local server. It closes the connection that would carry the
-// reply to the first XA PREPARE.
-type prepareCutter struct {
+// replyCutter relays connections to a local server. It closes the connection that would carry the
+// reply to the first statement that contains a text.
+type replyCutter struct {
+	text     string
 	listener net.Listener
 	cancel   context.CancelFunc
 	workers  sync.WaitGroup
 	hasCut   atomic.Bool
 }
 
-func newPrepareCutter(port int) (*prepareCutter, error) {
+// withLostReply runs a function whose programs reach a bank through a replyCutter.
+func (c *trial) withLostReply(bank, text string, run func()) {
+	relayed := *c.mysql[bank]
+	relay, err := newReplyCutter(relayed.port, text)
+	if err != nil {
+		c.must(err)
+		return
+	}
+	defer relay.close()
+	defer c.withMySQL(c.settings.Databases)
+	relayed.port = relay.port()
+	c.settings.Databases[bank] = relayed.jdbcURL(relayed.product, "app", bank)
+	if run(); !relay.hasCut.Load() {
+		c.errorf("the client has not sent %s", text)
+	}
+}
+
+func newReplyCutter(port int, text string) (*replyCutter, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &prepareCutter{listener: listener, cancel: cancel}
+	p := &replyCutter{text: text, listener: listener, cancel: cancel}
 	p.workers.Go(func() {
 		for {
 			client, err := listener.Accept()
@@ -39,15 +57,15 @@ func newPrepareCutter(port int) (*prepareCutter, error) {
 	return p, nil
 }
 
-func (p *prepareCutter) port() int { return p.listener.Addr().(*net.TCPAddr).Port }
+func (p *replyCutter) port() int { return p.listener.Addr().(*net.TCPAddr).Port }
 
-func (p *prepareCutter) close() {
+func (p *replyCutter) close() {
 	p.listener.Close()
 	p.cancel()
 	p.workers.Wait()
 }
 
-func (p *prepareCutter) relay(ctx context.Context, client net.Conn, port int) {
+func (p *replyCutter) relay(ctx context.Context, client net.Conn, port int) {
 	defer client.Close()
 	defer context.AfterFunc(ctx, func() { client.Close() })()
 	database, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
@@ -59,7 +77,7 @@ func (p *prepareCutter) relay(ctx context.Context, client net.Conn, port int) {
 		copyWhile(client, database, func([]byte) bool { return !isDoomed.Load() })
 	})
 	copyWhile(database, client, func(data []byte) bool {
-		if bytes.Contains(data, []byte("XA PREPARE")) && !p.hasCut.Swap(true) {
+		if bytes.Contains(data, []byte(p.text)) && !p.hasCut.Swap(true) {
 			isDoomed.Store(true)
 		}
 		return true

@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 )
 
-// mysqlMetadataLocks: the session keeps no metadata lock of its detached branch, with or without
+// mysqlMetadataLocks: the session keeps no metadata lock of its finished branch, with or without
 // autocommit. An idle connection would otherwise block a migration.
 func mysqlMetadataLocks(c *trial, bank string) {
 	if c.mysql[bank].product != "mariadb" {

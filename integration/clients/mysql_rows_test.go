@@ -4,6 +4,7 @@ package clients
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -12,7 +13,7 @@ import (
 
 // mysqlBehaviours returns the rows that exist only for MySQL and MariaDB.
 func mysqlBehaviours() []behaviour {
-	return []behaviour{
+	return slices.Concat(attachedBehaviours(), nativeBehaviours(), []behaviour{
 		{name: "mysql-timeout", check: atEachMySQL(mysqlTimeout)},
 		{name: "mysql-isolation", check: atEachMySQL(mysqlIsolation)},
 		{name: "mysql-refusals", check: atEachMySQL(mysqlRefusals)},
@@ -23,7 +24,8 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: "jdbc"},
 		{name: "mysql-session", check: atEachMySQL(mysqlSession), only: "bare-jdbc"},
 		{name: "mysql-metadata-locks", check: atEachMySQL(mysqlMetadataLocks), only: "bare-jdbc"},
-		{name: "mysql-reuse-in-doubt", check: atEachMySQL(mysqlReuseInDoubt), only: "bare-jdbc"},
+		{name: "mysql-reuse-in-doubt", check: atProduct("mysql", mysqlReuseInDoubt),
+			only: "bare-jdbc"},
 		{name: "mysql-killed-after-decision", check: mysqlKilledAfterDecision, only: "jdbc"},
 		// It changes the server's settings, so only one library can run it.
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
@@ -31,7 +33,7 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
 		{name: "mysql-services", check: mysqlServices, only: oneOfEachStarter},
 		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},
-	}
+	})
 }
 
 // mysqlServices: the application calls itself, because the driver for Go supports only PostgreSQL.
@@ -181,17 +183,9 @@ func mysqlAddresses(c *trial, bank string) {
 
 // mysqlLostPrepare: the server prepares the branch, and the connection breaks before the reply.
 func mysqlLostPrepare(c *trial, bank string) {
-	relayed := *c.mysql[bank]
-	relay, err := newPrepareCutter(relayed.port)
-	if err != nil {
-		c.must(err)
-		return
-	}
-	defer relay.close()
-	defer c.withMySQL(c.settings.Databases)
-	relayed.port = relay.port()
-	c.settings.Databases[bank] = relayed.jdbcURL(relayed.product, "app", bank)
-	c.expectRollback(c.attempt(c.transferThen()), aborted)
+	c.withLostReply(bank, "XA PREPARE", func() {
+		c.expectRollback(c.attempt(c.transferThen()), aborted)
+	})
 }
 
 // mysqlSession: a connection that stays open has its earlier settings, and no lock of the branch.
@@ -202,9 +196,10 @@ func mysqlSession(c *trial, bank string) {
 	mark := sql(bank, "SET @mark = '"+c.account+"'")
 	o := c.attemptOnly(ignore(c.transferThen(mark, fail)), isClean, isKept)
 	c.expect(o, "the session after a rollback", ok)
-	c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
-	c.expect(c.attemptOnly(isKept), "the session after a commit", ok)
-	c.expectAttached(bank, false)
+	c.expectKeptSession(bank, "a commit", func() {
+		c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
+	})
+	c.expectAttached(bank, c.mysql[bank].product == "mariadb")
 	c.openAccount()
 	attach := "SET xa_detach_on_prepare = OFF"
 	if c.mysql[bank].product == "mariadb" {
@@ -216,9 +211,10 @@ func mysqlSession(c *trial, bank string) {
 	c.expectAttached(bank, true)
 
 	c.openAccount()
-	o = c.attemptOnly(local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())
+	o = c.attemptOnly(ignore(c.transferThen(fail)),
+		local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())
 	c.expectAdvice(o, "join before the first statement")
-	c.expect(c.attemptOnly(local(bank, sql(bank, "ROLLBACK"))), "the program's rollback", ok)
+	c.expect(c.attemptOnly(local(bank, sql(bank, "ROLLBACK")), isClean), "the rollback", ok)
 }
 
 // mysqlSettings: an operator changes a setting while the branch is open.
@@ -228,6 +224,9 @@ func mysqlSettings(c *trial, bank string) {
 		{"binlog_format", "'STATEMENT'", "'ROW'", "set it to ROW"},
 		{"read_only", "1", "0", "at the primary"},
 	} {
+		if r.setting == "binlog_format" && !c.mysql[bank].hasBinlog() {
+			continue
+		}
 		set := func(value string) { c.exec(bank, "SET GLOBAL "+r.setting+" = "+value) }
 		o := c.attemptOnly(c.transferThen(c.call(func() { set(r.bad) })))
 		set(r.good)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
@@ -50,6 +51,45 @@ func checkWithoutCoordinator(t *testing.T, w *world) {
 		env := []string{"GAVEL_URL=http://" + testmain.RefusingAddr(t),
 			"JDBC_URL=" + m.jdbcURL(m.product, "stranger", bank)}
 		testproc.MustRun(t, testproc.Command(env, command...))
+	}
+}
+
+func TestNativeMySQLMatchesPlainJDBC(t *testing.T) {
+	path := languages.JavaClient(t, root)
+	path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main",
+		root+"/clients/java/driver/nativechecks"))
+	for _, layout := range []string{"mariadb-mysql", "mysql-mariadb"} {
+		t.Run(layout, func(t *testing.T) {
+			w := newMixedWorld(t, layout)
+			urls := w.withMySQL(map[string]string{})
+			env := []string{"JDBC_A=" + urls[bankA], "JDBC_B=" + urls[bankB],
+				"DEAD_URL=http://" + testmain.RefusingAddr(t), "GAVEL_URL=" +
+					w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL()}
+			testproc.MustRun(t,
+				testproc.Command(env, append(languages.JVM(path...), junit(".NativeChecks")...)...))
+		})
+	}
+}
+
+// TestJavaCommitsAtOtherVersions covers the versions that TestMySQLContract does not use.
+func TestJavaCommitsAtOtherVersions(t *testing.T) {
+	transfers := behaviour{name: "transfers", check: func(c *trial) {
+		for _, c.settings.NativeMySQL = range []bool{false, false, true, true} {
+			c.openAccount()
+			c.expectCommit(c.attemptOnly(c.joinLate()))
+		}
+	}}
+	names := strings.Fields(`transfers native-caught-error native-deadlock native-lock-timeout
+		native-hidden-error`)
+	for _, version := range []string{"mariadb-10.5", "mariadb-10.11", "mysql-8.0", "mysql-9"} {
+		t.Run(version, func(t *testing.T) {
+			t.Setenv(testdb.MySQLEnv, version)
+			product, _, _ := strings.Cut(version, "-")
+			newMixedWorld(t, product+"-"+product).runRows(t, append(nativeBehaviours(), transfers),
+				func(l *library, b behaviour) bool {
+					return l.name == "jdbc" && slices.Contains(names, b.name)
+				})
+		})
 	}
 }
 

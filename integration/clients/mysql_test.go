@@ -40,7 +40,8 @@ func mysqlContract() []behaviour {
 
 func TestSampledMySQL(t *testing.T) {
 	sample := strings.Fields(`commits error-ignored prepare-fails stray-commit ended-by-hand
-		deadlock mysql-refusals mysql-alone killed-after-prepare`)
+		deadlock mysql-refusals mysql-alone killed-after-prepare attached-metadata-lock
+		attached-no-release native-caught-error`)
 	isChosen := func(l *library, b behaviour) bool {
 		return l.name == "jdbc" && slices.Contains(sample, b.name) ||
 			l.name == "bare-jdbc" && b.name == "mysql-session"
@@ -50,24 +51,76 @@ func TestSampledMySQL(t *testing.T) {
 
 // mysqlMutants are for the layout mariadb-mysql.
 func mysqlMutants() []mutant {
-	const branch, moved = "MysqlBranch", "changed by -30 and +30"
-	return []mutant{
+	const branch, xa, moved = "MysqlBranch", "XaBranch", "changed by -30 and +30"
+	return slices.Concat(attachedMutants(), nativeMutants(), []mutant{
 		javaPooled("error-ignored", branch, "if (firstError != null) {", "if (false) {", moved),
 		javaPooled("mysql-savepoints", branch, "earlier != null && (", "false && (", moved),
 		javaPooled("mysql-timeout", branch, "statement.cancel();", "", "stays locked"),
-		javaPooled("paused-process", branch, "() + 2)", "() + 600)", "stays locked"),
-		javaPooled("mysql-hidden-commit", branch, "state == State.OPEN && firstError == null",
+		javaPooled("paused-process", xa, "MysqlSql.IDLE_MARGIN_SECONDS", "600", "stays locked"),
+		javaPooled("mysql-hidden-commit", xa, "state == State.OPEN && firstError == null",
 			"false", "whose update remains"),
-		javaPooled("mysql-addresses", branch, `registered.has("system")`, "false", "is registered"),
-		javaPooled("mysql-alone", "Transaction", "isPlain = isTest;", "", "prepared is false"),
-		javaPooled("retries", "MysqlErrors", "1020, ", "", "led to 1 attempts"),
-		javaClient("mysql-session", branch, "= server.waitTimeout();", "= 600;",
-			"the session after a rollback"),
-		javaClient("mysql-reuse-in-doubt", branch, "mode = 1", "mode = 0", "the next work"),
-		javaClient("mysql-session", branch, `.contains("0")`, " != null", "an attached branch"),
-		javaClient("mysql-session", branch, "*/, 0, CONNECTION_ID()", "*/, 0, 0", "session 0"),
-		javaPooled("mysql-settings", branch, "checkCanPrepare(current);", "", "a crash could lose"),
-		javaPooled("deadlock", branch, "server == null ?", "true ?", "deadline exceeded"),
+		javaPooled("mysql-addresses", "MysqlSession", `registered.has("system")`, "false",
+			"is registered"),
+		javaPooled("mysql-alone", "BranchFactory", "isMysql ? gavel.nativeMysql", "isMysql ? true",
+			"prepared is false"),
+		javaPooled("retries", "MysqlSql", "1020, 1205", "1205", "led to 1 attempts"),
+		javaClient("mysql-session", xa, "session.query(bind(MysqlSql.UNLOCK));",
+			`session.query("DO 1");`, "the session after a rollback"),
+		javaClient("mysql-reuse-in-doubt", xa, "session.server().detaches()", "false",
+			"the next work"),
+		javaClient("mysql-session", "MysqlSession", `.contains("0")`, ".add(null)",
+			"an attached branch"),
+		javaClient("mysql-session", xa, "MysqlSql.INSERT_ROW",
+			`MysqlSql.INSERT_ROW.replace("0, CONNECTION_ID()", "0, 0")`, "session 0"),
+		javaPooled("mysql-settings", xa, "session.server().checkCanPrepare();\n      try", "try",
+			"a crash could lose"),
+		javaPooled("mysql-reused-deadlock", xa, "server == null ?", "true ?", "deadline exceeded"),
+	})
+}
+
+func attachedMutants() []mutant {
+	const attached, xa = "AttachedBranches", "XaBranch"
+	service := func(old, new, says string) mutant {
+		m := javaClient("attached-service", "PoolStalls", old, new, says)
+		m.library = "template-boot4"
+		return m
+	}
+	return []mutant{
+		javaPooled("attached-metadata-lock", xa, "slot.mayStayAttached()", "false",
+			"no metadata lock"),
+		javaPooled("attached-old-begin", xa, "slot.mayStayAttached()", "true", "without support"),
+		javaPooled("attached-visible", "Enlistment", "return pending.isEmpty()", "return true",
+			"did not wait"),
+		javaPooled("attached-no-release", attached, ` && at.flag("released")`, "",
+			"finished its branch after a commit without a release"),
+		javaPooled("attached-lost-reply", attached, "failure.isRollback()", "true",
+			"changed by +0 and +30"),
+		javaClient("attached-rollback", attached, "failure.isRollback()", "false", "not rolled"),
+		javaClient("attached-late", xa, "isLate || ", "", "reused after a late commit"),
+		javaPooled("attached-paused", xa, "MysqlSql.IDLE_MARGIN_SECONDS", "600", "stays locked"),
+		service("branch.endAttached(Branch.End.DETACH);", "", "more calls than connections"),
+		service("if (holdAll", "if (true", "without need"),
+	}
+}
+
+func nativeMutants() []mutant {
+	const branch, ordinary, conflict = "MysqlBranch", "OrdinaryBranch", "want SQLSTATE 40001"
+	return []mutant{
+		javaPooled("native-caught-error", branch, "!isNative ||", "true ||", "a caught error"),
+		javaPooled("native-deadlock", branch, "!session.hasSurvived(error)", "false", conflict),
+		javaPooled("native-lock-timeout", "MysqlSession", "CHECK_IDLE);\n      return false;",
+			"CHECK_IDLE); return true;", conflict),
+		javaPooled("native-implicit-commit", ordinary, "!PLAIN.matcher(text).lookingAt()", "false",
+			"changed by +1"),
+		javaPooled("native-no-coordinator", ordinary,
+			"session.query(MysqlSql.CHECK_GUARD);\n    commit", "commit", "a hidden commit"),
+		javaPooled("native-no-coordinator", "Reservations", "isUnreachable.get()", "false",
+			"has waited"),
+		javaPooled("native-alone", branch, `new InDoubtException("", `, "new RefusedException(",
+			"without a reply"),
+		javaPooled("native-alone", "Transaction", "!branch.canCommitAlone()", "false",
+			"one phase is unsafe: true"),
+		javaPooled("native-names", "Reservations", "canReuseName && ", "", "binary log repeats"),
 	}
 }
 

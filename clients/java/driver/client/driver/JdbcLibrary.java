@@ -31,6 +31,7 @@ public class JdbcLibrary implements Library {
   public JdbcLibrary(Settings settings) {
     Gavel.Builder builder = Gavel.builder().address(settings.urls()).patience(settings.patience())
         .connectTimeout(settings.connectTimeout()).plainCommit(settings.plainCommit())
+        .nativeMysql(settings.nativeMysql())
         .globalIsolation(GlobalIsolation.parse(settings.globalIsolation())).token(settings.token());
     if (!settings.tls().isEmpty()) {
       builder.tls(Path.of(settings.tls()));

@@ -63,6 +63,7 @@ public abstract class SpringLibrary implements Library {
     properties.put("gavel.connect-timeout", settings.connectTimeout().toMillis() + "ms");
     properties.put("gavel.global-isolation", settings.globalIsolation().replace(' ', '-'));
     properties.put("gavel.plain-commit", settings.plainCommit());
+    properties.put("gavel.native-mysql", settings.nativeMysql());
     properties.put("gavel.resources.bank_a.primary", "true");
     for (String bank : Settings.BANKS) {
       properties.put("gavel.resources." + bank + ".url", settings.jdbcUrl(bank));

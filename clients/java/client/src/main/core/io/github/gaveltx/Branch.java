@@ -21,7 +21,8 @@ import javax.sql.DataSource;
  * </pre>
  *
  * A branch that only read is not prepared. Its transaction at the server stays open until {@link
- * #endReader}, so its locks outlast the commits of the others.
+ * #endReader}, so its locks outlast the commits of the others. A prepared branch that stays on its
+ * connection ignores {@link #rollBack} and {@link #release} until {@link #endAttached}.
  *
  * <p>Any thread may call {@link #rollBack}. A thread never holds the connections of two branches.
  */
@@ -31,6 +32,9 @@ abstract class Branch {
   private static final long CANCEL_PAUSE = TimeUnit.MILLISECONDS.toNanos(50);
 
   enum State { NEW, DEFERRED, OPEN, ENDED }
+
+  /** How an attached branch leaves its connection. */
+  enum End { COMMIT, ROLLBACK, DETACH }
 
   /** Something that talks to the server. */
   interface Call<T> {
@@ -55,6 +59,10 @@ abstract class Branch {
   volatile String mark;
   /** The running statement, for a driver that cannot cancel through the connection. */
   volatile Statement cancellable;
+  /** The pool that has lent the connection, or null. */
+  volatile PoolLimit pool;
+  /** The branch is prepared, and still on its connection. */
+  volatile boolean isAttached;
 
   private final Background background;
   /** It is null without global isolation. */
@@ -88,9 +96,28 @@ abstract class Branch {
   /** Reports whether no transaction is open at the server. */
   abstract boolean isIdle();
 
-  /** Opens the branch or defers that. Autocommit is off. */
+  /** Opens the branch or defers that. */
   void start() throws SQLException {
+    connection.setAutoCommit(false);
     open();
+  }
+
+  /** Reports whether a commit in one phase survives a crash of the server. */
+  boolean canCommitAlone() {
+    return true;
+  }
+
+  /** Does what the branch could omit while it was alone. */
+  void leaveOnePhase() throws SQLException {}
+
+  /** Reports whether another branch may have this branch's name after a commit in one phase. */
+  boolean canReuseName() {
+    return false;
+  }
+
+  /** Commits or rolls back an attached branch. */
+  void sendDecision(boolean isCommit) throws SQLException {
+    throw new IllegalStateException("this kind of branch cannot be attached");
   }
 
   /** Begins the server's transaction, and sets the state to OPEN. */
@@ -168,7 +195,6 @@ abstract class Branch {
 
   private void startExclusively() throws SQLException {
     runExclusively(false, () -> {
-      connection.setAutoCommit(false);
       start();
       if (source == connection) {
         wrapped.markUsed();
@@ -279,7 +305,7 @@ abstract class Branch {
     return error;
   }
 
-  private <T> T runExclusively(boolean forProgram, Call<T> call) throws SQLException {
+  <T> T runExclusively(boolean forProgram, Call<T> call) throws SQLException {
     inUse.lock();
     try {
       if (forProgram) {
@@ -354,6 +380,39 @@ abstract class Branch {
     }
   }
 
+  /**
+   * Frees the connection of an attached branch, and reports whether the server has confirmed the
+   * commit or rollback. Any thread may call it, and only the first call has an effect.
+   */
+  boolean endAttached(End end) {
+    inUse.lock();
+    try {
+      return isAttached && finishOrDetach(end);
+    } finally {
+      inUse.unlock();
+    }
+  }
+
+  private boolean finishOrDetach(End end) {
+    Background.Task limit = background.after(ROLLBACK, this::disconnect);
+    boolean isConfirmed = false;
+    try {
+      if (end != End.DETACH) {
+        sendDecision(end == End.COMMIT);
+        isConfirmed = true;
+      }
+    } catch (SQLException | RuntimeException e) {
+      warn("is closed, and the coordinator finishes its branch", e);
+    } finally {
+      if (!limit.cancel() || !isConfirmed) {
+        disconnect();
+      }
+      isAttached = false;
+      release();
+    }
+    return isConfirmed;
+  }
+
   /** Ends a branch that only read. A rollback would drop its notifications and session settings. */
   void endReader(boolean isCommitted) {
     Background.Task limit = background.after(ROLLBACK, () -> abortConnection(null));
@@ -381,7 +440,7 @@ abstract class Branch {
       LockSupport.parkNanos(CANCEL_PAUSE);
     }
     try {
-      if (!released && !connection.isClosed()) {
+      if (!released && !isAttached && !connection.isClosed()) {
         sendRollback();
       }
     } catch (SQLException | RuntimeException e) {
@@ -445,7 +504,7 @@ abstract class Branch {
 
   /** Gives the ended branch's connection back, to its pool or to the program. */
   void release() {
-    if (released) {
+    if (released || isAttached) {
       return;
     }
     inUse.lock();
@@ -462,11 +521,15 @@ abstract class Branch {
     try (Connection borrowed = source == connection ? null : connection) {
       // Switching autocommit on commits, so the session must be idle.
       if (!connection.isClosed() && isIdle()) {
-        connection.setAutoCommit(wasAutoCommit);
+        restoreAutoCommit();
       } else if (borrowed == null) {
         connection.close();
       }
     }
+  }
+
+  void restoreAutoCommit() throws SQLException {
+    connection.setAutoCommit(wasAutoCommit);
   }
 
   void warn(String what, Exception cause) {

@@ -22,8 +22,11 @@ final class Enlistment {
   /** How long a rollback keeps the program. The coordinator rolls back at the timeout anyway. */
   private static final Duration ROLLBACK = Duration.ofSeconds(5);
   private static final Duration MAX_LEASE = Duration.ofSeconds(30);
+  /** It has passed, so a call is not retried. */
+  private static final Deadline ONCE = Deadline.after(Duration.ZERO);
 
   final RemoteVotes remoteVotes = new RemoteVotes();
+  final AttachedBranches attached;
 
   private final Gavel gavel;
   /** It is null unless another service has begun the transaction, and decides it. */
@@ -47,6 +50,8 @@ final class Enlistment {
   private boolean hasWork;
   /** It is set if the commit should ask for the next transaction. */
   private Coordinators.Epoch prefetchEpoch;
+  /** It is set while a lone branch uses a name of the coordinator. The id is "" meanwhile. */
+  private Reservations.Reservation reservation;
 
   Enlistment(
       Gavel gavel, ExtendedOptions options, Deadline deadline, Part part, DatabaseErrors errors) {
@@ -55,6 +60,7 @@ final class Enlistment {
     this.id = part == null ? "" : part.id;
     this.isIsolated = gavel.isIsolated(options);
     this.gavel = gavel;
+    this.attached = new AttachedBranches(gavel.background);
     this.deadline = deadline;
     this.timeout = options.base().timeout();
     this.idempotencyKey = options.idempotencyKey;
@@ -104,6 +110,11 @@ final class Enlistment {
     if (answer == null) {
       return false;
     }
+    recordBranches(resources, answer);
+    return true;
+  }
+
+  private void recordBranches(List<String> resources, Json answer) {
     requested.addAll(resources);
     if (id.isEmpty()) {
       id = answer.text("transactionId");
@@ -112,13 +123,25 @@ final class Enlistment {
         .forEach(s -> slots.put(s.resource(), s));
     mustAsk |= answer.flag("ask");
     validatesMarks &= answer.flag("validates");
-    return true;
+  }
+
+  /** Returns the slot of a branch that may stay alone. It is local without a coordinator. */
+  Slot reserve(String resource) throws GavelException {
+    reservation =
+        gavel.reservations.reserve(new Prefetcher.Key(List.of(resource), timeout), deadline);
+    return reservation == null ? Slot.local(resource, false) : reservation.slot();
   }
 
   /** Begins a transaction that may hold rows already. A stopping coordinator still admits it. */
   void enlistAfterWork(List<String> resources) throws GavelException {
     hasWork = true;
-    enlist(resources, false);
+    if (reservation == null) {
+      enlist(resources, false);
+      return;
+    }
+    recordBranches(reservation.key().resources(), reservation.begun());
+    prefetchEpoch = reservation.prefetchEpoch();
+    reservation = null;
   }
 
   private Json beginTransaction(List<String> resources, boolean isOptional) throws GavelException {
@@ -127,11 +150,11 @@ final class Enlistment {
     }
     Prefetcher.Key key = new Prefetcher.Key(resources, timeout);
     Coordinators.Epoch epoch = gavel.coordinators.epoch();
-    Json prefetched = gavel.prefetcher.take(key, epoch);
+    Prefetcher.Entry prefetched = gavel.prefetcher.take(key, epoch);
     if (gavel.prefetcher.recordBegin(key) || prefetched != null) {
       prefetchEpoch = epoch;
     }
-    return prefetched != null ? prefetched : sendBegin(resources, isOptional);
+    return prefetched != null ? prefetched.response() : sendBegin(resources, isOptional);
   }
 
   private void ensureId() throws GavelException {
@@ -306,12 +329,16 @@ final class Enlistment {
     }
     if (part != null) {
       part.sendVotes();
+      awaitRelease();
       Deadline limit = Deadline.after(deadline.left().plus(gavel.patience));
       return awaitApplied(awaitOutcome(gavel.coordinators, id, limit));
     }
     Deadline end = Deadline.after(gavel.patience);
     try {
-      return sendCommit(end).texts("pendingResources");
+      Json committed = attached.isEmpty() ? null : commitAttached();
+      return committed == null
+          ? sendCommit(commitRequest(true), end).texts("pendingResources")
+          : awaitOthers(committed, end);
     } catch (CallFailure failure) {
       if (failure.isOutcome()) {
         throw Outcomes.of(failure);
@@ -325,19 +352,70 @@ final class Enlistment {
     }
   }
 
-  private Json sendCommit(Deadline end) throws CallFailure {
-    Prefetcher.Order order = prefetchEpoch == null
-        ? null
-        : gavel.prefetcher.order(
-            new Prefetcher.Key(List.copyOf(requested), timeout), prefetchEpoch);
-    long sentAt = System.nanoTime();
-    Json response = gavel.coordinators.insist(
-        Rpc.COMMIT, order == null ? "" : order.header(), commitRequest(true), ATTEMPT, end);
-    gavel.prefetcher.recordCommit(Duration.ofNanos(System.nanoTime() - sentAt));
-    if (order != null) {
-      gavel.prefetcher.put(order, response.get("next"));
+  private Json sendCommit(Map<String, ?> request, Deadline end) throws CallFailure {
+    Coordinators.Epoch epoch = prefetchEpoch;
+    prefetchEpoch = null;
+    return gavel.prefetcher.commit(
+        request, new Prefetcher.Key(List.copyOf(requested), timeout), epoch, ATTEMPT, end);
+  }
+
+  /** With this level and plan, a coordinator that ignores the numbers also responds at once. */
+  private Map<String, ?> attachedRequest(boolean withIdle, List<String> numbers) {
+    Map<String, Object> request = new LinkedHashMap<>(commitRequest(withIdle));
+    request.putAll(
+        Map.of("attached", numbers, "ackLevel", "ACK_LEVEL_DECIDED", "plan", "PLAN_CLASSIC"));
+    return request;
+  }
+
+  /** Returns the committed transaction, or null if a plain request must ask for the outcome. */
+  private Json commitAttached() {
+    try {
+      return attached.finish(numbers -> sendCommit(attachedRequest(true, numbers), ONCE))
+          .get("transaction");
+    } catch (CallFailure failure) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "no attached branch was released", failure);
+      return null;
     }
-    return response;
+  }
+
+  /** Waits for the branches that this client has not committed, and returns those that remain. */
+  private List<String> awaitOthers(Json committed, Deadline end) throws CallFailure {
+    List<String> pending = attached.listPending(committed);
+    try {
+      return pending.isEmpty()
+          ? pending
+          : attached.listPending(sendCommit(commitRequest(true), end).get("transaction"));
+    } catch (CallFailure failure) {
+      if (failure.isOutcome()) {
+        throw failure;
+      }
+      warnOfPending(pending, failure);
+      return pending;
+    }
+  }
+
+  /** Finishes the attached branches of a called service, when its caller has decided. */
+  private void awaitRelease() {
+    if (attached.isEmpty()) {
+      return;
+    }
+    attached.list().forEach(gavel.poolStalls::watch);
+    List<String> resources = attached.list().stream().map(b -> b.slot.resource()).toList();
+    try {
+      attached.finish(numbers -> {
+        Map<String, ?> request = Map.of(
+            "transactionId", id, "part", part.name, "resources", resources, "attached", numbers);
+        try {
+          return gavel.coordinators.ask(Rpc.AWAIT_RELEASE, () -> Coordinators.HAS_WORK,
+              () -> request, deadline.left().plusSeconds(1), ONCE);
+        } catch (InterruptedException e) {
+          Thread.currentThread().interrupt();
+          throw new CallFailure("the thread was interrupted", "", e);
+        }
+      });
+    } catch (CallFailure failure) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "no attached branch was released", failure);
+    }
   }
 
   /**
@@ -347,12 +425,12 @@ final class Enlistment {
    * @throws HeuristicException if a branch has been committed
    */
   void rollBack(String fallback) throws HeuristicException {
-    if (id.isEmpty() || part != null) {
-      reportFailure();
-      return;
-    }
     DatabaseFailure cause = errors.findFirst();
     String reason = cause == null ? fallback : cause.describe();
+    if (id.isEmpty() || part != null) {
+      abandon(reason);
+      return;
+    }
     // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
     boolean withVotes = !prepared.isEmpty()
         && slots.values().stream()
@@ -360,6 +438,10 @@ final class Enlistment {
     boolean mayHoldRows = !prepared.isEmpty() || remoteVotes.hasCalls();
     String endedBy = "";
     try {
+      if (withVotes && !attached.isEmpty()) {
+        rollBackAttached();
+      }
+      attached.detachAll();
       Json response = gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
           withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
           ROLLBACK, Deadline.after(mayHoldRows ? ROLLBACK : Duration.ZERO));
@@ -381,44 +463,65 @@ final class Enlistment {
     }
   }
 
+  /** The plain request follows in every case. It waits for the other branches. */
+  private void rollBackAttached() {
+    try {
+      attached.finish(numbers -> gavel.coordinators.insist(
+          Rpc.COMMIT, "", attachedRequest(false, numbers), ROLLBACK, ONCE));
+    } catch (CallFailure failure) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "the attached branches have ended", failure);
+    }
+  }
+
+  /** Ends a failed transaction for which this client requests no decision. */
+  void abandon(String reason) {
+    if (reservation != null) {
+      gavel.reservations.rollBack(reservation, reason);
+    }
+    reportFailure();
+  }
+
   /** Reports the ended transaction, if the error of a database has kept it from committing. */
-  void reportFailure() {
+  private void reportFailure() {
     DatabaseFailure cause = errors.findFirst();
     if (cause == null || readOnly || gavel.testMode) {
       return;
     }
     // A called service does not know whether its caller retries a conflict.
     if (part == null || !Outcomes.isConflict(cause.sqlState())) {
-      Attempt.reportUnlessRetried(() -> gavel.reporter.countFailure(cause, !id.isEmpty()));
+      boolean isBegun = !id.isEmpty() || reservation != null;
+      Attempt.reportUnlessRetried(() -> gavel.reporter.countFailure(cause, isBegun));
     }
   }
 
-  void countLocalCommit() {
-    gavel.reporter.countLocalCommit();
+  void noteLocalCommit(boolean canReuseName) {
+    if (reservation == null) {
+      gavel.reporter.countLocalCommit();
+    } else {
+      gavel.reservations.commit(reservation, canReuseName);
+    }
   }
 
   /** Waits until the databases have applied a commit, so hooks can read the changes. */
   private List<String> awaitApplied(Json committed) {
     Deadline end = Deadline.after(APPLY);
-    List<String> pending = listPending(committed);
+    List<String> pending = attached.listPending(committed);
     try {
       for (Backoff backoff = new Backoff(); !pending.isEmpty() && !end.hasPassed(); ) {
         backoff.pause();
-        pending = listPending(awaitOutcome(gavel.coordinators, id, end));
+        pending = attached.listPending(awaitOutcome(gavel.coordinators, id, end));
       }
     } catch (GavelException e) {
-      Background.LOG.log(System.Logger.Level.WARNING,
-          "transaction " + id + " is committed, but may not be applied at " + pending, e);
+      warnOfPending(pending, e);
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
     return pending;
   }
 
-  private static List<String> listPending(Json transaction) {
-    return transaction.list("branches").stream()
-        .filter(branch -> branch.text("state").equals("BRANCH_STATE_PREPARED"))
-        .map(branch -> branch.text("resource")).distinct().toList();
+  private void warnOfPending(List<String> pending, Exception cause) {
+    Background.LOG.log(System.Logger.Level.WARNING,
+        "transaction " + id + " is committed, but may not be applied at " + pending, cause);
   }
 
   /** Returns a transaction when it is known to be committed, and throws any other outcome. */

@@ -6,10 +6,11 @@ import java.util.List;
 import javax.sql.DataSource;
 
 /** Takes the connections of one transaction through its client's {@link PoolGate}. */
-record PoolUser(PoolGate gate, PoolGate.User user) {
+record PoolUser(PoolGate gate, PoolStalls stalls, PoolGate.User user) {
   /** Borrows a connection. The transaction fails if it is the victim of a cycle of waits. */
-  Connection borrow(Transaction tx, String resource, DataSource pool) throws SQLException {
-    List<String> cycle = gate.request(user, resource, PoolLimit.of(pool), tx.deadline);
+  Connection borrow(Transaction tx, String resource, DataSource pool, PoolLimit limit)
+      throws SQLException {
+    List<String> cycle = gate.request(user, resource, limit, tx.deadline);
     if (!cycle.isEmpty()) {
       tx.fail(() -> Outcomes.aborted(tx.id(), "deadlock between the connection pools of "
           + String.join(", ", cycle) + ": each connection belongs to a transaction that waits for "
@@ -17,7 +18,7 @@ record PoolUser(PoolGate gate, PoolGate.User user) {
           + "order", "ROLLED_BACK_BY_CLIENT", "40P01"));
     }
     tx.checkNotFailed();
-    return pool.getConnection();
+    return stalls.borrow(tx.id(), pool, limit);
   }
 
   /** Must follow the first use of the connection, because a lazy proxy connects only then. */

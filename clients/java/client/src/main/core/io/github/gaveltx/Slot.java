@@ -10,19 +10,20 @@ import java.util.concurrent.ThreadLocalRandom;
  * @param finisher is the coordinator's role, or ""
  * @param identity is the identity of the registered database. Older coordinators leave it empty.
  * @param readOnly means that the branch is not prepared
+ * @param mayStayAttached means that the client may finish the prepared branch on its connection
  */
 record Slot(String resource, String number, String name, String owner, String finisher,
-    Json identity, boolean readOnly) {
+    Json identity, boolean readOnly, boolean mayStayAttached) {
   static Slot of(Json branch, boolean readOnly) {
     Json owner = branch.get("owner");
     return new Slot(branch.text("resource"), branch.text("branch"), branch.text("preparedName"),
         owner.text("role"), owner.text("finisher"), branch.get("at").get("identity"),
-        readOnly || branch.flag("readOnly"));
+        readOnly || branch.flag("readOnly"), branch.flag("mayStayAttached"));
   }
 
   /** Returns the slot of a branch that the coordinator does not know. */
   static Slot local(String resource, boolean readOnly) {
     String name = "local." + Long.toHexString(ThreadLocalRandom.current().nextLong());
-    return new Slot(resource, "", name, "", "", Json.EMPTY, readOnly);
+    return new Slot(resource, "", name, "", "", Json.EMPTY, readOnly, false);
   }
 }

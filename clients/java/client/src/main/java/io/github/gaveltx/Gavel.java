@@ -43,9 +43,12 @@ public final class Gavel {
   final Coordinators coordinators;
   final Background background = new Background();
   final PoolGate poolGate = new PoolGate();
+  final PoolStalls poolStalls = new PoolStalls(background);
   final Prefetcher prefetcher;
   final FailureReporter reporter;
+  final Reservations reservations = new Reservations(this);
   final boolean plainCommit;
+  final boolean nativeMysql;
   final boolean testMode;
   final Duration connectTimeout;
   final Duration patience;
@@ -62,6 +65,7 @@ public final class Gavel {
     this.prefetcher = new Prefetcher(coordinators, background);
     this.reporter = new FailureReporter(coordinators, background);
     this.plainCommit = builder.plainCommit;
+    this.nativeMysql = builder.nativeMysql;
     this.testMode = builder.testMode;
     this.connectTimeout = builder.connectTimeout;
     this.patience = builder.patience;
@@ -341,6 +345,7 @@ public final class Gavel {
     private String token = readVariable("GAVEL_TOKEN", null);
     private Supplier<String> tokenSupplier;
     private boolean plainCommit;
+    private boolean nativeMysql;
     private boolean testMode;
     private Duration connectTimeout = Duration.ofSeconds(10);
     private Duration patience = Duration.ofSeconds(60);
@@ -410,6 +415,18 @@ public final class Gavel {
      */
     public Builder plainCommit(boolean plainCommit) {
       this.plainCommit = plainCommit;
+      return this;
+    }
+
+    /**
+     * Makes MySQL and MariaDB behave as they do without gavel. A failed statement undoes only
+     * itself, unless the server has rolled the transaction back. A transaction that uses one such
+     * database commits in one phase, also while no coordinator is reachable. It has no id, and a
+     * lost answer leaves its outcome unknown. MariaDB with a binary log still takes two phases if a
+     * coordinator is reachable. Defaults to false.
+     */
+    public Builder nativeMysql(boolean nativeMysql) {
+      this.nativeMysql = nativeMysql;
       return this;
     }
 

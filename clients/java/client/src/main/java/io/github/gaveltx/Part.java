@@ -20,7 +20,7 @@ import java.util.regex.Pattern;
  * </pre>
  *
  * A part never decides. Its commit waits for the caller's decision, so the hooks and caches of a
- * framework see the true outcome.
+ * framework see the true outcome. A branch at MariaDB keeps its connection until then.
  */
 public final class Part {
   private static final Pattern ID =

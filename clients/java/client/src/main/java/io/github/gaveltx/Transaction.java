@@ -38,17 +38,18 @@ public final class Transaction implements AutoCloseable {
   final List<Lock> locks;
   final Deadline deadline;
   final boolean isTest;
+  final boolean isIsolated;
   final Snapshots snapshots;
   final DatabaseErrors errors = new DatabaseErrors();
 
   private final Background background;
   private final Duration patience;
-  private final boolean isIsolated;
   /** It is null unless another service has begun the transaction. */
   private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
   private final PoolUser pools;
+  private final BranchFactory factory;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
   /** Makes a new exception for each call, because one instance cannot suppress itself. */
   private final AtomicReference<Supplier<GavelException>> failure = new AtomicReference<>();
@@ -57,8 +58,6 @@ public final class Transaction implements AutoCloseable {
   private final ReentrantLock lifecycle = new ReentrantLock();
   private volatile State state = State.OPEN;
   private Background.Task timer;
-  /** The transaction needs no coordinator so far. Outside tests it has at most one branch. */
-  private boolean isPlain;
   private volatile List<String> pending = List.of();
 
   Transaction(Gavel gavel, ExtendedOptions extended, List<Lock> locks, Part part) {
@@ -67,23 +66,25 @@ public final class Transaction implements AutoCloseable {
     this.options = extended.base();
     this.idempotencyKey = extended.idempotencyKey;
     this.locks = locks;
-    this.pools = new PoolUser(gavel.poolGate, new PoolGate.User(options.resources()));
+    this.pools =
+        new PoolUser(gavel.poolGate, gavel.poolStalls, new PoolGate.User(options.resources()));
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(extended);
     this.enlistment = new Enlistment(gavel, extended, deadline, part, errors);
     this.snapshots = new Snapshots(gavel, extended, enlistment);
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
-    this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
+    boolean mayStayAlone = options.resources().size() <= 1
         && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
         && part == null && idempotencyKey == null;
+    this.factory = new BranchFactory(gavel, this, enlistment, pools, mayStayAlone);
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
   }
 
   void begin() throws GavelException {
-    if (!isPlain) {
+    if (!factory.isPlain()) {
       enlistment.begin(options.resources());
     }
     timer = background.after(deadline.left(), this::handleTimeout);
@@ -159,10 +160,13 @@ public final class Transaction implements AutoCloseable {
       Branch branch = findBranch(resource);
       if (branch == null) {
         snapshots.checkJoin(resource, locks);
-        branch = attachBranch(assignSlot(resource), source);
+        branch = factory.create(resource, source);
         branches.add(branch);
         pools.recordConnection(resource);
         branch.begin();
+        if (!isTest && !branch.canCommitAlone()) {
+          factory.leavePlainMode(List.of());
+        }
       } else if (branch.source != source && branch.guarded != source) {
         throw new RefusedException("resource " + resource
             + " has joined already: use the connection that the first join returned");
@@ -185,57 +189,9 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
-  private Slot assignSlot(String resource) throws GavelException {
-    if (isTest || isPlain && branches.isEmpty()) {
-      return Slot.local(resource, options.readOnly());
-    }
-    if (isPlain) {
-      Branch first = branches.get(0);
-      enlistment.enlistAfterWork(List.of(first.slot.resource(), resource));
-      first.slot = enlistment.slot(first.slot.resource());
-      isPlain = false;
-    }
-    return enlistment.slot(resource);
-  }
-
   /** Returns the level of each branch. */
   Options.Isolation isolation() {
     return snapshots.branchLevel();
-  }
-
-  private Branch attachBranch(Slot slot, Object source) throws SQLException {
-    if (isIsolated && !(source instanceof DataSource)) {
-      throw new RefusedException("global isolation must see every statement, and those on the "
-          + "given connection bypass it: write tx.join(name, dataSource)");
-    }
-    Connection connection = source instanceof DataSource pool
-        ? pools.borrow(this, slot.resource(), pool) : (Connection) source;
-    try {
-      return newBranch(slot, source, connection);
-    } catch (SQLException | RuntimeException e) {
-      try {
-        if (connection != source) {
-          connection.close();
-        }
-      } catch (SQLException notClosed) {
-        e.addSuppressed(notClosed);
-      }
-      throw e;
-    }
-  }
-
-  private Branch newBranch(Slot slot, Object source, Connection connection) throws SQLException {
-    String product = connection.getMetaData().getDatabaseProductName();
-    if (!MysqlBranch.supports(product)) {
-      return isTest && !"PostgreSQL".equalsIgnoreCase(product)
-          ? new TestBranch(this, background, slot, source, connection)
-          : new PostgresBranch(this, background, slot, source, Session.of(connection, product));
-    }
-    snapshots.refuse(Snapshots.NO_MYSQL);
-    Wrapped wrapped = MysqlBranch.admit(connection, locks);
-    // XA START needs the prepared name, so the branch cannot begin plainly and be promoted later.
-    isPlain = isTest;
-    return new MysqlBranch(this, background, assignSlot(slot.resource()), source, wrapped);
   }
 
   private Branch findBranch(String resource) {
@@ -270,7 +226,7 @@ public final class Transaction implements AutoCloseable {
             + locks.get(0).name() + ": make the call outside the transaction");
       }
       if (!isTest) {
-        leavePlainMode();
+        factory.leavePlainMode(List.of());
         enlistment.announceCall();
         branches.forEach(Branch::tag); // The service may wait in a deadlock with these branches.
       }
@@ -281,15 +237,6 @@ public final class Transaction implements AutoCloseable {
     } finally {
       lifecycle.unlock();
     }
-  }
-
-  private void leavePlainMode() throws GavelException {
-    if (isPlain && !branches.isEmpty()) {
-      Branch only = branches.get(0);
-      enlistment.enlistAfterWork(List.of(only.slot.resource()));
-      only.slot = enlistment.slot(only.slot.resource());
-    }
-    isPlain = false;
   }
 
   /**
@@ -315,7 +262,7 @@ public final class Transaction implements AutoCloseable {
       if (!enlistment.remoteVotes.isComplete()) {
         throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
       }
-      if (isPlain && !branches.isEmpty()) {
+      if (factory.isPlain() && !branches.isEmpty()) {
         commitPlainly();
         return;
       }
@@ -331,6 +278,7 @@ public final class Transaction implements AutoCloseable {
         readers.forEach(reader -> reader.endReader(isCommitted()));
       }
     } finally {
+      enlistment.attached.detachAll();
       if (state == State.ENDING) {
         state = State.ENDED;
       }
@@ -346,7 +294,7 @@ public final class Transaction implements AutoCloseable {
         branches.forEach(Branch::disconnect);
         branches.forEach(Branch::release);
         errors.add(branch.slot.resource(), e.getCause());
-        enlistment.reportFailure();
+        enlistment.abandon("the outcome of a commit in one phase is unknown");
         throw e;
       } catch (SQLException | RuntimeException | Error e) {
         recordError(branch, e);
@@ -357,7 +305,7 @@ public final class Transaction implements AutoCloseable {
     }
     state = State.COMMITTED;
     branches.forEach(Branch::release);
-    enlistment.countLocalCommit();
+    enlistment.noteLocalCommit(branches.get(0).canReuseName());
   }
 
   /** Throws if the transaction has failed. Otherwise the timeout no longer rolls it back. */
@@ -375,6 +323,9 @@ public final class Transaction implements AutoCloseable {
           branches.stream().filter(b -> !b.slot.readOnly()).map(b -> b.slot.resource()).toList());
       for (Vote vote : Vote.collectAll(branches, background)) {
         String resource = vote.branch().slot.resource();
+        if (vote.branch().isAttached) {
+          enlistment.attached.add(vote.branch());
+        }
         if (vote.error() != null) {
           recordError(vote.branch(), vote.error());
           failAt(resource, vote.error());

@@ -44,4 +44,20 @@ record PoolLimit(Object pool, int size) {
     }
     return new PoolLimit(source, 0);
   }
+
+  /** Reports whether all connections are lent and a thread waits, or else returns the guess. */
+  boolean isExhausted(boolean guess) {
+    try {
+      if (size > 0) {
+        Method getBean = pool.getClass().getMethod("getHikariPoolMXBean");
+        Object bean = getBean.invoke(pool);
+        Class<?> type = getBean.getReturnType();
+        return (Integer) type.getMethod("getActiveConnections").invoke(bean) >= size
+            && (guess || (Integer) type.getMethod("getThreadsAwaitingConnection").invoke(bean) > 0);
+      }
+    } catch (ReflectiveOperationException | RuntimeException e) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "the usage of a pool is unknown", e);
+    }
+    return guess;
+  }
 }

@@ -13,26 +13,26 @@ import java.util.regex.Pattern;
  * @param database is the checksum of the current database's name
  * @param detaches means that XA PREPARE detaches the branch from its session
  * @param waitTimeout is the number of seconds after which the server closes the idle session
+ * @param fingerprint changes with the session, the database, and the settings that are checked
  */
 record MysqlServer(String version, long serverId, String database, String session,
-    boolean isReadOnly, boolean isDurable, boolean logsStatements, boolean detaches,
-    long waitTimeout) {
-  /** MariaDB skips the comment, and MySQL runs it. */
-  static final String COLUMNS = """
-      @@version, @@server_id, GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1),
-      CONNECTION_ID(), @@read_only, @@innodb_flush_log_at_trx_commit,
-      @@log_bin AND 'STATEMENT' IN (@@global.binlog_format, @@session.binlog_format),
-      0 /*!80029 + @@xa_detach_on_prepare */, @@session.wait_timeout""";
-
+    boolean isReadOnly, boolean isDurable, boolean hasBinlog, boolean logsStatements,
+    boolean detaches, long waitTimeout, long fingerprint) {
   /** Servers and proxies may add the prefix for clients that know only MySQL. */
   private static final Pattern VERSION =
       Pattern.compile("(?:5\\.5\\.5-)?(\\d{1,9})\\.(\\d{1,9})\\.(\\d{1,9})");
 
-  /** Parses a row that starts with {@link #COLUMNS}. In MariaDB 12, read_only is a word. */
+  /** Parses a row of {@link MysqlSql#READ_SERVER}. */
   static MysqlServer parse(List<String> row) {
-    return new MysqlServer(row.get(0), Long.parseLong(row.get(1)), row.get(2), row.get(3),
-        !row.get(4).equals("0") && !row.get(4).equalsIgnoreCase("OFF"), row.get(5).equals("1"),
-        row.get(6).equals("1"), row.get(7).equals("1"), Long.parseLong(row.get(8)));
+    return new MysqlServer(row.get(0), Long.parseLong(row.get(8)), row.get(14), row.get(9),
+        isOn(row.get(2)), row.get(3).equals("1"), isOn(row.get(4)),
+        isOn(row.get(6)) || isOn(row.get(7)), isOn(row.get(10)), Long.parseLong(row.get(11)),
+        Long.parseLong(row.get(13)));
+  }
+
+  /** In MariaDB 12, read_only is a word. */
+  private static boolean isOn(String value) {
+    return !value.equals("0") && !value.equalsIgnoreCase("OFF");
   }
 
   boolean isMariaDb() {
@@ -76,15 +76,11 @@ record MysqlServer(String version, long serverId, String database, String sessio
     return Arrays.compare(found, isMariaDb ? new int[] {10, 5, 2} : new int[] {8, 0, 30}) < 0;
   }
 
-  void checkSameSession(String current) throws SQLException {
-    if (!session.equals(current)) {
+  void checkUnchanged(MysqlServer current) throws SQLException {
+    if (!session.equals(current.session)) {
       throw new SQLException("the session behind the connection has changed: connect without a "
           + "pooler, and without the driver's automatic reconnect", "55000");
     }
-  }
-
-  void checkUnchanged(MysqlServer current) throws SQLException {
-    checkSameSession(current.session);
     if (!database.equals(current.database)) {
       throw new SQLException("the current database has changed within the transaction: name the "
           + "database in the URL, and remove USE and setCatalog", "3D000");

@@ -69,6 +69,7 @@ final class PostgresBranch extends Branch {
 
   @Override
   void start() throws SQLException {
+    connection.setAutoCommit(false);
     if (!transaction.locks.isEmpty()) {
       raiseFences();
     }

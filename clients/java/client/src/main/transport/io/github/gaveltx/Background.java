@@ -1,6 +1,9 @@
 package io.github.gaveltx;
 
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
@@ -8,6 +11,7 @@ import java.util.concurrent.FutureTask;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 
 /** Runs timers and watchers. Its threads are daemons that end when idle, so it needs no close. */
 final class Background {
@@ -35,6 +39,21 @@ final class Background {
 
   void run(Runnable work) {
     workers.execute(work);
+  }
+
+  /** Maps the first item in this thread, and the others in parallel in pooled threads. */
+  <A, T> List<T> mapAll(List<A> items, Function<A, T> work) {
+    if (items.isEmpty()) {
+      return List.of();
+    }
+    List<CompletableFuture<T>> others = new ArrayList<>();
+    for (A item : items.subList(1, items.size())) {
+      others.add(CompletableFuture.supplyAsync(() -> work.apply(item), workers));
+    }
+    List<T> results = new ArrayList<>();
+    results.add(work.apply(items.get(0)));
+    others.forEach(other -> results.add(other.join()));
+    return results;
   }
 
   /** Runs work after a delay, in a thread where it may block. */

@@ -54,6 +54,10 @@ final class CallFailure extends Exception {
     return code.equals("aborted") && !reason().isEmpty() || reason().equals(Outcomes.HEURISTIC);
   }
 
+  boolean isRollback() {
+    return isOutcome() && !reason().equals(Outcomes.HEURISTIC);
+  }
+
   /** Reports whether a wait has ended because a database or the coordinator lags. */
   boolean isLag() {
     return Set.of("RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED").contains(reason());

@@ -312,7 +312,8 @@ final class Coordinators {
   }
 
   private static void checkCommitId(Rpc rpc, Map<String, ?> request, String id) throws IOException {
-    if (rpc == Rpc.COMMIT && !id.isEmpty() && !id.equals(request.get("transactionId"))) {
+    boolean hasDecision = rpc == Rpc.COMMIT || rpc == Rpc.AWAIT_RELEASE;
+    if (hasDecision && !id.isEmpty() && !id.equals(request.get("transactionId"))) {
       throw new IOException("the response is about transaction " + id);
     }
   }

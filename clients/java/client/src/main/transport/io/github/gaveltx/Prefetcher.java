@@ -8,6 +8,9 @@ import java.util.HashMap;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Saves a busy client the call of BeginTransaction. A commit asks for the next transaction in a
@@ -40,11 +43,13 @@ final class Prefetcher {
     }
   }
 
-  private record Entry(Order order, Json response) {}
+  /** A response of BeginTransaction. */
+  record Entry(Order order, Json response) {}
 
   private final Coordinators coordinators;
   private final Background background;
-  private final Thread exitHook = new Thread(() -> returnUnused(true), "gavel");
+  private final Thread exitHook = new Thread(this::finishBeforeExit, "gavel");
+  private final Set<CompletableFuture<Void>> calls = ConcurrentHashMap.newKeySet();
 
   /** The newest entry is first. The monitor guards this field and the next three. */
   private final Deque<Entry> entries = new ArrayDeque<>();
@@ -68,36 +73,83 @@ final class Prefetcher {
     return previous != null && !previous.hasPassed();
   }
 
-  /** Returns a response of BeginTransaction, or null. */
-  synchronized Json take(Key key, Coordinators.Epoch epoch) {
+  /** Returns null if no transaction fits. */
+  synchronized Entry take(Key key, Coordinators.Epoch epoch) {
     for (Iterator<Entry> all = entries.iterator(); all.hasNext(); ) {
       Entry entry = all.next();
       if (entry.order().canServe(key, epoch)) {
         all.remove();
-        return entry.response();
+        return entry;
       }
     }
     return null;
+  }
+
+  /** Sends a commit. Unless the epoch is null, it also requests the next transaction. */
+  Json commit(Map<String, ?> request, Key next, Coordinators.Epoch epoch, Duration attempt,
+      Deadline end) throws CallFailure {
+    Order order = epoch == null ? null : order(next, epoch);
+    long sentAt = System.nanoTime();
+    Json response =
+        coordinators.insist(Rpc.COMMIT, order == null ? "" : order.header(), request, attempt, end);
+    recordCommit(Duration.ofNanos(System.nanoTime() - sentAt));
+    if (order != null) {
+      put(order, response.get("next"));
+    }
+    return response;
   }
 
   /**
    * Call it directly before the commit, because the coordinator's timeout starts then. Returns null
    * after a slow commit: the transaction would arrive expired, and returning it adds load.
    */
-  synchronized Order order(Key key, Coordinators.Epoch epoch) {
+  private synchronized Order order(Key key, Coordinators.Epoch epoch) {
     return wasCommitSlow ? null : new Order(key, epoch, Deadline.after(TTL));
   }
 
-  synchronized void recordCommit(Duration duration) {
+  private synchronized void recordCommit(Duration duration) {
     wasCommitSlow = duration.compareTo(TTL) >= 0;
   }
 
   /** Keeps the transaction that came with a commit. Any other value is ignored. */
-  synchronized void put(Order order, Json response) {
+  private synchronized void put(Order order, Json response) {
     if (!Rpc.BEGIN.isValid(response)) {
       return;
     }
     entries.push(new Entry(order, response));
+    startSweeping();
+  }
+
+  /** Keeps a transaction for another use, unless it expires soon. Reports whether it is kept. */
+  boolean putBack(Entry entry) {
+    boolean isFresh = entry.order().expiry().left().compareTo(TTL.dividedBy(2)) > 0;
+    if (isFresh) {
+      put(entry.order(), entry.response());
+    }
+    return isFresh;
+  }
+
+  /** Makes a short call that ends a transaction. An exit of the JVM waits for the call. */
+  void endInBackground(Runnable call) {
+    CompletableFuture<Void> done = new CompletableFuture<>();
+    calls.add(done);
+    startSweeping();
+    background.run(() -> {
+      try {
+        call.run();
+      } finally {
+        calls.remove(done);
+        done.complete(null);
+      }
+    });
+  }
+
+  private void finishBeforeExit() {
+    List.copyOf(calls).forEach(CompletableFuture::join);
+    returnUnused(true);
+  }
+
+  private synchronized void startSweeping() {
     if (!isSweeping) {
       setSweeping(true);
       background.after(TTL, this::sweepExpired);
@@ -107,7 +159,7 @@ final class Prefetcher {
   private void sweepExpired() {
     returnUnused(false);
     synchronized (this) {
-      if (entries.isEmpty()) {
+      if (entries.isEmpty() && calls.isEmpty()) {
         setSweeping(false);
       } else {
         background.after(TTL, this::sweepExpired);

@@ -12,6 +12,7 @@ enum Rpc {
       r -> hasId(r) && (hasBranches(r) || r.has("existing"))),
   BEGIN_EMPTY("TransactionService/BeginTransaction", Rpc::hasId),
   ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
+  AWAIT_RELEASE("TransactionService/EnlistBranch", r -> readOutcome(r).startsWith("OUTCOME_")),
   COMMIT("TransactionService/CommitTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),
   ROLLBACK("TransactionService/RollbackTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),
   EXECUTE("TransactionService/ExecuteTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),

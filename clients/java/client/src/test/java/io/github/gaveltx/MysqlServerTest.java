@@ -10,7 +10,8 @@ import org.junit.jupiter.api.Test;
 
 class MysqlServerTest {
   private static MysqlServer server(String session, String readOnly) {
-    return MysqlServer.parse(List.of("8.4.2", "1", "5", session, readOnly, "1", "0", "1", "60"));
+    return MysqlServer.parse(List.of("8.4.2", "bank", readOnly, "1", "1", "1", "0", "0", "1",
+        session, "1", "60", "1", "9", "5"));
   }
 
   @Test

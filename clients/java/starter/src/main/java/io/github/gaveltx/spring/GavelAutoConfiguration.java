@@ -51,8 +51,8 @@ public final class GavelAutoConfiguration {
   @ConditionalOnMissingBean
   Gavel gavel(Environment environment) {
     GavelProperties properties = GavelProperties.of(environment);
-    Gavel.Builder builder =
-        Gavel.builder().plainCommit(properties.plainCommit()).testMode(properties.testMode());
+    Gavel.Builder builder = Gavel.builder().plainCommit(properties.plainCommit())
+        .nativeMysql(GavelProperties.hasNativeMysql(environment)).testMode(properties.testMode());
     if (!properties.address().isEmpty()) {
       builder.address(properties.address().toArray(String[]::new));
     }

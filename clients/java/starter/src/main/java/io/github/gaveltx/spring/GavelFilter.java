@@ -26,8 +26,9 @@ import org.springframework.web.filter.OncePerRequestFilter;
  * or a status of 400 or above rolls the work back. Otherwise the work is prepared, and the response
  * carries the votes.
  *
- * <p>The thread then waits for the caller's decision, without database connections. Spring and
- * Hibernate must complete a transaction on its thread, and their hooks and caches need the outcome.
+ * <p>The thread then waits for the caller's decision. Spring and Hibernate must complete a
+ * transaction on its thread, and their hooks and caches need the outcome. Only a branch at MariaDB
+ * keeps its connection during that wait.
  */
 public final class GavelFilter extends OncePerRequestFilter implements Ordered {
   private final GavelTransactionManager manager;

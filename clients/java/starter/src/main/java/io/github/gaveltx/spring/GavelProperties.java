@@ -15,7 +15,7 @@ import org.springframework.util.ClassUtils;
 
 /**
  * The settings below {@code gavel}. Those of the client default as in {@code Gavel.Builder}. A new
- * component would break record patterns, so {@code gavel.strict-pools} is read separately.
+ * component would break record patterns, so strict-pools and native-mysql are read separately.
  *
  * @param enabled switches the starter on. Defaults to true.
  * @param address has the HTTP addresses of all coordinators
@@ -48,6 +48,7 @@ public record GavelProperties(
     String tokenFile,
     boolean testMode) {
   private static final String STRICT_POOLS = "gavel.strict-pools";
+  private static final String NATIVE_MYSQL = "gavel.native-mysql";
 
   /** Takes all settings. */
   @ConstructorBinding
@@ -80,6 +81,7 @@ public record GavelProperties(
         new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
     // The handler remembers the names that it has bound.
     Binder.get(environment).bind(STRICT_POOLS, Bindable.of(Boolean.class), strict);
+    Binder.get(environment).bind(NATIVE_MYSQL, Bindable.of(Boolean.class), strict);
     GavelProperties properties =
         Binder.get(environment).bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
     require(properties.jta || !properties.resources.isEmpty(), "gavel.resources must name at least "
@@ -93,6 +95,10 @@ public record GavelProperties(
 
   static boolean hasStrictPools(Environment environment) {
     return Binder.get(environment).bind(STRICT_POOLS, Boolean.class).orElse(false);
+  }
+
+  static boolean hasNativeMysql(Environment environment) {
+    return Binder.get(environment).bind(NATIVE_MYSQL, Boolean.class).orElse(false);
   }
 
   private static void checkResource(String name, Resource resource) {

@@ -1,0 +1,96 @@
+package io.github.gaveltx;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * The prepared branches of one transaction that stay on their connections. MariaDB drops the
+ * metadata locks of a branch that leaves its session, and a migration could then lose its rows.
+ *
+ * <p>One call of the coordinator decides what happens to each branch:
+ *
+ * <pre>
+ *   the branch is released            COMMIT on its connection
+ *   the transaction is rolled back    ROLLBACK on its connection
+ *   anything else                     DETACH: disconnect, and the coordinator finishes the branch
+ * </pre>
+ */
+final class AttachedBranches {
+  /** The call that waits for phase two. It takes the numbers of the branches. */
+  interface Request {
+    Json send(List<String> numbers) throws CallFailure;
+  }
+
+  private static final Set<String> PENDING =
+      Set.of("", "BRANCH_STATE_ENLISTED", "BRANCH_STATE_PREPARED");
+
+  private final Background background;
+  private final List<Branch> held = new ArrayList<>();
+  /** The coordinator lists these numbers as pending until it has read their rows. */
+  private final Set<String> committed = ConcurrentHashMap.newKeySet();
+
+  AttachedBranches(Background background) {
+    this.background = background;
+  }
+
+  void add(Branch branch) {
+    held.add(branch);
+  }
+
+  boolean isEmpty() {
+    return held.isEmpty();
+  }
+
+  List<Branch> list() {
+    return List.copyOf(held);
+  }
+
+  /** Makes the call, and returns its response. In every case, no branch stays attached. */
+  Json finish(Request request) throws CallFailure {
+    try {
+      Json response = request.send(held.stream().map(branch -> branch.slot.number()).toList());
+      Json transaction = response.get("transaction");
+      background.mapAll(held, branch -> end(branch, chooseEnd(branch, transaction)));
+      return response;
+    } catch (CallFailure failure) {
+      if (failure.isRollback()) {
+        background.mapAll(held, branch -> end(branch, Branch.End.ROLLBACK));
+      }
+      throw failure;
+    } finally {
+      detachAll();
+    }
+  }
+
+  private static Branch.End chooseEnd(Branch branch, Json transaction) {
+    if (transaction.text("outcome").equals("OUTCOME_ROLLED_BACK")) {
+      return Branch.End.ROLLBACK;
+    }
+    // The outcome COMMITTED can precede the durable decision, and the end of a reader's hold.
+    boolean isReleased = transaction.list("branches").stream()
+        .anyMatch(at -> at.text("branch").equals(branch.slot.number()) && at.flag("released"));
+    return isReleased ? Branch.End.COMMIT : Branch.End.DETACH;
+  }
+
+  private Void end(Branch branch, Branch.End end) {
+    if (branch.endAttached(end) && end == Branch.End.COMMIT) {
+      committed.add(branch.slot.number());
+    }
+    return null;
+  }
+
+  void detachAll() {
+    held.forEach(branch -> end(branch, Branch.End.DETACH));
+    held.clear();
+  }
+
+  /** Returns the resources of a committed transaction at which it may not be visible yet. */
+  List<String> listPending(Json transaction) {
+    return transaction.list("branches").stream()
+        .filter(branch -> PENDING.contains(branch.text("state")))
+        .filter(branch -> !committed.contains(branch.text("branch")))
+        .map(branch -> branch.text("resource")).distinct().toList();
+  }
+}

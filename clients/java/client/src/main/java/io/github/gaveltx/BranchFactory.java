@@ -1,0 +1,117 @@
+package io.github.gaveltx;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
+import java.util.stream.Stream;
+import javax.sql.DataSource;
+
+/**
+ * Creates the branches of one transaction, and decides when it needs two phases. That depends on
+ * the product of the first database, which only its connection shows. The transaction serializes
+ * the calls.
+ */
+final class BranchFactory {
+  private final Gavel gavel;
+  private final Transaction transaction;
+  private final Enlistment enlistment;
+  private final PoolUser pools;
+  private boolean isPlain;
+  /** The latest branch, or null. */
+  private Branch last;
+
+  BranchFactory(Gavel gavel, Transaction transaction, Enlistment enlistment, PoolUser pools,
+      boolean mayStayAlone) {
+    this.gavel = gavel;
+    this.transaction = transaction;
+    this.enlistment = enlistment;
+    this.pools = pools;
+    this.isPlain = gavel.testMode || mayStayAlone && (gavel.plainCommit || gavel.nativeMysql);
+  }
+
+  /** Reports whether one phase is enough so far. Outside tests there is at most one branch then. */
+  boolean isPlain() {
+    return isPlain;
+  }
+
+  /** Returns a branch that has not begun. The source is a Connection or a DataSource. */
+  Branch create(String resource, Object source) throws SQLException {
+    if (last != null && !gavel.testMode) {
+      leavePlainMode(List.of(resource));
+    }
+    if (!isPlain) {
+      enlistment.slot(resource); // No connection is held during this call.
+    }
+    if (transaction.isIsolated && !(source instanceof DataSource)) {
+      throw new RefusedException("global isolation must see every statement, and those on the "
+          + "given connection bypass it: write tx.join(name, dataSource)");
+    }
+    last = source instanceof DataSource pool
+        ? borrowBranch(resource, pool)
+        : newBranch(resource, source, (Connection) source);
+    return last;
+  }
+
+  /** Switches to two phases, before further resources or a called service join. */
+  void leavePlainMode(List<String> joining) throws GavelException {
+    if (isPlain && last != null) {
+      String resource = last.slot.resource();
+      try {
+        last.leaveOnePhase();
+      } catch (GavelException e) {
+        throw e;
+      } catch (SQLException e) {
+        throw Outcomes.failedAt("", resource, last.failBy(e));
+      }
+      enlistment.enlistAfterWork(Stream.concat(Stream.of(resource), joining.stream()).toList());
+      last.slot = enlistment.slot(resource);
+    }
+    isPlain = false;
+  }
+
+  private Branch borrowBranch(String resource, DataSource pool) throws SQLException {
+    PoolLimit limit = PoolLimit.of(pool);
+    Connection connection = pools.borrow(transaction, resource, pool, limit);
+    try {
+      Branch branch = newBranch(resource, pool, connection);
+      branch.pool = limit;
+      return branch;
+    } catch (SQLException | RuntimeException e) {
+      try {
+        connection.close();
+      } catch (SQLException notClosed) {
+        e.addSuppressed(notClosed);
+      }
+      throw e;
+    }
+  }
+
+  private Branch newBranch(String resource, Object source, Connection connection)
+      throws SQLException {
+    String product = connection.getMetaData().getDatabaseProductName();
+    boolean isMysql = MysqlBranch.supports(product);
+    isPlain &= gavel.testMode || (isMysql ? gavel.nativeMysql : gavel.plainCommit);
+    if (!isMysql) {
+      Slot slot = assignSlot(resource);
+      return gavel.testMode && !"PostgreSQL".equalsIgnoreCase(product)
+          ? new TestBranch(transaction, gavel.background, slot, source, connection)
+          : new PostgresBranch(
+              transaction, gavel.background, slot, source, Session.of(connection, product));
+    }
+    transaction.snapshots.refuse(Snapshots.NO_MYSQL);
+    Wrapped wrapped = MysqlBranch.admit(connection, transaction.locks);
+    if (!isPlain || gavel.testMode) {
+      return new XaBranch(gavel, transaction, assignSlot(resource), source, wrapped, false);
+    }
+    Slot slot = enlistment.reserve(resource);
+    return slot.number().isEmpty()
+        ? new OrdinaryBranch(gavel, transaction, slot, source, wrapped)
+        : new XaBranch(gavel, transaction, slot, source, wrapped, true);
+  }
+
+  private Slot assignSlot(String resource) throws GavelException {
+    return isPlain
+        ? Slot.local(resource, transaction.options.readOnly())
+        : enlistment.slot(resource);
+  }
+}

@@ -1,0 +1,75 @@
+package io.github.gaveltx;
+
+import java.sql.SQLException;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+
+/**
+ * An ordinary transaction at MySQL or MariaDB, for a lone branch that got no name from the
+ * coordinator. With an invented name, no coordinator would finish a branch that a crash during its
+ * commit has left prepared.
+ *
+ * <p>Outside XA, the server allows implicit commits. So statements that might commit are refused,
+ * and a savepoint proves at the end that the transaction is still the same.
+ */
+final class OrdinaryBranch extends MysqlBranch {
+  private static final Pattern PLAIN =
+      Pattern.compile(START + "[(\\s]*+(?:" + MysqlSql.PLAIN_WORDS + ")\\b");
+  private static final int UNKNOWN_SAVEPOINT = 1305;
+
+  OrdinaryBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped)
+      throws SQLException {
+    super(gavel, transaction, slot, source, wrapped);
+  }
+
+  @Override
+  void open() throws SQLException {
+    // START TRANSACTION would commit an open transaction.
+    session.query(MysqlSql.CHECK_IDLE);
+    session.query(MysqlSql.COMMIT);
+    startTransaction("START TRANSACTION");
+    session.query(MysqlSql.SET_GUARD);
+  }
+
+  @Override
+  <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
+    for (String text : texts) {
+      if (!PLAIN.matcher(text).lookingAt() && !ROLLBACK_TO.matcher(text).lookingAt()) {
+        throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
+      }
+    }
+    return super.runStatement(texts, call);
+  }
+
+  @Override
+  void leaveOnePhase() throws SQLException {
+    throw Reservations.refuseWithoutName("use a second database or call a service");
+  }
+
+  @Override
+  Map<String, ?> vote() {
+    throw new IllegalStateException("an ordinary transaction cannot be prepared");
+  }
+
+  @Override
+  void sendCommit() throws SQLException {
+    checkNoFailure();
+    session.query(MysqlSql.CHECK_GUARD);
+    commitInOnePhase(MysqlSql.COMMIT);
+  }
+
+  @Override
+  void rollBackOpen() throws SQLException {
+    try {
+      session.query(MysqlSql.CHECK_GUARD);
+    } catch (SQLException e) {
+      if (e.getErrorCode() != UNKNOWN_SAVEPOINT) {
+        throw e;
+      }
+      unproven = firstError == null;
+    }
+    session.query(MysqlSql.ROLLBACK);
+    resetSession();
+  }
+}

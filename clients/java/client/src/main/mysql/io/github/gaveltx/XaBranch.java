@@ -1,0 +1,245 @@
+package io.github.gaveltx;
+
+import java.lang.reflect.Proxy;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * An XA branch at MySQL or MariaDB. The Go package participant/mysql/xabranch defines the protocol.
+ * The server rejects COMMIT, ROLLBACK and implicit commits within a branch.
+ *
+ * <pre>
+ *   alone     XA START, work, XA END, XA COMMIT ONE PHASE
+ *   MariaDB   LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, XA COMMIT, UNLOCK
+ *   MySQL     LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, UNLOCK
+ * </pre>
+ *
+ * A branch that began alone sends LOCK when a second resource joins. LOCK always precedes the row
+ * and XA PREPARE, so a free user lock proves that a prepared branch is not attached.
+ */
+final class XaBranch extends MysqlBranch {
+  /** The groups are the gtrid and the bqual. Neither needs escaping. */
+  private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
+
+  private final long joinedAt = System.nanoTime();
+  /** The prepared name as a literal. It also names the user lock. */
+  private final String name;
+  private final String xid;
+  private final boolean beganAlone;
+
+  private boolean isLocked;
+  /** The session's wait_timeout before LOCK. */
+  private long waitTimeout;
+  private long preparedAt;
+
+  XaBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped,
+      boolean isAlone) throws SQLException {
+    super(gavel, transaction, slot, source, wrapped);
+    Matcher parts = NAME.matcher(slot.name());
+    if (!parts.matches()) {
+      throw new RefusedException("the coordinator has sent an invalid prepared name");
+    }
+    this.name = "'" + slot.name() + "'";
+    this.xid = "'" + parts.group(1) + "','" + parts.group(2) + "'," + MysqlSql.XID_FORMAT;
+    this.beganAlone = isAlone;
+  }
+
+  @Override
+  void open() throws SQLException {
+    if (!session.loadCached(slot) || !beganAlone && !tryLock()) {
+      session.identify(slot);
+    }
+    if (!beganAlone) {
+      ensureLock();
+      if (MysqlSession.mayPrepare(slot)) {
+        session.server().checkCanPrepare();
+      }
+    }
+    startTransaction("XA START " + xid);
+  }
+
+  /**
+   * The server ignores autocommit within a branch, and switching it costs two round trips. But a
+   * wrapper, or a driver's proxy for several hosts, may change the session while autocommit is on.
+   */
+  @Override
+  boolean canKeepAutoCommit() throws SQLException {
+    return isNative && source != connection && wrapped.driverType() != null
+        && !wrapped.isObserved() && !Proxy.isProxyClass(wrapped.driver().getClass());
+  }
+
+  /** Returns false if the facts about the server are stale, or another session has the lock. */
+  private boolean tryLock() throws SQLException {
+    waitTimeout = session.server().waitTimeout();
+    // The server frees the rows of a paused process at least a second after the timeout.
+    long idleLimit = transaction.deadline.left().toSeconds() + MysqlSql.IDLE_MARGIN_SECONDS;
+    try {
+      session.query(bind(MysqlSql.LOCK).replace("$4", Long.toString(idleLimit)));
+      isLocked = true;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != MysqlSql.CHECK_FAILED) {
+        throw e;
+      }
+    }
+    return isLocked;
+  }
+
+  private void ensureLock() throws SQLException {
+    if (!isLocked && !tryLock()) {
+      session.refresh();
+      if (!tryLock()) {
+        throw new SQLException("another session runs the branch " + name, "XAE08");
+      }
+    }
+  }
+
+  private String bind(String sql) {
+    return sql.replace("$1", name).replace("$2", Long.toString(session.server().fingerprint()))
+        .replace("$3", Long.toString(waitTimeout));
+  }
+
+  /**
+   * With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a
+   * prepared branch, which the coordinator would roll back.
+   */
+  @Override
+  boolean canCommitAlone() {
+    return !(session.server().isMariaDb() && session.server().hasBinlog());
+  }
+
+  @Override
+  void leaveOnePhase() throws SQLException {
+    runExclusively(false, () -> {
+      checkNoFailure();
+      ensureLock();
+      return null;
+    });
+  }
+
+  @Override
+  <T> T runCancellably(Object target, Call<T> call) throws SQLException {
+    // A second resource may join while this result streams, and LOCK could not be sent then.
+    if (!isLocked && target instanceof Statement statement && statement.getFetchSize() != 0) {
+      ensureLock();
+    }
+    return super.runCancellably(target, call);
+  }
+
+  @Override
+  Map<String, ?> lockSession() {
+    MysqlServer server = session.server();
+    return server == null ? null : Map.of("resource", slot.resource(), "session", server.session(),
+        "age", Duration.ofNanos(System.nanoTime() - joinedAt));
+  }
+
+  /** Only a READ ONLY branch is known not to have written. Any other branch is prepared. */
+  @Override
+  Map<String, ?> vote() throws SQLException {
+    checkNoFailure();
+    if (slot.readOnly()) {
+      session.refresh();
+      return null;
+    }
+    Map<String, ?> evidence = session.buildEvidence(insertRow());
+    session.query("XA END " + xid);
+    state = State.ENDED;
+    preparedAt = System.nanoTime();
+    try {
+      session.query("XA PREPARE " + xid);
+    } catch (SQLException | RuntimeException | Error e) {
+      disconnect(); // The branch may be prepared. Without a vote, the coordinator rolls it back.
+      throw e;
+    }
+    if (session.server().detaches()) {
+      resetSession();
+    } else if (slot.mayStayAttached()) {
+      isAttached = true;
+    } else {
+      disconnect(); // No other session can finish the branch while this session exists.
+    }
+    return evidence;
+  }
+
+  /** Writes the row that proves the branch's outcome, and returns its number. */
+  private String insertRow() throws SQLException {
+    for (boolean isRetry = false; ; isRetry = true) {
+      session.checkRegistered(slot);
+      session.server().checkCanPrepare();
+      try (Statement insert = session.createStatement()) {
+        runCancellably(insert,
+            () -> insert.executeUpdate(bind(MysqlSql.INSERT_ROW), Statement.RETURN_GENERATED_KEYS));
+        return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
+      } catch (SQLException e) {
+        if (isRetry || !MysqlErrors.isCausedBySetting(e)) {
+          throw session.explainSetup(e);
+        }
+      }
+      session.refresh();
+    }
+  }
+
+  @Override
+  void sendDecision(boolean isCommit) throws SQLException {
+    session.query((isCommit ? "XA COMMIT " : "XA ROLLBACK ") + xid);
+    resetSession();
+    // The adapter may have seen the user lock, and its KILL would hit the next borrower.
+    long limit = isCommit ? MysqlSql.LATE_COMMIT_MILLIS : MysqlSql.LATE_ROLLBACK_MILLIS;
+    boolean isLate = Duration.ofNanos(System.nanoTime() - preparedAt).toMillis() >= limit;
+    // Without the option, a program may create the same temporary table in each transaction.
+    if (isLate || isClean && !isNative && session.hasCreatedTemporaryTable()) {
+      isClean = false;
+    }
+  }
+
+  @Override
+  void sendCommit() throws SQLException {
+    checkNoFailure();
+    if (!beganAlone) {
+      session.refresh(); // The test mode refuses what a prepare would refuse.
+    }
+    session.query("XA END " + xid);
+    commitInOnePhase("XA COMMIT " + xid + " ONE PHASE");
+  }
+
+  /** MySQL logs the XID, and a parallel replica cannot apply two branches with the same XID. */
+  @Override
+  boolean canReuseName() {
+    return isClean && !session.server().hasBinlog();
+  }
+
+  @Override
+  void rollBackOpen() throws SQLException {
+    try {
+      session.query("XA END " + xid);
+    } catch (SQLException e) {
+      // XA END also fails after a deadlock. XA ROLLBACK then succeeds.
+      if (e.getErrorCode() != MysqlSql.WRONG_XA_STATE && e.getErrorCode() != MysqlSql.UNKNOWN_XID) {
+        Background.LOG.log(System.Logger.Level.DEBUG, "XA END failed", e);
+        disconnect();
+        return;
+      }
+      unproven = state == State.OPEN && firstError == null;
+    }
+    session.query("XA ROLLBACK " + xid);
+    unproven = false;
+    resetSession();
+  }
+
+  /** The branch has ended, so an error here costs only the connection. */
+  @Override
+  void resetSession() {
+    try {
+      if (isLocked) {
+        session.query(bind(MysqlSql.UNLOCK));
+      }
+      isClean = true;
+    } catch (SQLException e) {
+      warn("could not be reset, and is closed", e);
+      disconnect();
+    }
+  }
+}
