@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -64,7 +65,7 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 		// A barrier or the wait for a pool failed, but the function returned a different error.
 		e.SQLState, e.Resource = code, cmp.Or(resourceOfError(failure), e.Resource)
 	}
-	if errors.Is(failure, errOrdinary) && !errors.Is(e.Err, errOrdinary) {
+	if errors.Is(failure, xa.ErrOrdinary) && !errors.Is(e.Err, xa.ErrOrdinary) {
 		e.Err = errors.Join(e.Err, failure) // The function has replaced the retryable error.
 	}
 	if callErr != nil {

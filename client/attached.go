@@ -161,8 +161,12 @@ func (t *transaction) awaitPhaseTwo(ctx context.Context, all attachments) {
 	runParallel(all, func(a *attachment) {
 		if a.Park(parkCtx) {
 			a.finish(ctx, result)
+			return
 		}
 		a.detach()
+		slog.Default().WarnContext(ctx, "gavel: a prepared branch has given its connection to a "+
+			"blocked pool, and is not protected from schema changes; raise SetMaxOpenConns",
+			"transaction", r.ID.String(), "resource", a.resource)
 	})
 	cancel()
 	call.Wait()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/poolgate"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -109,7 +110,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 			return err
 		}
 		aborted.addLockLoss(checkLeases(ctx))
-		s.awaitsCoordinator = s.awaitsCoordinator || errors.Is(err, errOrdinary)
+		s.awaitsCoordinator = s.awaitsCoordinator || errors.Is(err, xa.ErrOrdinary)
 		if try > 0 {
 			aborted.Tries = try + 1
 		}

@@ -24,9 +24,6 @@ const (
 	silencePeriod = 5 * time.Second
 )
 
-var errOrdinary = txn.Refusef(txn.ReasonNotReady, "", "the coordinator was unavailable when this "+
-	"transaction began, so the transaction is limited to one database")
-
 // commitQueuer is a Decider for which a call costs a round trip.
 type commitQueuer interface {
 	// QueueCommit reports whether it has accepted r, which it sends without waiting.
@@ -116,7 +113,7 @@ func (t *transaction) fallBack() bool {
 		return false
 	}
 	t.mu.registered, t.mu.isOrdinary = false, true
-	t.registrar.abandon(errOrdinary)
+	t.registrar.abandon(xa.ErrOrdinary)
 	return true
 }
 

@@ -225,7 +225,7 @@ func (t *transaction) findOrAddEntry(name string) (*branchEntry, bool, error) {
 			name))
 	}
 	if t.mu.isOrdinary {
-		return nil, false, withResource(name, errOrdinary)
+		return nil, false, withResource(name, xa.ErrOrdinary)
 	}
 	if err := checkResource(name, len(t.mu.entries)); err != nil {
 		return nil, false, err

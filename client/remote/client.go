@@ -131,12 +131,12 @@ func (c *Client) Close() error {
 // *txn.Refusal explains a rejection. A failed call has no lasting effect: a lost response leaves at
 // most an empty transaction that expires, with or without a delegate.
 func (c *Client) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-	var begun txn.Begun
-	timeout := c.retryTimeout
-	if deadline, ok := ctx.Deadline(); ok && len(r.Attached) > 0 {
-		timeout = time.Until(deadline) // The call lasts until the transaction is decided.
+	retry := c.retry
+	if len(r.Attached) > 0 {
+		retry = callOnce // The call waits for the decision, and an error must free the connections.
 	}
-	err := c.retryFor(ctx, timeout, func(ctx context.Context) (err error) {
+	var begun txn.Begun
+	err := retry(ctx, func(ctx context.Context) (err error) {
 		begun, err = c.begin(ctx, r)
 		return err
 	})
@@ -477,6 +477,13 @@ func decodeResult(id txn.ID, t *gavelv1.Transaction, err error) (txn.Result, err
 // than *txn.Refusal or *wire.OutcomeError means that no usable response arrived.
 func (c *Client) retry(ctx context.Context, call func(context.Context) error) error {
 	return c.retryFor(ctx, c.retryTimeout, call)
+}
+
+func callOnce(ctx context.Context, call func(context.Context) error) error {
+	if err := call(ctx); err != nil {
+		return wire.TransactionError(err)
+	}
+	return nil
 }
 
 func (c *Client) retryFor(

@@ -13,7 +13,7 @@ import (
 )
 
 // Commit asks for the decision until it is known or ctx ends. The package documentation has a table
-// of the results. A rollback is a result, not an error.
+// of the results. A rollback is a result, not an error. A request with Attached is sent only once.
 //
 // The votes belong to branches that the caller prepared. After the first attempt the caller must
 // not finish such a branch itself, except as txn.CommitRequest.Attached describes: an attempt
@@ -33,6 +33,14 @@ func (c *Client) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, e
 		return txn.Result{}, fmt.Errorf("client/remote: commit of %s: %w", r.ID, err)
 	}
 	return result, nil
+}
+
+// QueueCommit sends a Commit whose result is not needed, without waiting or retrying. client.InTx
+// calls it after a lone branch has committed in one phase. If it returns false, use Commit.
+func (c *Client) QueueCommit(r txn.CommitRequest) bool {
+	s := c.dispatcher.currentSession()
+	return s != nil && s.submitUnawaited(
+		&gavelv1.SessionCall{Call: &gavelv1.SessionCall_Commit{Commit: commitRequest(r)}})
 }
 
 // announceIntent notifies the coordinator that the branches are being prepared. It does not retry,
@@ -71,6 +79,9 @@ func (c *Client) commitWithRetry(ctx context.Context, r txn.CommitRequest) (txn.
 			return txn.Result{}, fmt.Errorf("%w: %w", txn.ErrUnknown, rpcErr)
 		case !refused && doubt == nil:
 			doubt = fmt.Errorf("an earlier attempt was not answered: %w", err)
+		}
+		if len(r.Attached) > 0 { // The caller must free its connections before a retry.
+			return txn.Result{}, fmt.Errorf("%w: %w", txn.ErrUnknown, err)
 		}
 		if cause := backoff.wait(ctx); cause != nil {
 			return txn.Result{}, fmt.Errorf("%w: %w: %w", txn.ErrUnknown, cause, err)

@@ -202,6 +202,23 @@ func (s *session) rollBackUnused(begun *gavelv1.BeginTransactionResponse) {
 	s.wakeSender()
 }
 
+// submitUnawaited reports whether it has queued a call whose response is ignored. The call counts
+// as a prefetched transaction, so such calls are limited, and Close waits for them.
+func (s *session) submitUnawaited(call *gavelv1.SessionCall) bool {
+	body, err := proto.Marshal(call)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil || len(body) > wire.MaxSessionRequest || s.mu.state != sessionOpen ||
+		s.mu.prefetched.size >= wire.MaxSessionAhead {
+		return false
+	}
+	s.mu.prefetched.size++
+	s.enqueue(&pendingCall{call: call, size: len(body),
+		onReply: func(reply) { s.mu.prefetched.size-- }})
+	s.wakeSender()
+	return true
+}
+
 // expirePrefetched rolls back transactions prefetched up to a given time. The caller holds the
 // lock.
 func (s *session) expirePrefetched(before time.Time) {

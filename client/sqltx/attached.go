@@ -37,5 +37,5 @@ func (a attachedBranch) release(hasFinished bool) {
 
 // Park implements xa.Attached.
 func (a attachedBranch) Park(ctx context.Context) bool {
-	return a.b.db.parking.Park(ctx, a.s.grant.ID, a.b.beginOpts.earlierWaits)
+	return xa.Park(ctx, a.b.db.pool, a.s.grant.ID, a.b.beginOpts.earlierWaits)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -239,7 +240,11 @@ func TestServiceTakesMoreCallsThanConnections(t *testing.T) {
 			if err := s.client.InTx(t.Context(), func(ctx context.Context) (err error) {
 				for j := range 4 {
 					insert := fmt.Sprintf(`INSERT INTO goods VALUES ('%d.%d', 1)`, i, j)
-					err = errors.Join(err, s.call(ctx, s.run(insert)))
+					err = errors.Join(err, s.call(ctx, func(ctx context.Context) error {
+						db := sqltx.New("stock", s.goods, sqltx.MariaDB) // They share the pool.
+						_, err := db.ExecContext(ctx, insert)
+						return err
+					}))
 				}
 				return err
 			}); err != nil {

@@ -61,7 +61,7 @@ func (db *DB) openBranch(
 	if db.dialect.needsNameAtBegin() {
 		opts.grant, err = xa.Enlist(ctx, db.isNative)
 		opts.earlierWaits = db.pool.Stats().WaitCount
-		defer db.parking.AddWaiter(opts.grant.ID)()
+		defer xa.AddWaiter(db.pool, opts.grant.ID)()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)

@@ -10,7 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
-	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -46,7 +45,6 @@ type DB struct {
 	watchers     *serializable.Watchers
 	isNative     bool
 	places       *xabranch.Cache
-	parking      *xa.Parking
 }
 
 // Option configures a DB.
@@ -91,7 +89,7 @@ func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true }
 //   - A transaction that uses only this database commits in one phase, except at a MariaDB with a
 //     binary log. If the response to that commit is lost, the error is client.ErrInDoubt.
 //   - Such a transaction also works while the coordinator is unavailable. A second database then
-//     fails with a retryable error.
+//     fails with a retryable error. So do SET, CALL and other statements that might commit.
 //   - Variables, user locks and temporary tables stay on the pooled connection.
 //
 // By default, each failed statement rolls the transaction back, and each commit takes two phases.
@@ -102,7 +100,7 @@ func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
-		places: &xabranch.Cache{}, parking: &xa.Parking{Stats: pool.Stats}}
+		places: &xabranch.Cache{}}
 	for _, o := range opts {
 		o(db)
 	}

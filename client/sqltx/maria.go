@@ -140,15 +140,18 @@ func (s *mariaSession) statementError() error { return cmp.Or(s.xa.Failed(), s.u
 
 func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	if !s.db.isNative {
-		s.isChanged = s.isChanged || xabranch.MayChangeSession(text)
+		if !s.isChanged {
+			_, s.isChanged = xabranch.Classify(text)
+		}
 		return nil
 	}
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
 	if s.grant.IsOrdinary {
-		if word := xabranch.FindCommit(text); word != "" {
-			return fmt.Errorf("%w (%s was not sent)", xabranch.ErrCommits, word)
+		if mayEnd, _ := xabranch.Classify(text); mayEnd {
+			client.Fail(s.ctx, xa.ErrOrdinary)
+			return xa.ErrOrdinary
 		}
 	}
 	return nil

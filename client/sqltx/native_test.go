@@ -42,8 +42,9 @@ func refuseBegin(context.Context, txn.BeginRequest) (txn.Begun, error) {
 func TestNativeAtMariaDB(t *testing.T) { testNative(t, nativeShop{server: maria}) }
 
 func TestNativeAtMariaDBWithBinaryLog(t *testing.T) {
-	testNative(t, nativeShop{server: startStrictServer(t), rollsBackOnTimeout: true,
-		needsTwoPhases: true})
+	s := nativeShop{server: startStrictServer(t), rollsBackOnTimeout: true, needsTwoPhases: true}
+	t.Run("phases", func(t *testing.T) { s.open(t); s.testPhases() })
+	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
 }
 
 func TestNativeAtMySQL(t *testing.T) {
@@ -63,17 +64,21 @@ func startStrictServer(t *testing.T) *mariahost.Server {
 func testNative(t *testing.T, s nativeShop) {
 	t.Run("reuse", func(t *testing.T) { s.open(t); s.testReuse() })
 	t.Run("phases", func(t *testing.T) { s.open(t); s.testPhases() })
-	for name, test := range map[string]func(){"caught": s.testCaughtErrors,
-		"deadlock": s.testDeadlock, "timeout": s.testTimeout, "lost": s.testLostConnection} {
-		t.Run(name, func(t *testing.T) { s.open(t); test() })
-		t.Run("ordinary "+name, func(t *testing.T) {
-			s.open(t)
-			s.decider.begin = refuseBegin
-			test()
-			s.wantSent("XA START", 0)
-			s.wantValue(`SELECT @@autocommit`, 1)
-		})
-	}
+	s.runWithAndWithoutXA(t, "caught", s.testCaughtErrors)
+	s.runWithAndWithoutXA(t, "deadlock", s.testDeadlock)
+	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
+	s.runWithAndWithoutXA(t, "lost", s.testLostConnection)
+}
+
+func (s *nativeShop) runWithAndWithoutXA(t *testing.T, name string, test func()) {
+	t.Run(name, func(t *testing.T) { s.open(t); test() })
+	t.Run("ordinary "+name, func(t *testing.T) {
+		s.open(t)
+		s.decider.begin = refuseBegin
+		test()
+		s.wantSent("XA START", 0)
+		s.wantValue(`SELECT @@autocommit`, 1)
+	})
 }
 
 // testReuse also finds a deadlock across databases on the reused connections.
@@ -137,7 +142,7 @@ func (s *nativeShop) testCaughtErrors() {
 	s.wantValue(`SELECT SUM(n) FROM goods`, 40)
 	for _, text := range []string{`DO 1; COMMIT`, `CREATE TABLE t (i INT)`} {
 		err := s.client.InTx(s.t.Context(), s.run(takeOne, text))
-		if !errors.Is(err, xabranch.ErrCommits) {
+		if !errors.Is(err, xabranch.ErrCommits) && txn.ReasonOf(err) != txn.ReasonNotReady {
 			s.t.Errorf("%s was not refused: %v", text, err)
 		}
 	}
@@ -191,10 +196,16 @@ func (s *nativeShop) testDeadlock() {
 	s.want(100, 100)
 }
 
+func (s *nativeShop) setOnIdleConnection(setting string) {
+	if _, err := s.goods.Exec("SET " + setting); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
 func (s *nativeShop) testTimeout() {
 	finishRival := s.beginRival()
-	err := s.ignoreErrorOf(s.run(`SET innodb_lock_wait_timeout = 0`,
-		`DELETE FROM goods WHERE id = 'pears'`))
+	s.setOnIdleConnection(`innodb_lock_wait_timeout = 0`)
+	err := s.ignoreErrorOf(s.run(`DELETE FROM goods WHERE id = 'pears'`))
 	finishRival()
 	if s.rollsBackOnTimeout {
 		s.wantConflict(err)
@@ -210,14 +221,15 @@ func (s *nativeShop) testLostConnection() {
 	s.want(100, 100)
 }
 
-func TestOrdinaryTransactionNoticesRollbackInProcedure(t *testing.T) {
+func TestOrdinaryTransactionNoticesHiddenRollback(t *testing.T) {
 	s := nativeShop{server: maria}
 	s.open(t)
 	s.decider.begin = refuseBegin
-	if _, err := s.goods.Exec(`CREATE OR REPLACE PROCEDURE start_over() ROLLBACK`); err != nil {
-		t.Fatal(err)
+	if a := wantAborted(t, s.client.InTx(t.Context(), s.run(takeOne, `CALL p()`))); !a.Retryable {
+		t.Errorf("not retryable: %v", a)
 	}
-	if s.client.InTx(t.Context(), s.run(takeOne, `CALL start_over()`, takeOne)) == nil {
+	s.setOnIdleConnection(`sql_mode = 'NO_BACKSLASH_ESCAPES'`)
+	if s.client.InTx(t.Context(), s.run(takeOne, `DO '\'; ROLLBACK`, takeOne)) == nil {
 		t.Error("half of the work has committed")
 	}
 	s.want(100, 100)

@@ -20,6 +20,10 @@ type Grant struct {
 	Timeout time.Duration
 }
 
+// ErrOrdinary is the retryable error for work that an ordinary transaction cannot do.
+var ErrOrdinary = txn.Refusef(txn.ReasonNotReady, "", "the coordinator was unavailable when this "+
+	"transaction began, so it is limited to one database, and to statements that cannot commit")
+
 // EnlistFunc enlists the branch that is being opened. mayCommitAlone is true if a lone branch can
 // commit without the coordinator.
 type EnlistFunc func(ctx context.Context, mayCommitAlone bool) (Grant, error)

@@ -70,13 +70,13 @@ func Begin(
 }
 
 // BeginOrdinary is like [Begin], for a transaction without XA, which cannot be prepared. The server
-// does not refuse statements that commit, so check each statement with [FindCommit].
+// does not refuse statements that commit, so check each statement with [Classify].
 func BeginOrdinary(ctx context.Context, conn *sql.Conn, o BeginOptions) (*Branch, error) {
 	// The name is only for the user lock.
 	b := &Branch{conn: conn, name: txn.Name{Seq: txn.Seq(rand.Uint64())}, isOrdinary: true}
 	// START TRANSACTION would commit an open transaction, which only an uncached check finds.
 	o.Cache = nil
-	// With autocommit, a procedure that handles a deadlock would commit its remaining statements.
+	// With autocommit, each statement after an unnoticed end of the transaction would commit.
 	return start(ctx, b, o, "SET autocommit = 0", "START TRANSACTION", branchsql.SetGuard)
 }
 

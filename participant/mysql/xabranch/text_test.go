@@ -1,35 +1,33 @@
 package xabranch_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 func TestStatementsAreClassified(t *testing.T) {
-	for text, want := range map[string]struct {
-		commit  string
-		changes bool
-	}{
-		"": {},
-		"(select @@version) union select 'a@b; drop'":                  {},
-		"# drop\n-- drop\n/* drop */ update t set s = 'it\\'s; drop';": {},
-		"rollback to s":                                         {},
-		"select 'unclosed\\":                                    {},
-		"select 1 into @n":                                      {"", true},
-		"do get_lock('a', 0)":                                   {"", true},
-		"create temporary table t (i int)":                      {"", true},
-		"set statement max_statement_time = 1 for do 1":         {"", true},
-		"set statement max_statement_time = 1 for drop table t": {"SET", true},
-		"set @@autocommit = 1":                                  {"SET", true},
-		"create table temporary (i int)":                        {"CREATE", true},
-		"do 1--1; commit":                                       {"COMMIT", true},
-		"do 1; rollback":                                        {"ROLLBACK", true},
-		"/*!40000 truncate t */":                                {"TRUNCATE", true},
+	type class struct{ mayEnd, mayChangeSession bool }
+	for want, texts := range map[class][]string{
+		{}: {"", "(select @@version) union select 'a@b; drop'", "rollback work to s",
+			"# drop\n-- drop\n/* drop */ update t set s = 'it\\'s; drop';", "select 'unclosed\\"},
+		{false, true}: {"select 1 into @n", "do get_lock('a', 0)"},
+		{true, true}: {"create temporary table t (i int)", "set autocommit = 1", "call p()",
+			"do 1--1; commit", "do 1; rollback", "rollback; do 1", "/*!40000 truncate t */"},
 	} {
-		commit, changes := xabranch.FindCommit(text), xabranch.MayChangeSession(text)
-		if commit != want.commit || changes != want.changes {
-			t.Errorf("%q: got %q and %t, want %+v", text, commit, changes, want)
+		for _, text := range texts {
+			var got class
+			if got.mayEnd, got.mayChangeSession = xabranch.Classify(text); got != want {
+				t.Errorf("%q: got %+v, want %+v", text, got, want)
+			}
 		}
+	}
+}
+
+func BenchmarkClassifyLargeInsert(b *testing.B) {
+	text := "INSERT INTO t VALUES " + strings.Repeat("(12345, 'some text'),", 500_000)
+	for b.Loop() {
+		xabranch.Classify(text)
 	}
 }
