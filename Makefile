@@ -205,7 +205,7 @@ bench-sdk: bench-report ## run only gavel bench, and replace its report in docs;
 		echo; sed -n '/^## Consistent reads/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
 	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
-.PHONY: bench-workers bench-peers bench-recovery bench-overload
+.PHONY: bench-workers bench-peers bench-mysql bench-recovery bench-overload
 bench-workers: build
 	mkdir -p $(BENCH)
 	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
@@ -214,6 +214,11 @@ bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and ha
 	$(RUN_PEERS) -out $(BENCH)/peers.md
 	$(call publish_peers,$(BENCH)/peers.md)
 	$(if $(findstring -only,$(PEERS_ARGS)),,cp $(BENCH)/peers.svg docs/peers.svg)
+	$(if $(findstring -only,$(PEERS_ARGS)),,$(MAKE) bench-mysql)
+
+bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and MySQL, for docs; six minutes
+	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 90s $(PEERS_ARGS) -out $(BENCH)/mysql.md
+	$(call publish_peers,$(BENCH)/mysql.md)
 
 bench-recovery: bench-workers ## measure how long each fault blocks other work, for docs; ten minutes
 	rm -rf $(BENCH)/recovery

@@ -77,8 +77,7 @@ func (d *deployment) findEtcdLeader(ctx context.Context) (*part, error) {
 // runInit returns the text of the settings file.
 func (d *deployment) runInit(ctx context.Context, log string) (string, error) {
 	file := filepath.Join(d.dir, "init", "coordinator.yaml")
-	p := child.Process{Args: []string{"init", "--apply", "--application", child.ApplicationRole,
-		"--config", file, "--grpc", formatAddr(0), "--http", formatAddr(0)}}
+	var p child.Process
 	if !d.hasEtcd {
 		// The URL has a password.
 		p.Env, log = []string{"LOG_ADMIN=" + log}, "env:LOG_ADMIN"
@@ -87,14 +86,24 @@ func (d *deployment) runInit(ctx context.Context, log string) (string, error) {
 	for _, b := range d.banks {
 		p.AddResource("--resource", b.name, b.server.TCPDSN(b.name))
 	}
-	cmd := exec.CommandContext(ctx, d.rig.Gavel, p.Args...)
-	// The user's variables may name a real installation, which init must not change.
-	cmd.Env = p.Env
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("gavel init: %w\n%s", err, out)
+	if err := d.rig.applyInit(ctx, file, &p); err != nil {
+		return "", err
 	}
 	settings, err := os.ReadFile(file)
 	return string(settings), err
+}
+
+// applyInit runs `gavel init` with the flags and variables of p, and writes the settings to file.
+func (r *rig) applyInit(ctx context.Context, file string, p *child.Process) error {
+	cmd := exec.CommandContext(ctx, r.Gavel, "init", "--apply", "--config", file,
+		"--application", child.ApplicationRole, "--grpc", formatAddr(0), "--http", formatAddr(0))
+	cmd.Args = append(cmd.Args, p.Args...)
+	// The user's variables may name a real installation, which init must not change.
+	cmd.Env = p.Env
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("gavel init: %w\n%s", err, out)
+	}
+	return nil
 }
 
 // addProcess returns a gavel process that has its addresses, and is not started yet.

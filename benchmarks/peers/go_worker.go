@@ -3,10 +3,12 @@ package main
 import (
 	"bufio"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,14 +20,18 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // goWorker makes transfers with the Go SDK. Its connections close when the process exits.
 type goWorker struct {
 	client *client.Client
-	dbs    [2]*pgxtx.DB
+	banks  [2]addFunc
 }
+
+// addFunc adds an amount to an account of one database.
+type addFunc func(ctx context.Context, account, amount int) error
 
 func serveGoWorker(ctx context.Context, in io.Reader, out io.Writer) error {
 	var w goWorker
@@ -72,16 +78,21 @@ func formatOutcome(err error) string {
 
 func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	var urls [2]string
-	var grpc, http, size, second string
+	var grpc, http, second string
+	var size int
 	if _, err := fmt.Sscan(args, &urls[0], &urls[1], &grpc, &http, &size, &second); err != nil {
 		return "", err
 	}
 	for i, name := range []string{"bank_a", second} {
-		pool, err := pgxpool.New(ctx, urls[i]+"&pool_max_conns="+size)
+		open := openMySQL
+		if strings.HasPrefix(urls[i], "postgresql:") {
+			open = openPostgres
+		}
+		add, err := open(ctx, name, urls[i], size)
 		if err != nil {
 			return "", err
 		}
-		w.dbs[i] = pgxtx.New(name, pool)
+		w.banks[i] = add
 	}
 	conn, err := remote.Dial(grpc)
 	if err != nil {
@@ -89,6 +100,38 @@ func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	}
 	w.client = client.New(conn)
 	return "ok", nil
+}
+
+func openPostgres(ctx context.Context, name, address string, size int) (addFunc, error) {
+	pool, err := pgxpool.New(ctx, fmt.Sprint(address, "&pool_max_conns=", size))
+	if err != nil {
+		return nil, err
+	}
+	db := pgxtx.New(name, pool)
+	return func(ctx context.Context, account, amount int) error {
+		_, err := db.Exec(ctx, "UPDATE acct SET bal = bal + $1 WHERE id = $2", amount, account)
+		return err
+	}, nil
+}
+
+func openMySQL(_ context.Context, name, address string, size int) (addFunc, error) {
+	at, err := url.Parse(address)
+	if err != nil {
+		return nil, err
+	}
+	// Both JDBC drivers also insert the arguments in the client.
+	pool, err := sql.Open("mysql", fmt.Sprintf("%s@tcp(%s)%s?interpolateParams=true",
+		at.Query().Get("user"), at.Host, at.Path))
+	if err != nil {
+		return nil, err
+	}
+	pool.SetMaxOpenConns(size)
+	pool.SetMaxIdleConns(size)
+	db := sqltx.New(name, pool, sqltx.MySQL, sqltx.NativeMySQL())
+	return func(ctx context.Context, account, amount int) error {
+		_, err := db.ExecContext(ctx, "UPDATE acct SET bal = bal + ? WHERE id = ?", amount, account)
+		return err
+	}, nil
 }
 
 func (w *goWorker) runCallers(ctx context.Context, args string) (string, error) {
@@ -122,12 +165,10 @@ func (w *goWorker) runCallers(ctx context.Context, args string) (string, error) 
 }
 
 func (w *goWorker) transfer(ctx context.Context, account, databases int) error {
-	const add = "UPDATE acct SET bal = bal + $1 WHERE id = $2"
 	return w.client.InTx(ctx, func(ctx context.Context) error {
-		if _, err := w.dbs[0].Exec(ctx, add, -1, account); err != nil {
+		if err := w.banks[0](ctx, account, -1); err != nil {
 			return err
 		}
-		_, err := w.dbs[databases-1].Exec(ctx, add, 1, account+1)
-		return err
+		return w.banks[databases-1](ctx, account+1, 1)
 	})
 }

@@ -35,8 +35,6 @@ var (
 	oneDatabase = load{"8 callers, one database", 8, 1}
 	apart       = load{"1 caller, hosts apart", 1, 2}
 	hotRow      = load{"8 callers, one hot row, hosts apart", 8, 2}
-	atMariaDB   = load{"32 callers, MariaDB", 32, 2}
-	atMySQL     = load{"32 callers, MySQL", 32, 2}
 )
 
 // listLocalLoads returns the loads that need no simulated network.
@@ -44,9 +42,6 @@ func listLocalLoads() []load { return []load{single, moderate, busy, crowded, on
 
 // listDistantLoads returns the loads whose hosts are apart.
 func listDistantLoads() []load { return []load{apart, hotRow} }
-
-// listMySQLLoads returns the loads whose databases are not at PostgreSQL.
-func listMySQLLoads() []load { return []load{atMariaDB, atMySQL} }
 
 // maxPool limits a worker's connections to each database.
 const maxPool = 64
@@ -60,15 +55,14 @@ type line struct {
 func listLines() []line {
 	with := func(more ...load) []load { return append(more, single, busy) }
 	common := with(moderate, oneDatabase, apart, hotRow)
-	everywhere := slices.Concat(common, listMySQLLoads())
 	return []line{
-		{atomikos, everywhere, "Atomikos with its own pool and default settings."},
+		{atomikos, common, "Atomikos with its own pool and default settings."},
 		{narayana, with(moderate, oneDatabase),
 			"Narayana with Agroal and its default store, which has a file for each transaction."},
 		{narayanaJournal, with(moderate, crowded, apart, hotRow), "tuned Narayana. Decisions " +
 			"share a sync in its journal store, which flushes 4,000 times a second and syncs no " +
 			"deletes."},
-		{javaGavel, everywhere, "gavel's client with HikariCP."},
+		{javaGavel, common, "gavel's client with HikariCP."},
 		{javaJTA, common, "gavel's JTA manager with HikariCP. The transfer is the same code as " +
 			"for Atomikos and Narayana."},
 		{javaSpring, common, "gavel's Spring Boot starter, with `TransactionTemplate` and " +
@@ -89,7 +83,11 @@ func listLines() []line {
 func listClients() []string { return []string{goGavel, javaGavel, pythonGavel, nodeGavel} }
 
 func (r *rig) selectLines() []line {
-	return slices.DeleteFunc(listLines(), func(l line) bool { return !r.only.MatchString(l.name) })
+	all := listLines()
+	if r.isMySQL {
+		all = listMySQLLines()
+	}
+	return slices.DeleteFunc(all, func(l line) bool { return !r.only.MatchString(l.name) })
 }
 
 func (l line) isJava() bool         { return strings.HasPrefix(l.name, "java-") }

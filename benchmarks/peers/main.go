@@ -1,9 +1,10 @@
 // Command peers compares gavel's clients with Atomikos, Narayana and hand-written two-phase commit.
-// It measures transfers between two servers of PostgreSQL, MariaDB or MySQL. With -recovery, it
-// measures how long a fault blocks other work; docs/internals/blocking.md has the method. It needs
-// Linux.
+// It measures transfers between two servers of PostgreSQL, or with -mysql, of MariaDB and of MySQL.
+// With -recovery, it measures how long a fault blocks other work; docs/internals/blocking.md has
+// the method. It needs Linux.
 //
 //	make bench-peers PEERS_ARGS='-only python -rounds 3'
+//	make bench-mysql PEERS_ARGS='-only gavel'
 //	make bench-recovery PEERS_ARGS='-only owner/paused'
 //
 // A line is one way to run a transfer. Each line has its own worker process; the folder workers has
@@ -47,7 +48,7 @@ type rig struct {
 	only       regexp.Regexp
 	warmUp     time.Duration
 
-	isRecovery                      bool
+	isMySQL, isRecovery             bool
 	observation, patience, overload time.Duration
 	parallel                        int
 	etcd, journals                  string
@@ -70,6 +71,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	if r.isRecovery {
 		return r.Run(ctx, 2, r.measureRecovery)
+	}
+	if r.isMySQL {
+		return r.Run(ctx, 2, r.measureMySQL)
 	}
 	r.ExtraClients = len(listLines()) * (busy.callers + moderate.callers)
 	return r.Run(ctx, 2, func(ctx context.Context) (err error) {
@@ -94,6 +98,7 @@ func (r *rig) parseFlags(args []string, out io.Writer) (err error) {
 		"measure only the lines that match; with -recovery, the rows PART/FAULT/LINE")
 	fs.DurationVar(&r.warmUp, "warm-up", 12*time.Minute,
 		"time limit for warming up the workers that are compared with each other")
+	fs.BoolVar(&r.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
 	fs.BoolVar(&r.isRecovery, "recovery", false, "measure recovery times instead of rates")
 	fs.DurationVar(&r.observation, "observe", 40*time.Second, "the longest outage of a part")
 	fs.DurationVar(&r.patience, "patience", 6*time.Minute,

@@ -72,6 +72,16 @@ func TestEveryLineIsReported(t *testing.T) {
 	}
 }
 
+func TestEveryMySQLRatioIsReported(t *testing.T) {
+	report := runReport(t, "-mysql", "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
+	for _, name := range []string{javaGavel, goGavel} {
+		_, rest, _ := strings.Cut(report, "| "+name+" against "+atomikos)
+		if row, _, _ := strings.Cut(rest, "\n"); strings.Count(row, "×") != 4 {
+			t.Errorf("%s has the ratios %q, want two for each product", name, row)
+		}
+	}
+}
+
 func TestAuditRejectsIncompleteTransfers(t *testing.T) {
 	srv := testdb.StartPostgres(t, pghost.Config{})
 	testdb.Exec(t, srv, "postgres", "CREATE ROLE app")

@@ -2,149 +2,144 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
-	"github.com/gavel-tx/gavel/internal/bench"
-	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/subprocess/child"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// mysqlBank is a database with accounts on a private server of MariaDB or MySQL.
-type mysqlBank struct {
-	resource bench.Resource
-	// workerURL has no scheme.
-	workerURL string
-	admin     *sql.Conn
+// product is a server that speaks the protocol of MySQL.
+type product string
+
+const (
+	mariaDB product = "MariaDB"
+	mySQL   product = "MySQL"
+)
+
+// scheme selects the JDBC driver. It also names the product's folder in the workers' directory.
+func (p product) scheme() string { return strings.ToLower(string(p)) }
+
+func (p product) listLoads() []load {
+	return []load{{string(p) + ", two databases", busy.callers, 2},
+		{string(p) + ", one database", busy.callers, 1}}
 }
 
-type mysqlBanks [2]mysqlBank
+func (p product) findPrograms(workersDir string) (mariahost.Installation, error) {
+	// The server's user may not be allowed to enter the directory of the link.
+	bin, err := filepath.EvalSymlinks(filepath.Join(workersDir, p.scheme(), "bin"))
+	if p == mySQL {
+		return mariahost.Installation{Server: filepath.Join(bin, "mysqld")}, err
+	}
+	return mariahost.Installation{Server: filepath.Join(bin, "mariadbd"),
+		Install: filepath.Join(bin, "mariadb-install-db")}, err
+}
 
-// measureMySQL comes last, because it moves the workers away from PostgreSQL.
-func (c *comparison) measureMySQL(ctx context.Context) error {
-	for _, ld := range listMySQLLoads() {
-		// The copy adds its samples to the same map.
-		moved := *c
-		moved.sums = sums{}
-		moved.workers = slices.DeleteFunc(slices.Clone(c.workers),
-			func(w *worker) bool { return !w.hasLoad(ld) })
-		if len(moved.workers) == 0 {
-			continue
-		}
-		if err := moved.moveToMySQL(ctx, ld); err != nil {
-			return fmt.Errorf("set up %s: %w", ld.title, err)
-		}
-		if err := moved.warmUpLoads(ctx, ld); err != nil {
+func listMySQLLoads() []load { return slices.Concat(mariaDB.listLoads(), mySQL.listLoads()) }
+
+func listMySQLLines() []line {
+	loads := listMySQLLoads()
+	return []line{
+		{atomikos, loads, "Atomikos with its own pool, and each product's own driver."},
+		{javaGavel, loads, "gavel's client with `nativeMysql`, HikariCP and the same drivers."},
+		{goGavel, loads, "`InTx` with `sqltx.NativeMySQL` and `interpolateParams=true`."},
+	}
+}
+
+func (r *rig) measureMySQL(ctx context.Context) error {
+	c := comparison{rig: r, samples: map[cell][]sample{}}
+	for _, l := range r.selectLines() {
+		w, err := r.startWorker(ctx, l)
+		if err != nil {
 			return err
 		}
-		if err := moved.measureRounds(ctx, ld); err != nil {
+		c.workers = append(c.workers, w)
+	}
+	var servers []string
+	for _, p := range []product{mariaDB, mySQL} {
+		version, err := c.moveTo(ctx, p)
+		if err != nil {
+			return fmt.Errorf("set up %s: %w", p, err)
+		}
+		servers = append(servers, string(p)+" "+version)
+		if err := c.warmUpLoads(ctx, p.listLoads()...); err != nil {
+			return err
+		}
+		if err := c.measureRounds(ctx, p.listLoads()...); err != nil {
 			return err
 		}
 	}
-	return nil
+	return c.writeMySQLReport(ctx, servers)
 }
 
-// moveToMySQL starts the servers of a load with a new coordinator, and connects the workers.
-func (c *comparison) moveToMySQL(ctx context.Context, ld load) (err error) {
-	product := "mysql"
-	programs := mariahost.Installation{Server: filepath.Join(c.workersDir, "mysqld")}
-	if ld == atMariaDB {
-		product = "mariadb"
-		programs, err = mariahost.Find()
-	} else {
-		// The server's user may not be allowed to enter the directory of the link.
-		programs.Server, err = filepath.EvalSymlinks(programs.Server)
-	}
+// moveTo starts two servers of a product with a new coordinator, and connects the workers.
+func (c *comparison) moveTo(ctx context.Context, p product) (version string, err error) {
+	programs, err := p.findPrograms(c.workersDir)
 	if err != nil {
-		return err
+		return "", err
 	}
 	var pair mysqlBanks
-	for i, b := range c.banks {
-		if pair[i], err = c.startMySQLBank(ctx, programs, b.name); err != nil {
-			return err
+	var setup child.Process
+	for i, name := range []string{"bank_a", "bank_b"} {
+		if pair[i], err = c.startMySQLBank(ctx, programs, name); err != nil {
+			return "", err
 		}
+		setup.AddResource("--resource", name, pair[i].adminURL)
 	}
-	c.audit = pair.audit
-	c.coordinator.Kill()
-	c.coordinator = c.NewCoordinator(c.Gavel, product,
-		[]bench.Resource{pair[0].resource, pair[1].resource})
-	if _, err := c.Launch(ctx, c.coordinator); err != nil {
-		return err
+	c.audit, c.sums = pair.audit, sums{}
+	settings := filepath.Join(c.Dir, p.scheme(), "coordinator.yaml")
+	if err := c.applyInit(ctx, settings, &setup); err != nil {
+		return "", err
+	}
+	if c.coordinator != nil {
+		c.coordinator.Kill()
+	}
+	c.coordinator = c.NewCoordinator(c.Gavel, p.scheme(), nil)
+	c.coordinator.Args = append(c.coordinator.Args, "--config", settings)
+	if err := c.coordinator.Launch(ctx); err != nil {
+		return "", err
 	}
 	// The recovery of a peer needs one more connection.
-	command := fmt.Sprintf("connect %s:%s %[1]s:%[3]s - %s %d %s", product, pair[0].workerURL,
-		pair[1].workerURL, c.coordinator.HTTP, ld.callers+1, pair[1].resource.Name)
+	command := fmt.Sprintf("connect %s:%s %[1]s:%[3]s %s %s %d %s", p.scheme(), pair[0].workerURL,
+		pair[1].workerURL, c.coordinator.GRPC, c.coordinator.HTTP, busy.callers+1, pair[1].name)
 	for _, w := range c.workers {
 		if _, err := w.call(ctx, command); err != nil {
-			return err
+			return "", err
 		}
 	}
+	err = pair[0].admin.QueryRowContext(ctx, "SELECT SUBSTRING_INDEX(VERSION(), '-', 1)").
+		Scan(&version)
+	return version, err
+}
+
+const mysqlHeading = `
+## MariaDB and MySQL
+
+The transfers and checks are the same as in the previous section, with %d callers. The databases
+are on two servers of one product, and were set up by ` + "`gavel init`" + `. Only MySQL writes a
+binary log, as it does by default. With a binary log, MariaDB would need two phases for one database.
+` + "`make bench-mysql`" + ` repeats the run.
+
+The table has transfers per second and their ratios, as the median of %d rounds of %v.
+**Below 1, gavel is slower.** "JIT" is the share of one CPU that the JVM's compiler still used.
+
+`
+
+func (c *comparison) writeMySQLReport(ctx context.Context, servers []string) error {
+	loads := listMySQLLoads()
+	fmt.Fprintf(c.Report, mysqlHeading, busy.callers, c.Rounds, c.Duration)
+	c.addLoadHeader(loads)
+	c.addRates(loads)
+	c.addRatios(loads, [][2]string{{javaGavel, atomikos}, {goGavel, atomikos}})
+	for _, w := range c.workers {
+		c.addLoadRow("JIT of "+w.name, loads, func(ld load) string { return c.formatJIT(w, ld) })
+	}
+	c.describeLines()
+	if err := c.writeVersions(ctx); err != nil {
+		return err
+	}
+	fmt.Fprint(c.Report, "\n- servers: ", strings.Join(servers, ", "))
 	return nil
-}
-
-func (r *rig) startMySQLBank(
-	ctx context.Context, programs mariahost.Installation, name string,
-) (b mysqlBank, err error) {
-	port, err := dbserver.FreePort()
-	if err != nil {
-		return b, err
-	}
-	srv, err := programs.Start(ctx, mariahost.Config{Name: name, Settings: []string{
-		"skip-networking=0", "bind-address=127.0.0.1", fmt.Sprint("port=", port)}})
-	if err != nil {
-		return b, err
-	}
-	r.Defer(srv.Stop)
-	if err := srv.Exec(ctx, listMySQLSetup(name, srv.MySQL())...); err != nil {
-		return b, fmt.Errorf("create the accounts in %s: %w", name, err)
-	}
-	at := formatAddr(port) + "/" + name
-	b.resource = bench.Resource{Name: name, DSN: "mysql://gavel@" + at}
-	b.workerURL = "//" + at + "?user=app&useSSL=false&useLocalSessionState=true"
-	db, err := sql.Open("mysql", srv.DSN("root", name))
-	if err != nil {
-		return b, err
-	}
-	r.Defer(func(context.Context) error { return db.Close() })
-	if b.admin, err = db.Conn(ctx); err == nil {
-		r.Defer(func(context.Context) error { return b.admin.Close() })
-	}
-	return b, err
-}
-
-func listMySQLSetup(database string, isMySQL bool) []string {
-	setup := append(xabranch.Schema(), "CREATE DATABASE "+database, "USE "+database,
-		"CREATE USER app, gavel", "GRANT ALL ON "+database+".* TO app, gavel",
-		"CREATE TABLE acct (id int PRIMARY KEY, bal bigint NOT NULL)",
-		"INSERT INTO acct VALUES (0, 0)")
-	for n := 1; n < busy.callers*accountsPerCaller; n *= 2 {
-		setup = append(setup, fmt.Sprintf("INSERT INTO acct SELECT id + %d, 0 FROM acct", n))
-	}
-	if isMySQL {
-		// Atomikos recovers with the application's account.
-		setup = append(setup, "GRANT XA_RECOVER_ADMIN ON *.* TO app")
-	}
-	return append(setup, xabranch.Grants("app", "gavel")...)
-}
-
-// audit checks the sums, and that no branch is prepared.
-func (pair mysqlBanks) audit(ctx context.Context, want sums) error {
-	var got sums
-	var prepared int
-	for i, b := range pair {
-		listed, err := xabranch.Recover(ctx, b.admin)
-		if err != nil {
-			return err
-		}
-		prepared += len(listed.Names) + listed.Unknown
-		err = b.admin.QueryRowContext(ctx, `SELECT sum(IF(id % 2 = 0, bal, 0)),
-			sum(IF(id % 2 = 1, bal, 0)) FROM acct`).Scan(&got[i].debited, &got[i].credited)
-		if err != nil {
-			return fmt.Errorf("add up the balances in %s: %w", b.resource.Name, err)
-		}
-	}
-	return got.check(want, prepared)
 }

@@ -50,6 +50,8 @@ type comparison struct {
 	sums sums
 	// audit checks the databases that the workers are connected to.
 	audit func(context.Context, sums) error
+	// serverPIDs are the processes of the database servers, if their CPU time is reported.
+	serverPIDs []int
 
 	// samples has one sample for each round.
 	samples map[cell][]sample
@@ -60,9 +62,9 @@ type comparison struct {
 
 func (r *rig) measureRates(ctx context.Context) error {
 	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{},
-		audit: r.banks.audit}
+		audit: r.banks.audit, serverPIDs: []int{r.Servers[0].PID(), r.Servers[1].PID()}}
 	for _, step := range []func(context.Context) error{c.startWorkers, c.measureLocal,
-		c.measureApart, c.countStatements, c.measureMySQL, c.writeReport, c.writeChart} {
+		c.measureApart, c.countStatements, c.writeReport, c.writeChart} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -223,8 +225,7 @@ func (c *comparison) readCPU(w *worker) (s sample, err error) {
 	if err != nil {
 		return s, err
 	}
-	processes := bench.Processes{Application: w.proc.PID(),
-		Databases: []int{c.Servers[0].PID(), c.Servers[1].PID()}}
+	processes := bench.Processes{Application: w.proc.PID(), Databases: c.serverPIDs}
 	if w.usesGavel() {
 		processes.Coordinator = c.coordinator.PID()
 	}
@@ -277,7 +278,7 @@ func (c *comparison) measureApart(ctx context.Context) error {
 	return err
 }
 
-// countStatements follows the rates at PostgreSQL, because a tap slows down its connections.
+// countStatements follows the rates, because a tap slows down its connections.
 func (c *comparison) countStatements(ctx context.Context) error {
 	var coordinator tap
 	if err := c.restartCoordinator(ctx, c.routeThrough(&coordinator)); err != nil {

@@ -31,8 +31,7 @@ Each line has a connection to each database for each caller, up to %d. With "hos
 delays the traffic between the application, the coordinator and each database, so the coordinator
 is on its own host. Narayana's log stays on the application's host. The measured round trip was
 %.2f ms. With "one hot row", all callers make the same transfer, so they wait for the row of its
-first statement. With "MariaDB" and "MySQL", both databases are on servers of that product, and the
-driver is the product's own. Only MySQL writes a binary log, as it does by default.
+first statement.
 
 A ratio compares two rates of the same round. The table has the median, with minimum and maximum in
 brackets. **Below 1, gavel is slower.**
@@ -52,14 +51,28 @@ func (r *rig) addHeader(titles ...string) {
 }
 
 func (c *comparison) writeReport(ctx context.Context) error {
-	loads := slices.Concat(listLocalLoads(), listDistantLoads(), listMySQLLoads())
+	loads := slices.Concat(listLocalLoads(), listDistantLoads())
+	fmt.Fprintf(c.Report, ratesHeading, c.Rounds, c.Duration,
+		bench.FormatNumber(float64(-c.sums[0].debited)))
+	c.addLoadHeader(loads)
+	c.addRates(loads)
+	c.describeLines()
+	fmt.Fprintf(c.Report, ratiosHeading, maxPool, 1000*c.roundTrip.Seconds())
+	c.addLoadHeader(loads)
+	c.addRatios(loads, listComparisons())
+	c.writeCosts()
+	return c.writeVersions(ctx)
+}
+
+func (c *comparison) addLoadHeader(loads []load) {
 	titles := []string{"line"}
 	for _, ld := range loads {
 		titles = append(titles, ld.title)
 	}
-	fmt.Fprintf(c.Report, ratesHeading, c.Rounds, c.Duration,
-		bench.FormatNumber(float64(-c.sums[0].debited)))
 	c.addHeader(titles...)
+}
+
+func (c *comparison) addRates(loads []load) {
 	for _, w := range c.workers {
 		c.addLoadRow(w.name, loads, func(ld load) string {
 			if !w.hasLoad(ld) {
@@ -68,13 +81,17 @@ func (c *comparison) writeReport(ctx context.Context) error {
 			return bench.FormatNumber(bench.SpreadOf(c.listRates(w.name, ld)).Median)
 		})
 	}
+}
+
+func (c *comparison) describeLines() {
 	fmt.Fprintln(c.Report)
 	for _, w := range c.workers {
 		fmt.Fprintf(c.Report, "- **%s**: %s\n", w.name, w.description)
 	}
-	fmt.Fprintf(c.Report, ratiosHeading, maxPool, 1000*c.roundTrip.Seconds())
-	c.addHeader(titles...)
-	for _, pair := range listComparisons() {
+}
+
+func (c *comparison) addRatios(loads []load, pairs [][2]string) {
+	for _, pair := range pairs {
 		c.addLoadRow(pair[0]+" against "+pair[1], loads, func(ld load) string {
 			rates, base := c.listRates(pair[0], ld), c.listRates(pair[1], ld)
 			if rates == nil || base == nil {
@@ -83,8 +100,6 @@ func (c *comparison) writeReport(ctx context.Context) error {
 			return section.FormatRatio(rates, base)
 		})
 	}
-	c.writeCosts()
-	return c.writeVersions(ctx)
 }
 
 // addLoadRow leaves out a row that has no figures.
@@ -110,10 +125,7 @@ func (c *comparison) writeCosts() {
 	c.addHeader("line", "application's statements", "coordinator's statements", "application, µs",
 		"coordinator, µs", "PostgreSQL, µs", "JIT")
 	for _, w := range c.workers {
-		var total sample
-		for _, s := range c.samples[cell{w.name, busy}] {
-			total.add(s)
-		}
+		total := c.sumSamples(w, busy)
 		row := []string{w.name}
 		for _, n := range c.statements[w.name] {
 			row = append(row, fmt.Sprintf("%.1f", n))
@@ -121,12 +133,24 @@ func (c *comparison) writeCosts() {
 		for _, seconds := range []float64{total.application, total.coordinator, total.databases} {
 			row = append(row, bench.FormatNumber(1e6*seconds/float64(total.transfers)))
 		}
-		var jit string
-		if w.isJava() {
-			jit = fmt.Sprintf("%.0f%%", 100*total.compilerShare())
-		}
-		c.AddRow(append(row, jit)...)
+		c.AddRow(append(row, c.formatJIT(w, busy))...)
 	}
+}
+
+func (c *comparison) sumSamples(w *worker, ld load) (total sample) {
+	for _, s := range c.samples[cell{w.name, ld}] {
+		total.add(s)
+	}
+	return total
+}
+
+// formatJIT returns "" for a worker that is not a JVM.
+func (c *comparison) formatJIT(w *worker, ld load) string {
+	if !w.isJava() {
+		return ""
+	}
+	total := c.sumSamples(w, ld)
+	return fmt.Sprintf("%.0f%%", 100*total.compilerShare())
 }
 
 // writeVersions begins the list of conditions, which package section completes.

@@ -65,7 +65,7 @@ final class GavelLines {
   }
 
   private static Gavel newClient(Worker.Target target) {
-    return Gavel.builder().address(target.coordinators().split(",")).plainCommit(true).build();
+    return Gavel.builder().address(target.coordinators().split(",")).plainCommit(true).nativeMysql(true).build();
   }
 
   private static DataSource openPool(String url, int size) {
