@@ -58,7 +58,8 @@ var attention = regexp.MustCompile(`"level":"(WARN|ERROR)"|\b(ERROR|FATAL|PANIC|
 	`\[(Warning|ERROR)\]`)
 
 // TestHealthySystemIsQuiet: applications commit, roll back and vote No at three databases, and the
-// coordinator is restarted. No log has a line that asks for attention.
+// coordinator is restarted. No log has a line that asks for attention, except that each start names
+// the risk of migrations at MariaDB once.
 func TestHealthySystemIsQuiet(t *testing.T) {
 	c, err := mysql.ParseDSN(stock.DSN("", ""))
 	if err != nil {
@@ -87,8 +88,12 @@ func TestHealthySystemIsQuiet(t *testing.T) {
 			"stock=env:STOCK"}, set...)...)
 		load(t, s)
 		ended := s.Stop(t).Want(t, exit.OK)
+		const risk = "an online ALTER TABLE"
+		if n := strings.Count(ended.Err, risk); n != 1 {
+			t.Errorf("gavel warns %d times about migrations, want once", n)
+		}
 		for line := range strings.Lines(ended.Err) {
-			if attention.MatchString(line) {
+			if attention.MatchString(line) && !strings.Contains(line, risk) {
 				t.Errorf("gavel says %s", line)
 			}
 		}

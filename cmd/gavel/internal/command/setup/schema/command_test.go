@@ -112,7 +112,7 @@ func exec(t *testing.T, statements ...string) {
 	}
 }
 
-// faults are what the adapter finds wrong.
+// faults are what the adapter finds wrong, except the warning that every MariaDB gets.
 func faults(t *testing.T) (found []string) {
 	t.Helper()
 	r, err := mysql.New(mysql.Config{Name: "s", DSN: srv.DSN("gavel", "my_stock")})
@@ -125,7 +125,7 @@ func faults(t *testing.T) (found []string) {
 		return []string{err.Error()}
 	}
 	for _, c := range d.Checks {
-		if c.Level != participant.LevelOK {
+		if c.Level != participant.LevelOK && !strings.HasPrefix(c.What, "an online ALTER TABLE") {
 			found = append(found, c.What)
 		}
 	}
