@@ -34,9 +34,11 @@ func TestEachVersion(t *testing.T) { checkPostgres(t, majors) }
 
 // TestMigrationsOnEachServer covers the servers that the gate leaves out.
 func TestMigrationsOnEachServer(t *testing.T) {
+	gavel := testdb.Gavel(t)
 	for _, server := range []string{"mariadb-10.5", "mariadb-10.11", "mysql-8.0", "mysql-8.4",
 		"mysql-9"} {
 		t.Run(server+"/detached", func(t *testing.T) { checkDetachedBranches(t, server) })
+		t.Run(server+"/load", func(t *testing.T) { checkLoad(t, gavel, server) })
 	}
 }
 

@@ -1,0 +1,197 @@
+//go:build integration || soak
+
+package versions
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+)
+
+func TestMigrationsUnderLoad(t *testing.T) {
+	playVictim(t)
+	checkLoad(t, testdb.Gavel(t), "mariadb-11.8")
+}
+
+func checkLoad(t *testing.T, gavel, server string) {
+	d := deploy(t, gavel, server)
+	t.Run("healthy clients", d.checkPlainMigrations)
+	withService := d
+	withService.callsService = true
+	t.Run("called service", withService.checkPlainMigrations)
+	t.Run("killed client", func(t *testing.T) {
+		for _, m := range safeMigrations(server) {
+			d.checkPayments(t, m, func(awaitPayments func()) {
+				victim := d.startVictim(t)
+				m.runAround(t, d.server, func() { must(t, victim.Signal(os.Kill)) })
+				awaitPayments()
+			})
+		}
+	})
+}
+
+// deployment is a coordinator with the resources shop and bank, which are at one server.
+type deployment struct {
+	server              *mariahost.Server
+	socket, coordinator string
+	// callsService moves the branch at bank into a part, which returns before the decision.
+	callsService bool
+}
+
+// deploy also checks that init and doctor name MariaDB's risk, succeed, and leave old_mode alone.
+func deploy(t *testing.T, gavel, server string) deployment {
+	s := startBank(t, server)
+	root := connect(t, s, "root")
+	root.want(0, "CREATE DATABASE shop", "CREATE USER app@localhost",
+		"GRANT ALL ON shop.* TO app@localhost", "GRANT ALL ON bank.* TO app@localhost")
+	socket := root.list("SELECT @@socket", 0)[0]
+	config := "--config=" + filepath.Join(t.TempDir(), "coordinator.yaml")
+	grpc, http := testmain.ReservedAddr(t), testmain.ReservedAddr(t)
+	checkAdvice := func(args ...string) {
+		out := run(t, t.TempDir(), nil, gavel, args...)
+		if strings.Contains(out, "can lose the committed rows") == s.MySQL() ||
+			strings.Contains(out, "SET GLOBAL old_mode") != (server == "mariadb-11.8") {
+			t.Errorf("gavel %s gives the wrong advice on migrations:\n%s", args[0], out)
+		}
+	}
+	checkAdvice("init", config, "--apply", "--application=app@localhost", "--grpc", grpc,
+		"--http", http, "--resource=shop=mysql://root@localhost/shop?socket="+socket,
+		"--resource=bank=mysql://root@localhost/bank?socket="+socket)
+	p := testproc.Serve(t, testproc.Command(nil, gavel, "coordinator", config,
+		"--grpc", grpc, "--http", http))
+	p.AwaitResources(t, "shop", "bank")
+	checkAdvice("doctor", config)
+	run(t, t.TempDir(), nil, gavel, "status", "check", config)
+	return deployment{server: s, socket: socket, coordinator: p.GRPC}
+}
+
+// checkPlainMigrations uses no procedure, so it passes only if branches stay on their connections.
+func (d deployment) checkPlainMigrations(t *testing.T) {
+	for _, m := range plainMigrations {
+		d.checkPayments(t, m, func(awaitPayments func()) {
+			session := connect(t, d.server, "root")
+			for range 5 {
+				session.want(0, m...)
+				awaitPayments()
+			}
+		})
+	}
+}
+
+// checkPayments calls migrate under load. Both databases must then have the same payments.
+func (d deployment) checkPayments(t *testing.T, m migration, migrate func(awaitPayments func())) {
+	root := connect(t, d.server, "root")
+	for _, database := range []string{"shop", "bank"} {
+		root.want(0, "USE "+database, "DROP TABLE IF EXISTS payment", createPayments)
+	}
+	paid := d.payDuring(t, migrate)
+	testmain.Await(t, "all branches to end", func() bool {
+		return len(root.list("XA RECOVER", 3)) == 0
+	})
+	// The lock waits for a branch that is still committing.
+	const query = "SELECT id FROM %s.payment FORCE INDEX (PRIMARY) FOR UPDATE"
+	shop, bank := root.list(fmt.Sprintf(query, "shop"), 0), root.list(fmt.Sprintf(query, "bank"), 0)
+	if len(shop) < paid || !maps.Equal(setOf(shop), setOf(bank)) {
+		t.Errorf("%s: payments are lost: %d acknowledged, %d in shop, %d in bank", m, paid,
+			len(shop), len(bank))
+	}
+	checkTable(root, m)
+}
+
+// payDuring returns the number of payments, all of which must commit.
+func (d deployment) payDuring(t *testing.T, migrate func(awaitPayments func())) int {
+	const payers = 4
+	pay := d.connectPayer(t, nil)
+	var lastID atomic.Int64
+	var isOver atomic.Bool
+	var running sync.WaitGroup
+	stop := func() {
+		isOver.Store(true)
+		running.Wait()
+	}
+	defer stop()
+	for range payers {
+		running.Go(func() {
+			for !isOver.Load() {
+				if err := pay(lastID.Add(1)); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	awaitPayments := func() {
+		goal := lastID.Load() + 3*payers
+		testmain.Await(t, "payments", func() bool { return lastID.Load() >= goal || t.Failed() })
+	}
+	awaitPayments()
+	migrate(awaitPayments)
+	stop()
+	return int(lastID.Load())
+}
+
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// connectPayer returns a function that inserts a payment into both databases. dialBank may be nil.
+func (d deployment) connectPayer(t *testing.T, dialBank dialFunc) func(id int64) error {
+	coordinator, err := remote.Dial(d.coordinator)
+	must(t, err)
+	t.Cleanup(func() { must(t, coordinator.Close()) })
+	c := client.New(coordinator)
+	shop, bank := d.openDatabase(t, "shop", nil), d.openDatabase(t, "bank", dialBank)
+	return func(id int64) error {
+		insert := fmt.Sprintf("INSERT INTO payment VALUES (%d, 30)", id)
+		credit := func(ctx context.Context) error {
+			_, err := bank.ExecContext(ctx, insert)
+			return err
+		}
+		return c.InTx(t.Context(), func(ctx context.Context) error {
+			if _, err := shop.ExecContext(ctx, insert); err != nil {
+				return err
+			}
+			if !d.callsService {
+				return credit(ctx)
+			}
+			call, err := client.Carry(ctx)
+			if err != nil {
+				return err
+			}
+			return call.Done(c.TakePart(t.Context(), call.ID(), call.Remaining(), credit))
+		})
+	}
+}
+
+func (d deployment) openDatabase(t *testing.T, name string, dial dialFunc) *sqltx.DB {
+	c := mysql.NewConfig()
+	c.User, c.Net, c.Addr, c.DBName, c.DialFunc = "app", "unix", d.socket, name, dial
+	connector, err := mysql.NewConnector(c)
+	must(t, err)
+	pool := sql.OpenDB(connector)
+	t.Cleanup(func() { must(t, pool.Close()) })
+	return sqltx.New(name, pool, sqltx.MariaDB)
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
