@@ -119,7 +119,7 @@ const mysqlHeading = `
 
 The transfers and checks are the same as in the previous section, with %d callers. The databases
 are on two servers of one product, and were set up by ` + "`gavel init`" + `. Only MySQL writes a
-binary log, as it does by default. With a binary log, MariaDB would need two phases for one database.
+binary log, as it does by default. With a binary log, MariaDB needs two phases for one database.
 ` + "`make bench-mysql`" + ` repeats the run.
 
 The table has transfers per second and their ratios, as the median of %d rounds of %v.
