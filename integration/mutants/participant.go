@@ -176,6 +176,13 @@ func checkText() string {
 	tests: []test{{"L1", "participant/postgres/pgbranch", "TestABranchOfOneMessage/none",
 		"vote YES"}},
 }, {
+	name:  "MARIADB_BRANCH_DETACHED",
+	fault: "detaches each MariaDB branch, which loses its metadata locks",
+	edits: []edit{{"client/attached.go", `if len(all) == 0 {`, `if len(all) == 0 || mutant.On() {
+		all.detach()`}},
+	tests: []test{{"S1", "integration/versions", "TestMigrationsUnderLoad/healthy clients",
+		"payments are lost"}},
+}, {
 	name:  "OLD_MARIADB_IS_FINE",
 	fault: "prepares branches at a MariaDB that loses them with their session",
 	edits: []edit{{"participant/mysql/xabranch/branch.go",
