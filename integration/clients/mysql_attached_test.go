@@ -103,6 +103,11 @@ func attachedNoRelease(c *trial, bank string) {
 	}
 }
 
+func refusalBody(code, reason string) object {
+	info := object{"type": "google.rpc.ErrorInfo", "debug": object{"reason": reason}}
+	return object{"code": code, "details": []object{info}}
+}
+
 func (c *trial) replyWith(status int, body object) func(*exchange) {
 	return func(x *exchange) {
 		x.reply = http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
@@ -164,9 +169,7 @@ func attachedRollback(c *trial, bank string) {
 	tx := c.transferThen(c.update(other, 200_000))
 	c.expectRollback(c.attempt(tx), aborted)
 	// The coordinator does not get the first request, so only the client can have rolled back.
-	info := object{"type": "google.rpc.ErrorInfo", "debug": object{"reason": "VOTE_UNKNOWN"}}
-	c.interceptCommits(
-		c.replyWith(http.StatusConflict, object{"code": "aborted", "details": []object{info}}),
+	c.interceptCommits(c.replyWith(http.StatusConflict, refusalBody("aborted", "VOTE_UNKNOWN")),
 		func(*exchange) {
 			if c.prepared(bank) != "" {
 				c.errorf("the client has not rolled its branch back")

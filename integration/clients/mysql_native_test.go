@@ -29,6 +29,7 @@ func nativeBehaviours() []behaviour {
 		row("native-alone", "", nativeAlone),
 		row("native-names", "jdbc", nativeNames),
 		row("native-no-coordinator", "jdbc", nativeNoCoordinator),
+		row("native-overloaded", "jdbc", nativeOverloaded),
 		{name: "mysql-reused-deadlock", only: "jdbc bare-jdbc", check: reusedDeadlock},
 	}
 }
@@ -224,10 +225,22 @@ func nativeNoCoordinator(c *trial, bank string) {
 		c.errorf("a later transaction has waited for the coordinator")
 	}
 	c.expect(alone(sql(bank, "DO 1; COMMIT")), "a hidden commit", heuristic)
+	c.expect(alone(sql(bank, "DO 1; COMMIT; not SQL")), "an error after a commit", heuristic)
 	isUp.Store(true)
 	if !testmain.Poll(c.limit, func() bool { return alone(join(bankA), join(bankB)).Kind == ok }) {
 		c.errorf("two databases still fail after the outage")
 	}
+}
+
+// nativeOverloaded: the refusal of one Begin is no outage, so the next transaction needs no probe.
+func nativeOverloaded(c *trial, bank string) {
+	c.useGateway(c.serveGateway)
+	c.intercept("GetTransaction", func(x *exchange) { x.lose = true })
+	c.intercept("BeginTransaction",
+		c.replyWith(http.StatusTooManyRequests, refusalBody("resource_exhausted", "OVERLOADED")))
+	c.expect(c.attemptOnly(transaction(c.update(bank, 0)).over(bank)), "one database", ok)
+	c.intercept("BeginTransaction", func(*exchange) {})
+	c.expectCommit(c.attemptOnly(c.joinLate()))
 }
 
 // reusedDeadlock: later rounds run on the sessions of earlier branches, and begin with one bank.

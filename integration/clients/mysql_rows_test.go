@@ -29,6 +29,7 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-killed-after-decision", check: mysqlKilledAfterDecision, only: "jdbc"},
 		// It changes the server's settings, so only one library can run it.
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
+		{name: "mysql-barrier-waits", check: mysqlBarrierWaits, unless: hiddenCalls},
 		{name: "mysql-reader", check: mysqlReader},
 		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
 		{name: "mysql-services", check: mysqlServices, only: oneOfEachStarter},
@@ -234,6 +235,14 @@ func mysqlSettings(c *trial, bank string) {
 		_, err := c.awaitOwner()
 		c.must(err)
 	}
+}
+
+// mysqlBarrierWaits: since MariaDB 11.6, the row's locking read would fail with error 1020.
+func mysqlBarrierWaits(c *trial) {
+	if m := c.mysql[bankA]; m != nil && m.product == "mariadb" {
+		c.settings.Databases[bankA] += "&sessionVariables=innodb_snapshot_isolation=OFF"
+	}
+	barrierWaits(c)
 }
 
 // mysqlReader: a read-only branch keeps its locks until the client has the outcome.

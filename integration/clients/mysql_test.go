@@ -16,7 +16,7 @@ var postgresOnly = map[string]string{
 	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
 		plain-in-doubt has-work database-outage`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
-		session-reset changed-identity failure-reports`,
+		session-reset changed-identity failure-reports barrier-waits`,
 	"a prepared branch has no owner":                   "no-finisher",
 	"the row is about PostgreSQL's errors":             "cannot-prepare",
 	"the row has its own route to PostgreSQL":          "silent-database",
@@ -120,6 +120,8 @@ func nativeMutants() []mutant {
 			"without a reply"),
 		javaPooled("native-alone", "Transaction", "!branch.canCommitAlone()", "false",
 			"one phase is unsafe: true"),
+		javaPooled("native-overloaded", "Reservations", "NOT_SERVING.contains(e.reason())", "true",
+			"no coordinator was available"),
 		javaPooled("native-names", "Reservations", "canReuseName && ", "", "binary log repeats"),
 	}
 }

@@ -3,8 +3,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Part;
+import io.github.gaveltx.ServiceCall;
+import io.github.gaveltx.Transaction;
 import io.github.gaveltx.jta.GavelJta;
 import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
@@ -14,6 +19,9 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Random;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -61,6 +69,43 @@ final class NativeChecks {
       assertEquals("[1]", run(a, "SELECT " + rows.getInt(1)));
     } finally {
       jta.commit();
+    }
+  }
+
+  @Test
+  void serviceKeepsItsOwnConnectionAfterASlowCaller() throws Exception {
+    try (Connection own = DriverManager.getConnection(System.getenv("JDBC_A"))) {
+      callService(own, "slow", () -> Thread.sleep(1100));
+      assertEquals("[slow]", run(own, "SELECT * FROM ledger WHERE transfer = 'slow'"));
+    }
+  }
+
+  @Test
+  void serviceMayCloseItsConnectionAfterTheResponse() throws Exception {
+    Connection own = DriverManager.getConnection(System.getenv("JDBC_A"));
+    callService(own, "closed", own);
+    assertEquals("[closed]", runAtEach("SELECT * FROM ledger WHERE transfer = 'closed'").get(0));
+  }
+
+  /** Commits an entry of the ledger in a called service, without the option. */
+  private static void callService(Connection own, String entry, AutoCloseable afterResponse)
+      throws Exception {
+    Gavel gavel = Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build();
+    try (Transaction caller = gavel.begin(Options.over())) {
+      ServiceCall call = caller.beginCall("service");
+      CompletableFuture<String> votes = new CompletableFuture<>();
+      Transaction service =
+          gavel.begin(Options.over(), new Part(List.of(caller.id()), List.of(), votes::complete));
+      run(service.join("bank_a", own), "INSERT INTO ledger VALUES ('" + entry + "')");
+      FutureTask<Void> commit = new FutureTask<>(() -> {
+        service.commit();
+        return null;
+      });
+      new Thread(commit).start();
+      call.finish(200, List.of(votes.get(1, TimeUnit.MINUTES)));
+      afterResponse.close();
+      caller.commit();
+      commit.get();
     }
   }
 

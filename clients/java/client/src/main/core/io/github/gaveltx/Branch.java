@@ -64,7 +64,7 @@ abstract class Branch {
   /** The branch is prepared, and still on its connection. */
   volatile boolean isAttached;
 
-  private final Background background;
+  final Background background;
   /** It is null without global isolation. */
   private final Barrier barrier;
 

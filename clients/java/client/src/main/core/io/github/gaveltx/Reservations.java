@@ -3,6 +3,7 @@ package io.github.gaveltx;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
@@ -17,6 +18,8 @@ final class Reservations {
   private static final Duration PROBE_PAUSE = Duration.ofMillis(100);
   /** The probes stop this long after the last transaction. */
   private static final Duration PROBE_PERIOD = Duration.ofMinutes(1);
+  /** Any other reason concerns only one resource or one request. */
+  private static final Set<String> NOT_SERVING = Set.of("", "STANDBY", "FENCED");
 
   /**
    * A transaction of the coordinator whose id the program has not seen.
@@ -70,7 +73,7 @@ final class Reservations {
       if (!e.isRetryable()) {
         throw e;
       }
-      if (isUnreachable.compareAndSet(false, true)) {
+      if (NOT_SERVING.contains(e.reason()) && isUnreachable.compareAndSet(false, true)) {
         Background.LOG.log(System.Logger.Level.WARNING,
             "no coordinator is available, so a transaction can use only one database", e);
         gavel.background.run(this::probeCoordinator);

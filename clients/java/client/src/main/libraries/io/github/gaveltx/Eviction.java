@@ -40,7 +40,7 @@ final class Eviction {
   }
 
   /** Takes the place of closing the connection. */
-  void run() throws SQLException {
+  void run(Background background) throws SQLException {
     if (hikari == null) {
       provokeError();
       return;
@@ -50,6 +50,20 @@ final class Eviction {
     } catch (ReflectiveOperationException e) {
       provokeError();
       throw new SQLException("HikariCP did not evict the connection", e);
+    }
+    background.run(this::requestReplacement);
+  }
+
+  /**
+   * With minimumIdle = 0, HikariCP opens a connection only when a request arrives, so threads that
+   * wait already would time out. The interrupt keeps this request from waiting too.
+   */
+  private void requestReplacement() {
+    Thread.currentThread().interrupt();
+    try {
+      ((DataSource) hikari).getConnection().close();
+    } catch (SQLException expected) {
+      Background.LOG.log(System.Logger.Level.TRACE, "the pool has no idle connection", expected);
     }
   }
 

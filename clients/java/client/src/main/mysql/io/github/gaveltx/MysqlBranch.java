@@ -235,7 +235,7 @@ abstract class MysqlBranch extends Branch {
       super.giveBack();
     } else {
       disconnect();
-      eviction.run();
+      eviction.run(background);
     }
   }
 }

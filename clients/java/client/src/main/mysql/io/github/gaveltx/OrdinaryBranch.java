@@ -17,6 +17,10 @@ final class OrdinaryBranch extends MysqlBranch {
   private static final Pattern PLAIN =
       Pattern.compile(START + "[(\\s]*+(?:" + MysqlSql.PLAIN_WORDS + ")\\b");
   private static final int UNKNOWN_SAVEPOINT = 1305;
+  private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
+
+  /** A text may have had a COMMIT, so a fatal error does not explain a missing savepoint. */
+  private boolean mayHaveCommitted;
 
   OrdinaryBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped)
       throws SQLException {
@@ -38,6 +42,7 @@ final class OrdinaryBranch extends MysqlBranch {
       if (!PLAIN.matcher(text).lookingAt() && !ROLLBACK_TO.matcher(text).lookingAt()) {
         throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
       }
+      mayHaveCommitted |= SECOND_STATEMENT.matcher(text).find();
     }
     return super.runStatement(texts, call);
   }
@@ -67,7 +72,7 @@ final class OrdinaryBranch extends MysqlBranch {
       if (e.getErrorCode() != UNKNOWN_SAVEPOINT) {
         throw e;
       }
-      unproven = firstError == null;
+      unproven = firstError == null || mayHaveCommitted;
     }
     session.query(MysqlSql.ROLLBACK);
     resetSession();

@@ -186,12 +186,27 @@ final class XaBranch extends MysqlBranch {
   void sendDecision(boolean isCommit) throws SQLException {
     session.query((isCommit ? "XA COMMIT " : "XA ROLLBACK ") + xid);
     resetSession();
-    // The adapter may have seen the user lock, and its KILL would hit the next borrower.
+    // The adapter may have seen the user lock, and its KILL would hit the next borrower. A driver's
+    // connection that the program has passed has no next borrower.
     long limit = isCommit ? MysqlSql.LATE_COMMIT_MILLIS : MysqlSql.LATE_ROLLBACK_MILLIS;
-    boolean isLate = Duration.ofNanos(System.nanoTime() - preparedAt).toMillis() >= limit;
+    boolean isLate = source != wrapped.driver()
+        && Duration.ofNanos(System.nanoTime() - preparedAt).toMillis() >= limit;
     // Without the option, a program may create the same temporary table in each transaction.
     if (isLate || isClean && !isNative && session.hasCreatedTemporaryTable()) {
       isClean = false;
+    }
+  }
+
+  /** The program may have returned its connection to a pool, together with the attached branch. */
+  @Override
+  void disconnect() {
+    super.disconnect();
+    try {
+      if (isAttached && !wrapped.driver().isClosed()) {
+        wrapped.driver().abort(Runnable::run);
+      }
+    } catch (SQLException e) {
+      warn("could not be closed", e);
     }
   }
 
@@ -226,6 +241,9 @@ final class XaBranch extends MysqlBranch {
     }
     session.query("XA ROLLBACK " + xid);
     unproven = false;
+    if (isNative && firstError != null) {
+      session.query(MysqlSql.ROLLBACK); // CHECK_IDLE may have set the next transaction's level.
+    }
     resetSession();
   }
 
