@@ -80,7 +80,7 @@ func (a *attachment) finish(ctx context.Context, r txn.Result) {
 	err := a.Finish(ctx, isReleased)
 	a.hasEnded, a.hasCommitted = true, isReleased && err == nil
 	if err != nil {
-		slog.Default().WarnContext(ctx, "gavel: cannot finish a prepared branch on its connection; "+
+		slog.Default().WarnContext(ctx, "gavel: cannot finish an attached branch; "+
 			"the coordinator finishes it", "transaction", r.ID.String(), "resource", a.resource,
 			"error", err)
 	}

@@ -55,7 +55,8 @@ func newPlaces(t *testing.T) *places {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
-	resources := []gaveltest.Resource{gaveltest.KV("seats"), gaveltest.Of("stock", openStock(t, maria))}
+	resources := []gaveltest.Resource{gaveltest.KV("seats"),
+		gaveltest.Of("stock", openStock(t, maria))}
 	for _, s := range srvs {
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: s.Name(),
 			DSN: s.DSN("postgres"), OwnerRole: "gavel_owner"})

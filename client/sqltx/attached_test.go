@@ -82,9 +82,9 @@ func (s *spiedShop) voteAfterIntent() {
 func TestClientRollsBackAttachedBranchAfterTheOutcome(t *testing.T) {
 	s := newSpiedShop(t, maria)
 	s.FailNext(gaveltest.Prepare, "bank_a")
-	wantAborted(t, s.client.InTx(t.Context(), s.buy))
+	_ = wantAborted(t, s.client.InTx(t.Context(), s.buy))
 	s.wantSent("XA ROLLBACK", 1)
-	wantAborted(t, s.client.InTx(t.Context(), func(ctx context.Context) error {
+	_ = wantAborted(t, s.client.InTx(t.Context(), func(ctx context.Context) error {
 		return errors.Join(s.call(ctx, s.deliver), errPoor)
 	}))
 	s.awaitIdlePool()
@@ -292,7 +292,7 @@ func TestReusedConnectionNoticesChanges(t *testing.T) {
 	s.mustCommit(func(ctx context.Context) error {
 		return errors.Join(s.deliver(ctx), setFlush(1))
 	})
-	wantAborted(t, err)
+	_ = wantAborted(t, err)
 	if _, err := s.goods.Exec("USE other"); err != nil {
 		t.Fatal(err)
 	}

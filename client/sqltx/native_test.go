@@ -217,7 +217,7 @@ func (s *nativeShop) testTimeout() {
 
 func (s *nativeShop) testLostConnection() {
 	s.onWrite = func(packet []byte) bool { return bytes.Contains(packet, []byte("DO 'lost'")) }
-	wantAborted(s.t, s.ignoreErrorOf(s.run("DO 'lost'")))
+	_ = wantAborted(s.t, s.ignoreErrorOf(s.run("DO 'lost'")))
 	s.want(100, 100)
 }
 
