@@ -17,11 +17,11 @@ import (
 // Attached branches work with every plan, and need no record:
 //
 //	A1  A branch is released only when its COMMIT message may be sent. The outcome alone is no
-//	    permission: the parallel plan reports it before COMMIT is durable (rule R1), and a hold for
-//	    readers delays phase two.
+//	    permission: the parallel plan reports it before COMMIT is durable (rule R1), and a hold
+//	    for readers delays phase two.
 //	A2  The COMMIT message is sent anyway, and only its response ends the branch. The resource
-//	    proves the client's commit, or detaches the branch and commits it. So the client may die or
-//	    disconnect at any time.
+//	    proves the client's commit, or detaches the branch and commits it. So the client may die
+//	    or disconnect at any time.
 //	A3  The client rolls back only after the outcome RolledBack, which is reported no earlier than
 //	    the ROLLBACK messages are sent.
 

@@ -26,4 +26,10 @@ var releaseMutants = []mutant{{
 			m.markBranchCommitted(t, b)
 		}`}},
 	tests: []test{world("S16", "attached, classic", "no masked heuristic")},
+}, {
+	name: "KILLED_DURING_MIGRATION", fault: "detaches a branch for which a migration waits",
+	edits: []edit{{"participant/mysql/finish.go", `if isUnsafe {`,
+		`if isUnsafe && !mutant.On() {`}},
+	tests: []test{{"S5", "participant/mysql", "TestSlowClientIsNotKilledWhileAMigrationWaits",
+		"want UNKNOWN"}},
 }}

@@ -13,7 +13,7 @@ import (
 
 // prepareAttached prepares a branch whose session keeps the user lock. At MariaDB, the session also
 // keeps the branch.
-func (s *session) prepareAttached() participant.Branch {
+func (s *session) prepareAttached(statements ...string) participant.Branch {
 	s.t.Helper()
 	place, err := xabranch.Look(s.t.Context(), s.Conn)
 	if err != nil {
@@ -21,6 +21,9 @@ func (s *session) prepareAttached() participant.Branch {
 	}
 	name := newName()
 	s.begin(name, name.String())
+	for _, statement := range statements {
+		s.run(statement)
+	}
 	s.run("INSERT INTO gavel.branch (name, db, connection, user) VALUES ('" + name.String() +
 		"', DATABASE(), CONNECTION_ID(), CURRENT_USER())")
 	number := s.queryNumber("SELECT LAST_INSERT_ID()")
@@ -92,5 +95,26 @@ func TestBranchSurvivesAKillWhileABackupBlocksItsCommit(t *testing.T) {
 	}
 	if !effect(t, srv, b.Name.String()) {
 		t.Error("the branch is lost")
+	}
+}
+
+func TestSlowClientIsNotKilledWhileAMigrationWaits(t *testing.T) {
+	r, f := openResource(t, config(srv)), newFence()
+	s, admin := connect(t, srv, "app", "bank"), connect(t, srv, "root", "bank")
+	s.run("CREATE OR REPLACE TABLE migrated (n INT)")
+	b := s.prepareAttached("INSERT INTO migrated VALUES (1)")
+	migration := make(chan error, 1)
+	go func() { migration <- srv.Exec(t.Context(), "ALTER TABLE bank.migrated MODIFY n BIGINT") }()
+	await(t, "the migration's wait", func() bool {
+		return admin.queryNumber("SELECT COUNT(*) FROM information_schema.processlist "+
+			"WHERE state LIKE '%metadata lock'") > 0
+	})
+	if !onMySQL { // MySQL keeps the metadata locks of a detached branch, so a kill is safe.
+		standing(t, r.Commit, f, b, txn.StandingUnknown)
+		s.run("XA COMMIT " + xidOf(b.Name))
+	}
+	standing(t, r.Commit, f, b, txn.StandingCommitted)
+	if err := <-migration; err != nil || admin.queryNumber("SELECT COUNT(*) FROM migrated") != 1 {
+		t.Errorf("the migration has failed or lost the row: %v", err)
 	}
 }

@@ -3,6 +3,7 @@ package mysql
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -119,7 +120,7 @@ func (c *finishCall) runRound(
 			gone = append(gone, i)
 		case stepWait:
 			if detach && at.State == xabranch.StateAttached {
-				if err := s.trackError(killHolder(ctx, s, c.Branches[i].Name)); err != nil {
+				if err := detachBranch(ctx, s, c.Branches[i].Name); err != nil {
 					c.Findings[i].Reason += ": " + err.Error()
 					continue
 				}
@@ -144,7 +145,25 @@ func (c *finishCall) runRound(
 // numUnknownThread is the server's error for a KILL of a session that does not exist.
 const numUnknownThread = 1094
 
-// killHolder terminates the session to which a branch is attached. The KILL itself looks the session
+// migrationWaitsSQL reports whether a session at MariaDB waits for a metadata lock.
+const migrationWaitsSQL = `SELECT 0 /*M! + EXISTS (SELECT 1 FROM information_schema.processlist
+	WHERE ` + awaitsMetadataLock + `) */`
+
+// detachBranch kills the session of an attached branch, or returns the reason why it has not. A
+// migration that waits for the session would continue at once, and could lose the branch's rows.
+func detachBranch(ctx context.Context, s *session, name txn.Name) error {
+	var isUnsafe bool
+	if err := s.QueryRowContext(ctx, migrationWaitsSQL).Scan(&isUnsafe); err != nil {
+		return s.trackError(err)
+	}
+	if isUnsafe {
+		return errors.New("the session is not killed while a statement waits for a metadata " +
+			"lock, because a migration could lose the branch's rows; cancel that statement")
+	}
+	return s.trackError(killHolder(ctx, s, name))
+}
+
+// killHolder terminates the session that has a branch's user lock. The KILL looks the session
 // up, because the client may have finished the branch and reused its connection since Sight.
 func killHolder(ctx context.Context, s *session, name txn.Name) error {
 	// Without a holder, the ID must match no session. MariaDB 11.8 can have sessions with ID 0.

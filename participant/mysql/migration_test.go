@@ -3,6 +3,7 @@
 package mysql_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -16,7 +17,11 @@ func TestMigrationAdviceKeepsOtherFlags(t *testing.T) {
 	const flag = "LOCK_ALTER_TABLE_COPY"
 	root := connect(t, srv, "root", "bank")
 	if onMySQL || strings.HasPrefix(root.ask("SELECT @@version"), "10.") {
-		t.Skip("the server has no " + flag)
+		d, err := openResource(t, config(srv)).Describe(t.Context())
+		if err != nil || strings.Contains(fmt.Sprint(d.Checks), flag) {
+			t.Errorf("advice for a server without the flag: %+v, %v", d.Checks, err)
+		}
+		return
 	}
 	defer root.run("SET GLOBAL old_mode = DEFAULT")
 	for before, want := range map[string]string{

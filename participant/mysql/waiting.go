@@ -13,6 +13,9 @@ import (
 
 var _ participant.Queue = (*Resource)(nil)
 
+// awaitsMetadataLock is a condition on the process list.
+const awaitsMetadataLock = `state = 'Waiting for table metadata lock'`
+
 // waitsSQL lists the sessions that are blocked by one of the given sessions, or by a transaction
 // without a session, such as a detached prepared branch. InnoDB does not expose a transaction's XA
 // name.
@@ -31,7 +34,7 @@ const waitsSQL = `SELECT DISTINCT r.trx_mysql_thread_id, COALESCE(p.user, ''),
 		LEFT JOIN information_schema.processlist p ON p.id = r.trx_mysql_thread_id
 	WHERE b.trx_mysql_thread_id IN (0%s)
 	UNION ALL SELECT id, user, COALESCE(LEFT(info, %[1]d), ''), GREATEST(time, 0), TRUE
-	FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'
+	FROM information_schema.processlist WHERE ` + awaitsMetadataLock + `
 	ORDER BY 4 DESC, 1`
 
 // Waiting implements participant.Queue. The result may include the waiters of other prepared

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -18,6 +19,11 @@ func TestWaitingSessions(t *testing.T) {
 	r, f := openResource(t, config(srv)), newFence()
 	b := prepared(t, srv, "bank")
 	defer func() { standing(t, r.Rollback, f, b, txn.StandingRolledBack) }()
+	// MariaDB's cache of lock waits would keep naming the terminating session as the holder.
+	await(t, "the branch is detached", func() bool {
+		seen, err := xabranch.Sight(t.Context(), root.Conn, []txn.Name{b.Name})
+		return err == nil && seen[b.Name].State == xabranch.StateFree
+	})
 	waiting := connect(t, srv, "app", "bank")
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
