@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -15,13 +16,15 @@ import (
 // become an XA branch. So even a lone branch is registered. If it may commit alone, it begins as:
 //
 //	the coordinator responds in time     an XA branch, which further resources can join
+//	it refuses the resource              an error, so draining a resource stops new work there
 //	it does not, or refuses for now      an ordinary transaction; further resources fail retryably
 //	it has just been silent              the same, without a wait; a probe runs in the background
 const (
 	// nameWait is how long a lone branch waits for the coordinator.
 	nameWait = time.Second
-	// silencePeriod is how long an unanswered request spares other transactions that wait.
-	silencePeriod = 5 * time.Second
+	// probePeriod is how long the probes continue after the last ordinary transaction.
+	probePeriod = 5 * time.Second
+	probePause  = 100 * time.Millisecond
 )
 
 // commitQueuer is a Decider for which a call costs a round trip.
@@ -71,8 +74,8 @@ func (t *transaction) remainingTime() time.Duration {
 // registerOrFallBack registers the transaction, or reports that it is an ordinary transaction.
 func (t *transaction) registerOrFallBack(ctx context.Context, resource string) (bool, error) {
 	silence := &t.client.silence
-	if silence.isRecent() && t.fallBack() {
-		t.client.probeCoordinator(ctx, resource)
+	if silence.isProbing.Load() && t.fallBack() {
+		silence.lastFallback.Store(new(time.Now()))
 		return true, nil
 	}
 	if err := t.registerLoneBranch(); err != nil {
@@ -81,16 +84,18 @@ func (t *transaction) registerOrFallBack(ctx context.Context, resource string) (
 	waitCtx, cancel := context.WithTimeout(ctx, min(nameWait, t.settings.effectiveTimeout()/2))
 	defer cancel()
 	_, err := t.registrar.wait(waitCtx)
-	if err == nil {
-		silence.lastAt.Store(nil)
-	}
-	if err == nil || ctx.Err() != nil || isFinalRefusal(err) || !t.fallBack() {
+	if !allowsFallback(err) || ctx.Err() != nil || !t.fallBack() {
 		return false, nil // awaitEnlisted returns the response.
 	}
 	if txn.ReasonOf(err) == "" {
-		silence.record(ctx, err)
+		t.client.startProbes(context.WithoutCancel(ctx), resource, err)
 	}
 	return true, nil
+}
+
+// allowsFallback reports whether the error of a Begin means that the coordinator is unavailable.
+func allowsFallback(err error) bool {
+	return err != nil && !isFinalRefusal(err) && txn.ReasonOf(err) != txn.ReasonNotReady
 }
 
 func (t *transaction) registerLoneBranch() error {
@@ -124,43 +129,36 @@ func (t *transaction) isLone() bool {
 	return len(t.mu.entries) == 1
 }
 
-// coordinatorSilence remembers the last request for a name that had no response.
+// coordinatorSilence lasts from a request for a name that had no response until the probes end.
 type coordinatorSilence struct {
-	lastAt    atomic.Pointer[time.Time]
-	isProbing atomic.Bool
+	isProbing    atomic.Bool
+	lastFallback atomic.Pointer[time.Time]
 }
 
-func (s *coordinatorSilence) isRecent() bool {
-	at := s.lastAt.Load()
-	return at != nil && time.Since(*at) < silencePeriod
-}
-
-func (s *coordinatorSilence) record(ctx context.Context, err error) {
-	if s.lastAt.Swap(new(time.Now())) == nil {
-		slog.Default().WarnContext(ctx, "gavel: the coordinator does not respond; transactions "+
-			"that begin at MySQL or MariaDB are limited to one database", "error", err)
-	}
-}
-
-// probeCoordinator runs an empty transaction in the background, unless a probe is running. The
-// goroutine ends within nameWait.
-func (c *Client) probeCoordinator(ctx context.Context, resource string) {
-	if c.silence.isProbing.Swap(true) {
+// startProbes probes in the background until the coordinator is back, or probePeriod has passed.
+func (c *Client) startProbes(ctx context.Context, resource string, cause error) {
+	s := &c.silence
+	if s.lastFallback.Store(new(time.Now())); s.isProbing.Swap(true) {
 		return
 	}
+	slog.Default().WarnContext(ctx, "gavel: the coordinator does not respond; transactions that "+
+		"begin at MySQL or MariaDB are limited to one database", "error", cause)
 	go func() {
-		defer c.silence.isProbing.Store(false)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), nameWait)
-		defer cancel()
-		begun, err := c.decider.Begin(ctx, txn.BeginRequest{Resources: []string{resource}})
-		if err != nil && !isFinalRefusal(err) {
-			c.silence.record(ctx, err)
-			return
-		}
-		c.silence.lastAt.Store(nil)
-		if err == nil {
-			// If this call fails, the empty transaction expires.
-			_, _ = c.decider.Commit(ctx, newUnanimousCommit(begun, txn.VoteReadOnly, ""))
+		defer s.isProbing.Store(false)
+		for !c.probeCoordinator(ctx, resource) && time.Since(*s.lastFallback.Load()) < probePeriod {
+			pause.For(ctx, probePause)
 		}
 	}()
+}
+
+// probeCoordinator runs an empty transaction, and reports whether the coordinator is available.
+func (c *Client) probeCoordinator(ctx context.Context, resource string) bool {
+	ctx, cancel := context.WithTimeout(ctx, nameWait)
+	defer cancel()
+	begun, err := c.decider.Begin(ctx, txn.BeginRequest{Resources: []string{resource}})
+	if err == nil {
+		// If this call fails, the empty transaction expires.
+		_, _ = c.decider.Commit(ctx, newUnanimousCommit(begun, txn.VoteReadOnly, ""))
+	}
+	return !allowsFallback(err)
 }

@@ -23,6 +23,14 @@ func TestCloseDeliversQueuedCommit(t *testing.T) {
 	run(t, []line{{result: committed()}}, func(t *testing.T, c *Client, s *scripted) {
 		_, err := c.Begin(t.Context(), txn.BeginRequest{})
 		hasSession := c.dispatcher.currentSession() != nil
+		if c.QueueCommit(txn.CommitRequest{ID: testID()}) {
+			t.Error("a client that does not prefetch has queued its commit")
+		}
+		if session := c.dispatcher.currentSession(); hasSession {
+			session.mu.Lock()
+			session.mu.prefetched.wasUsed = true
+			session.mu.Unlock()
+		}
 		isQueued := c.QueueCommit(txn.CommitRequest{ID: testID()})
 		if err := errors.Join(err, c.Close()); err != nil {
 			t.Fatal(err)

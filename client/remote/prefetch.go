@@ -39,6 +39,8 @@ type prefetchCache struct {
 	size int
 	// timerArmed is true if the session's expiryTimer is set for the oldest transaction.
 	timerArmed bool
+	// wasUsed is true once a Begin has taken a transaction from the cache.
+	wasUsed bool
 }
 
 // prefetchGroup holds the transactions with the same prefetchKey, oldest first.
@@ -167,6 +169,7 @@ func (s *session) popPrefetched(key string) (*gavelv1.BeginTransactionResponse, 
 	}
 	group.txs = group.txs[:len(group.txs)-1]
 	s.mu.prefetched.size--
+	s.mu.prefetched.wasUsed = true
 	return last.begun, age
 }
 
@@ -204,12 +207,15 @@ func (s *session) rollBackUnused(begun *gavelv1.BeginTransactionResponse) {
 
 // submitUnawaited reports whether it has queued a call whose response is ignored. The call counts
 // as a prefetched transaction, so such calls are limited, and Close waits for them.
+//
+// Only a client that prefetches queues calls. A short job may exit before the call is sent, and the
+// coordinator counts the expiry of a transaction as a failure unless it was prefetched.
 func (s *session) submitUnawaited(call *gavelv1.SessionCall) bool {
 	body, err := proto.Marshal(call)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil || len(body) > wire.MaxSessionRequest || s.mu.state != sessionOpen ||
-		s.mu.prefetched.size >= wire.MaxSessionAhead {
+		!s.mu.prefetched.wasUsed || s.mu.prefetched.size >= wire.MaxSessionAhead {
 		return false
 	}
 	s.mu.prefetched.size++

@@ -235,13 +235,27 @@ func TestOrdinaryTransactionNoticesHiddenRollback(t *testing.T) {
 	s.want(100, 100)
 }
 
+func TestLoneBranchIsRefusedAtADrainingResource(t *testing.T) {
+	s := nativeShop{server: maria}
+	s.open(t)
+	refusal := txn.Refusef(txn.ReasonNotReady, "resources", "draining").At("stock")
+	s.decider.begin = func(context.Context, txn.BeginRequest) (txn.Begun, error) {
+		return txn.Begun{}, refusal
+	}
+	if err := s.client.InTx(t.Context(), s.run(takeOne)); !errors.Is(err, refusal) {
+		t.Errorf("error: %v", err)
+	}
+	s.want(100, 100)
+}
+
 func TestOneDatabaseWorksWithSilentCoordinator(t *testing.T) {
 	s := nativeShop{server: maria}
 	s.open(t)
-	var isUp atomic.Bool
+	var isUp, wasProbed atomic.Bool
 	var waits atomic.Int32
 	s.decider.begin = func(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 		if isUp.Load() {
+			wasProbed.Store(true)
 			return s.Begin(ctx, r)
 		}
 		if r.Timeout != 0 { // A probe has no timeout.
@@ -266,6 +280,7 @@ func TestOneDatabaseWorksWithSilentCoordinator(t *testing.T) {
 		t.Errorf("not retryable: %v", a)
 	}
 	isUp.Store(true)
+	testmain.Await(t, "a probe without a transaction", wasProbed.Load)
 	testmain.Await(t, "a probe finds the coordinator", func() bool {
 		return s.client.InTx(t.Context(), both) == nil
 	})

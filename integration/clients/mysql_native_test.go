@@ -30,6 +30,8 @@ func nativeBehaviours() []behaviour {
 		row("native-names", "jdbc", nativeNames),
 		row("native-no-coordinator", "jdbc", nativeNoCoordinator),
 		row("native-overloaded", "jdbc", nativeOverloaded),
+		row("native-draining", "jdbc", nativeDraining),
+		row("native-retry", "jdbc", nativeRetry),
 		{name: "mysql-reused-deadlock", only: "jdbc bare-jdbc", check: reusedDeadlock},
 	}
 }
@@ -241,6 +243,30 @@ func nativeOverloaded(c *trial, bank string) {
 	c.expect(c.attemptOnly(transaction(c.update(bank, 0)).over(bank)), "one database", ok)
 	c.intercept("BeginTransaction", func(*exchange) {})
 	c.expectCommit(c.attemptOnly(c.joinLate()))
+}
+
+// nativeDraining: an ordinary transaction does not bypass the refusal of a resource.
+func nativeDraining(c *trial, bank string) {
+	c.useGateway(c.serveGateway)
+	c.intercept("BeginTransaction", c.replyWith(http.StatusServiceUnavailable,
+		refusalBody("unavailable", "RESOURCE_UNAVAILABLE")))
+	c.expect(c.attemptOnly(transaction(c.update(bank, 1)).over(bank)), "one database", refused)
+	c.intercept("BeginTransaction", func(*exchange) {})
+	c.expectSum(0)
+}
+
+// nativeRetry: the retry of a transfer asks the coordinator, although no probe has succeeded.
+func nativeRetry(c *trial, _ string) {
+	var isUp atomic.Bool
+	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
+		if !isUp.Load() || strings.HasSuffix(r.URL.Path, "GetTransaction") {
+			panic(http.ErrAbortHandler)
+		}
+		c.serveGateway(out, r)
+	})
+	c.expectCommit(c.attemptOnly(transaction(c.update(bankA, -30),
+		c.call(func() { isUp.Store(true) }), join(bankB), c.update(bankB, 30),
+	).over(bankA).withRetries(1)))
 }
 
 // reusedDeadlock: later rounds run on the sessions of earlier branches, and begin with one bank.

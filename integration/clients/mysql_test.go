@@ -122,6 +122,10 @@ func nativeMutants() []mutant {
 			"one phase is unsafe: true"),
 		javaPooled("native-overloaded", "Reservations", "NOT_SERVING.contains(e.reason())", "true",
 			"no coordinator was available"),
+		javaPooled("native-draining", "Reservations", `"RESOURCE_UNAVAILABLE"`, `"OTHER"`,
+			"one database"),
+		javaPooled("native-retry", "Reservations", "Attempt.requireCoordinator();", "",
+			"no coordinator was available"),
 		javaPooled("native-names", "Reservations", "canReuseName && ", "", "binary log repeats"),
 	}
 }

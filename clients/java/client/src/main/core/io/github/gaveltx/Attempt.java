@@ -10,9 +10,28 @@ final class Attempt {
 
   private final Attempt outer = CURRENT.get();
   private Runnable heldReport;
+  /** A run of this work has failed because it began without a coordinator. */
+  private boolean needsCoordinator;
 
-  Attempt() {
+  /** The previous run of the same work is null at first. */
+  Attempt(Attempt previous) {
+    needsCoordinator = previous != null && previous.needsCoordinator;
     CURRENT.set(this);
+  }
+
+  /** Makes the retries of the current work wait for a coordinator. */
+  static void requireCoordinator() {
+    for (Attempt attempt = CURRENT.get(); attempt != null; attempt = attempt.outer) {
+      attempt.needsCoordinator = true;
+    }
+  }
+
+  static boolean needsCoordinator() {
+    Attempt attempt = CURRENT.get();
+    while (attempt != null && !attempt.needsCoordinator) {
+      attempt = attempt.outer;
+    }
+    return attempt != null;
   }
 
   static void reportUnlessRetried(Runnable report) {

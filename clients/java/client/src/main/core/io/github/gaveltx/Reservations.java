@@ -46,6 +46,7 @@ final class Reservations {
 
   /** Returns the error for work that needs a name, after {@link #reserve} has returned null. */
   static RefusedException refuseWithoutName(String what) {
+    Attempt.requireCoordinator();
     return new RefusedException("the transaction began while no coordinator was available, so it "
         + "cannot " + what + ": retry the transaction", "", "08001", true);
   }
@@ -70,7 +71,8 @@ final class Reservations {
           () -> Map.of("resources", key.resources(), "timeout", deadline.left()),
           half.compareTo(ATTEMPT) < 0 ? half : ATTEMPT, Deadline.after(RETRY_PERIOD), true);
     } catch (GavelException e) {
-      if (!e.isRetryable()) {
+      // An ordinary transaction would bypass the drain of a resource.
+      if (!e.isRetryable() || e.reason().equals("RESOURCE_UNAVAILABLE")) {
         throw e;
       }
       if (NOT_SERVING.contains(e.reason()) && isUnreachable.compareAndSet(false, true)) {

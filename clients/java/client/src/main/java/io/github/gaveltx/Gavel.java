@@ -247,8 +247,9 @@ public final class Gavel {
   private static <T, E extends Exception, F extends Exception> T runWithRetries(
       int retries, Retryable<T, E, F> work) throws E, F {
     Backoff backoff = new Backoff();
+    Attempt attempt = null;
     for (int left = retries; ; left--) {
-      Attempt attempt = new Attempt();
+      attempt = new Attempt(attempt);
       try {
         return work.run();
       } catch (Exception e) {

@@ -76,7 +76,7 @@ public final class Transaction implements AutoCloseable {
     this.isTest = gavel.testMode;
     boolean mayStayAlone = options.resources().size() <= 1
         && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
-        && part == null && idempotencyKey == null;
+        && part == null && idempotencyKey == null && !Attempt.needsCoordinator();
     this.factory = new BranchFactory(gavel, this, enlistment, pools, mayStayAlone);
     if (part != null) {
       part.attach(enlistment, addBarrier());
