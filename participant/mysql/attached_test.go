@@ -101,7 +101,7 @@ func TestBranchSurvivesAKillWhileABackupBlocksItsCommit(t *testing.T) {
 func TestSlowClientIsNotKilledWhileAMigrationWaits(t *testing.T) {
 	r, f := openResource(t, config(srv)), newFence()
 	s, admin := connect(t, srv, "app", "bank"), connect(t, srv, "root", "bank")
-	s.run("CREATE OR REPLACE TABLE migrated (n INT)")
+	s.run("CREATE TABLE migrated (n INT)")
 	b := s.prepareAttached("INSERT INTO migrated VALUES (1)")
 	migration := make(chan error, 1)
 	go func() { migration <- srv.Exec(t.Context(), "ALTER TABLE bank.migrated MODIFY n BIGINT") }()

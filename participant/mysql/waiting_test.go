@@ -44,6 +44,8 @@ func TestWaitingSessions(t *testing.T) {
 	if onMySQL {
 		root.run("REVOKE SELECT ON performance_schema.data_lock_waits FROM gavel@localhost")
 	}
+	// InnoDB may still have cached the transactions of an earlier test.
+	pause.For(t.Context(), 200*time.Millisecond)
 	w, err := r.Waiting(t.Context(), []txn.Name{b.Name})
 	if onMySQL {
 		if err == nil || !strings.Contains(err.Error(), "GRANT SELECT ON performance_schema.") {
