@@ -12,7 +12,7 @@ func Points() overlay.Edits {
 				`point.Hit(point.AfterVote, id)
 	switch e.Standing {`},
 		},
-		"client/finish.go": {
+		"client/voter.go": {
 			{`v.prepare(ctx)
 }`,
 				`point.Hit(point.BeforePrepareSend, id)
