@@ -16,7 +16,7 @@ var featureRows = map[string][]string{
 	"Atomic commit":                   {"commits"},
 	"Retries":                         {"retries"},
 	"Plain commit":                    {"plain-commit"},
-	"Read committed across databases": {"barrier-waits"},
+	"Read committed across databases": {"barrier-waits", "mysql-barrier-waits"},
 	"Session locks":                   {"lock-token"},
 	"Messages":                        {"publish"},
 	"Groups":                          {"execute"},
