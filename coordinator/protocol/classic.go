@@ -377,6 +377,7 @@ func (m *Machine) handleCommitResponse(t *transaction, b *branch, e Finished) {
 	case VerdictAcknowledge:
 		m.markBranchCommitted(t, b)
 		m.trackCommitPosition(t, b, e.Evidence.Timeline)
+		m.dropUnsentCommit(txn.NameOf(t.id, b.no))
 		m.finishIfDone(t)
 	case VerdictHeuristicRollback:
 		m.appendHeuristic(t, b, txn.BranchHeuristicRollback, e.Reason)
@@ -387,6 +388,14 @@ func (m *Machine) handleCommitResponse(t *transaction, b *branch, e Finished) {
 			m.raiseAlarm(t, b, "its commit is held: "+e.Reason)
 		}
 	}
+}
+
+// dropUnsentCommit withdraws a COMMIT that a sweep has repeated since the last Ready. The driver
+// would not recognize the duplicate of an answered message, and the database would log an error.
+func (m *Machine) dropUnsentCommit(name txn.Name) {
+	m.ready.Messages = slices.DeleteFunc(m.ready.Messages, func(msg Message) bool {
+		return msg.Name == name && msg.Act == ActCommit && !msg.Ordered
+	})
 }
 
 // handleDecision is never called, because no resource decides in the classic plan.
