@@ -10,7 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// prepareDetached prepares a branch as the Java client does. The session keeps the user lock.
+// prepareDetached prepares a branch as the Java client 0.5.0 does. The session keeps the user lock.
 func (s *session) prepareDetached() participant.Branch {
 	s.t.Helper()
 	name := newName()

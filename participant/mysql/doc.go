@@ -40,7 +40,8 @@
 // RECOVER on another connection and finishes the branches that are still listed. An unlisted branch
 // is Committed if its row exists. Without a row it is RolledBack, or Gone if the caller has no
 // evidence that the row ever existed. If a branch is still attached to its session, the adapter
-// gives the client a second to finish the branch, and then kills the session.
+// gives the client a second to finish the branch, and then kills the session. At MariaDB it kills
+// no session while a statement waits for a metadata lock.
 //
 // # Row retention
 //

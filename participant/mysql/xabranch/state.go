@@ -132,8 +132,8 @@ func endingSessions(
 }
 
 // Detach kills a session, so other sessions can finish its prepared branch. Pass only a session
-// that [Sight] reported as attached, which has no work left. A session that has already terminated
-// is not an error.
+// that [Sight] reported as attached, and whose client will not reuse it. At MariaDB, a waiting
+// migration can then lose the branch's rows. A session that has already terminated is not an error.
 func Detach(ctx context.Context, conn *sql.Conn, session uint64) error {
 	err := exec(ctx, conn, fmt.Sprintf("KILL CONNECTION %d", session))
 	if Number(err) == numNoThread {
