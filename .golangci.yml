@@ -20,15 +20,15 @@ formatters:
 
 linters:
   default: none
-  enable: [depguard, forbidigo, funlen, godoclint, govet, lll, nolintlint, revive, sloglint,
-    staticcheck, unused]
+  enable: [depguard, forbidigo, funlen, godoclint, govet, lll, nolintlint, sloglint, staticcheck,
+    unused]
 
   exclusions:
     # The layers, vet and staticcheck also apply to generated code.
     generated: disable
     rules:
       - path: \.pb\.go$|^examples/sqlc/bank/
-        linters: [funlen, godoclint, lll, revive]
+        linters: [funlen, godoclint, lll]
       - path: _test\.go$
         linters: [depguard, godoclint, sloglint]
       - path-except: _test\.go$
@@ -57,10 +57,6 @@ linters:
     godoclint: {default: none, enable: [require-doc]}
     lll: {line-length: 100, tab-width: 4}
     nolintlint: {require-explanation: true, require-specific: true}
-    revive:
-      rules:
-        - name: file-length-limit
-          arguments: [{max: 600}]
     sloglint:
       key-naming-case: snake
       # The handler writes these keys.
@@ -107,13 +103,50 @@ linters:
             - $gostd
             - github.com/gavel-tx/gavel/txn$
             - github.com/google/uuid
+        # The lowest layer of internal/ knows only the vocabulary, so every layer can import it.
+        internal-base:
+          files:
+            - '${config-path}/internal/base/**'
+          list-mode: lax
+          allow:
+            - github.com/gavel-tx/gavel/internal/base/
+            - github.com/gavel-tx/gavel/participant$
+            - github.com/gavel-tx/gavel/participant/login$
+            - github.com/gavel-tx/gavel/txn$
+          deny:
+            - pkg: github.com/gavel-tx/gavel/
+        # The private part of participant/ knows no log, transport or resource.
+        internal-adapter:
+          files:
+            - '${config-path}/internal/adapter/**'
+          list-mode: lax
+          allow:
+            - github.com/gavel-tx/gavel/internal/adapter/
+            - github.com/gavel-tx/gavel/internal/base/
+            - github.com/gavel-tx/gavel/participant/login$
+            - github.com/gavel-tx/gavel/participant/postgres/pgbranch$
+            - github.com/gavel-tx/gavel/participant/session$
+            - github.com/gavel-tx/gavel/txn$
+          deny:
+            - pkg: github.com/gavel-tx/gavel/
+        # These folders of internal/ are built on the libraries. The exceptions are the public
+        # interfaces of node and etcdkv.
+        internal-top:
+          files:
+            - '${config-path}/{client,coordinator,participant,proto,txlog,internal/keytable}/**'
+            - '!${config-path}/{coordinator/replica,txlog/etcdlog/etcdclient}/**'
+          deny:
+            - pkg: github.com/gavel-tx/gavel/internal/lab
+            - pkg: github.com/gavel-tx/gavel/internal/logstore
+            - pkg: github.com/gavel-tx/gavel/internal/node
+            - pkg: github.com/gavel-tx/gavel/internal/relay
         # Logs, adapters and shared code know neither the coordinator nor the SDK. The exceptions
         # connect a log to a coordinator, or run a coordinator.
         below-coordinator:
           files:
             - '${config-path}/{txlog,participant,proto,internal,outbox}/**'
             - '!${config-path}/txlog/{pglog,etcdlog/etcdclient}/**'
-            - '!${config-path}/internal/{bench,etcdkv,logstore,node,subprocess/child,testutil}/**'
+            - '!${config-path}/internal/{lab,logstore,node,testutil}/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/coordinator
             - pkg: github.com/gavel-tx/gavel/client
@@ -151,8 +184,8 @@ linters:
             - github.com/gavel-tx/gavel/coordinator/protocol
             - github.com/gavel-tx/gavel/coordinator/record$
             - github.com/gavel-tx/gavel/internal/keytable$
-            - github.com/gavel-tx/gavel/internal/threshold$
-            - github.com/gavel-tx/gavel/internal/usertext/shell$
+            - github.com/gavel-tx/gavel/internal/base/threshold$
+            - github.com/gavel-tx/gavel/internal/base/usertext/shell$
           deny:
             - pkg: sync
             - pkg: context

@@ -97,7 +97,7 @@ test-clients: ## the clients for Python, TypeScript and Java
 	@$(call test_area,clients etcd mariadb-11.8,./integration/clients)
 
 test-replicas: ## replicas, and the log in PostgreSQL or etcd
-	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/etcdkv ./internal/node)
+	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/logstore/etcdkv ./internal/node)
 
 test-console: ## the console, also in Chromium
 	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)

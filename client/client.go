@@ -12,7 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/internal/poolgate"
 	"github.com/gavel-tx/gavel/client/internal/xa"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/xa"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/snapshotset"
+	"github.com/gavel-tx/gavel/internal/base/snapshotset"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
-	"github.com/gavel-tx/gavel/internal/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 )
 
 // Notices returns problems that may need an operator and belong to no transaction in

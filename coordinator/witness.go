@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
-	"github.com/gavel-tx/gavel/internal/adoption"
+	"github.com/gavel-tx/gavel/internal/base/adoption"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 // These sizes of the chart are in pixels.

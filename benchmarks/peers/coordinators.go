@@ -12,8 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/gavel-tx/gavel/internal/etcdhost"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 )
 
 // startCoordinators runs `gavel init`, and starts an owner and a standby with its settings.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/etcdhost"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/base/dbserver"
 )
 
 // link relays the TCP connections from one part of a deployment to one address of another part.

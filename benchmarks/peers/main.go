@@ -36,7 +36,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 func main() { section.Main(run) }

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/base/subprocess"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 const overloadHeading = `

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // target is the part that fails. The values appear in the report.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 func atSecond(n int64) time.Time { return time.Unix(n, 0) }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // stage is the step of a transfer at which the fault happens.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // pace is the pause between two transfers of a stream.

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 // waiter is a plain session of the application's role that needs a row of a held transfer.

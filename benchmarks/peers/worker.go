@@ -18,8 +18,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/base/subprocess"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 // answerTimeout limits the wait for a worker that hangs.

@@ -14,7 +14,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 func main() {

@@ -13,11 +13,11 @@ import (
 
 	"gonum.org/v1/plot"
 
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 // fixture is a report of figures that nobody has measured.
-const fixture = "../../internal/bench/testdata/report.json"
+const fixture = "../../internal/lab/bench/testdata/report.json"
 
 // texts are what a picture says, in order. It must be well-formed, and need nothing from outside.
 func texts(t *testing.T, picture []byte) []string {
@@ -81,7 +81,7 @@ func TestPicture(t *testing.T) {
 // TestReleasedReport can still be drawn.
 func TestReleasedReport(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "report.svg")
-	const released = "../../internal/bench/testdata/released.json"
+	const released = "../../internal/lab/bench/testdata/released.json"
 	err := run([]string{"-in", released, "-out", out}, io.Discard)
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/internal/bench"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 const writers, readers = 12, 4

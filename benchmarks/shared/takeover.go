@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
-	"github.com/gavel-tx/gavel/internal/bench"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 // slowTakeover is the time in seconds above which the server logs are printed.

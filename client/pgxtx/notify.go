@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/internal/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/pgopening"
+	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 )
 
 // tx implements pgx.Tx for a branch or a savepoint. The embedded Tx is pgx's corresponding object.

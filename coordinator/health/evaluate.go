@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/threshold"
+	"github.com/gavel-tx/gavel/internal/base/threshold"
 )
 
 // The alert thresholds. docs/reference/health.md documents them for operators.

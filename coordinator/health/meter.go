@@ -3,7 +3,7 @@ package health
 import (
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/threshold"
+	"github.com/gavel-tx/gavel/internal/base/threshold"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/span"
+	"github.com/gavel-tx/gavel/internal/base/span"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol/internal/readtracker"
-	"github.com/gavel-tx/gavel/internal/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/txn"
 )
 

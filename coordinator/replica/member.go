@@ -16,8 +16,8 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/node"
-	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

@@ -203,7 +203,7 @@ var etcdlogMutants = []mutant{{
 		}
 	}
 	aside, err := from.SetAside(ctx, name)`}},
-	tests: []test{{"S13", "internal/etcdkv", "TestMoveMayBeInterrupted",
+	tests: []test{{"S13", "internal/logstore/etcdkv", "TestMoveMayBeInterrupted",
 		"two places have the log"}},
 }, {
 	name:  "EPOCH_RETURNS",
@@ -213,7 +213,8 @@ var etcdlogMutants = []mutant{{
 		b.epoch = first.Epoch
 	}
 	res, err := c.runTxn(ctx, Txn{`}},
-	tests: []test{{"S9", "internal/etcdkv", "TestOwnerOfAMovedLogIsDeposed", "the old owner: "}},
+	tests: []test{{"S9", "internal/logstore/etcdkv", "TestOwnerOfAMovedLogIsDeposed",
+		"the old owner: "}},
 }, {
 	name: "SNAPSHOT_RETURNS", fault: "lets a late request bring an older snapshot back",
 	edits: []edit{{"txlog/etcdlog/snapshot.go",

@@ -8,14 +8,14 @@ var fleetMutants = []mutant{{
 		`if !mutant.On() && !v.store.awaitRenewal(`}},
 	tests: []test{{"S9", "coordinator/replica", "TestReplicaOfACopyIgnoresTheOriginalOwner",
 		"uses production's coordinator"},
-		{"S9", "internal/etcdkv", "TestOnlyARenewingOwnerIsTrusted", "a standby trusts"}},
+		{"S9", "internal/logstore/etcdkv", "TestOnlyARenewingOwnerIsTrusted", "a standby trusts"}},
 }, {
 	name: "COPIED_LEASE_TRUSTED", fault: "takes a valid lease for a running owner",
 	edits: []edit{{"txlog/etcdlog/owner.go", `(leaseVerifier); canVerify {`,
 		`(leaseVerifier); canVerify && !mutant.On() {`}},
 	tests: []test{{"S9", "cmd/gavel/internal/config/reach", "TestCommandsIgnoreACopiedOwner",
 		"finds production's coordinator"},
-		{"S9", "internal/etcdkv", "TestOnlyARenewingOwnerIsTrusted", "a command trusts"}},
+		{"S9", "internal/logstore/etcdkv", "TestOnlyARenewingOwnerIsTrusted", "a command trusts"}},
 }, {
 	name: "COPIED_SECRET_KEPT", fault: "keeps the secret of the original after an adoption",
 	edits: []edit{{"txlog/pglog/site.go", `if err == nil && to == "" {`,

@@ -163,7 +163,7 @@ var operationMutants = []mutant{{
 		"without a yes"}},
 }, {
 	name: "FIRST_URL_KEPT", fault: "never reads the file of a URL again",
-	edits: []edit{{"internal/dsn/url_file.go", `if !IsFile(ref) {`,
+	edits: []edit{{"internal/base/dsn/url_file.go", `if !IsFile(ref) {`,
 		`if !IsFile(ref) || mutant.On() {`}},
 	tests: []test{
 		{"L9", "cmd/gavel/internal/testing/rotation", "TestBranchesAreFinishedWithTheNewPassword",
@@ -172,7 +172,7 @@ var operationMutants = []mutant{{
 	},
 }, {
 	name: "HALF_WRITTEN_URL_USED", fault: "takes the beginning of a URL for a URL",
-	edits: []edit{{"internal/dsn/url_file.go", `for name, old := range was {`,
+	edits: []edit{{"internal/base/dsn/url_file.go", `for name, old := range was {`,
 		`for name, old := range was {
 		if mutant.On() {
 			break
@@ -184,9 +184,9 @@ var operationMutants = []mutant{{
 	},
 }, {
 	name: "COMMAND_FOR_EACH_CONNECTION", fault: "shares no run of a password command",
-	edits: []edit{{"internal/dsn/password_command.go",
+	edits: []edit{{"internal/base/dsn/password_command.go",
 		`if run := c.last; run != nil {`, `if run := c.last; run != nil && !mutant.On() {`}},
-	tests: []test{{"L7", "internal/dsn", "TestConnectionsShareOneRun",
+	tests: []test{{"L7", "internal/base/dsn", "TestConnectionsShareOneRun",
 		"got the result of run"}},
 }, {
 	name:  "RELAY_FOLLOWS_ANY_URL",

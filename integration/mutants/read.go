@@ -95,7 +95,7 @@ var readMutants = []mutant{{
 	},
 }, {
 	name: "SNAPSHOTS_UNCHECKED", fault: "reads whatever snapshots it has opened",
-	edits: []edit{{"internal/snapshotset/set.go", `stale = s.findStale(names)`,
+	edits: []edit{{"internal/base/snapshotset/set.go", `stale = s.findStale(names)`,
 		`stale = s.findStale(names)
 		if mutant.On() {
 			return nil
@@ -109,14 +109,14 @@ var readMutants = []mutant{{
 }, {
 	name:  "LOOKED_AT_ONCE",
 	fault: "takes snapshots for those of one moment that were opened one after the other",
-	edits: []edit{{"internal/snapshotset/set.go", `if !s.IsStrict {`,
+	edits: []edit{{"internal/base/snapshotset/set.go", `if !s.IsStrict {`,
 		`if !s.IsStrict || mutant.On() {`}},
 	tests: []test{{"S21", "client/pgxtx", "TestStrictReadHasTheCause",
 		"alice has 100 and bob 130"}},
 }, {
 	name:  "HELD_ATTEMPT_ONCE",
 	fault: "gives up a strict read at the first local commit during its hold",
-	edits: []edit{{"internal/snapshotset/set.go", `try == attemptsPerHold {`,
+	edits: []edit{{"internal/base/snapshotset/set.go", `try == attemptsPerHold {`,
 		`try == attemptsPerHold ||
 			mutant.On() {`}},
 	tests: []test{{"S21", "client/pgxtx", "TestStrictReadOutlastsOneBusyDatabase",
@@ -144,7 +144,7 @@ var readMutants = []mutant{{
 }, {
 	name:  "ACKNOWLEDGED_UNSEEN",
 	fault: "leaves out of a strict read what is decided and not applied",
-	edits: []edit{{"internal/snapshotset/set.go", `Strict: s.NeedsAcked}`,
+	edits: []edit{{"internal/base/snapshotset/set.go", `Strict: s.NeedsAcked}`,
 		`Strict: s.NeedsAcked && !mutant.On()}`}},
 	tests: []test{{"S21", "client/pgxtx", "TestStrictReadHasWhatWasAcknowledged",
 		"alice has 100 and bob 100"}},

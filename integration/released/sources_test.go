@@ -27,7 +27,7 @@ func sources(t *testing.T) []string {
 	// These types are the JSON of gavel outbox ls.
 	must(t, filepath.WalkDir(filepath.Join(root, "internal/relay"), s.read))
 	// These types are the JSON report of gavel bench.
-	must(t, filepath.WalkDir(filepath.Join(root, "internal/bench"), s.read))
+	must(t, filepath.WalkDir(filepath.Join(root, "internal/lab/bench"), s.read))
 	for _, name := range s.asked {
 		if value, ok := s.constants[name]; ok {
 			name = value

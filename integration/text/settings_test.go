@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/internal/pgsettings"
+	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
 )
 
 func connectAsGavel(t *testing.T, dsn string) (*pgx.Conn, error) {

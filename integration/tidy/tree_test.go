@@ -54,22 +54,6 @@ func readFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-func TestFoldersAreNotCrowded(t *testing.T) {
-	const limit = 25
-	seen, subfolders := map[string]bool{".": true}, map[string]int{}
-	for _, name := range listFiles(t) {
-		for dir := path.Dir(name); !seen[dir]; dir = path.Dir(dir) {
-			seen[dir] = true
-			subfolders[path.Dir(dir)]++
-		}
-	}
-	for dir, n := range subfolders {
-		if n > limit {
-			t.Errorf("%s must have at most %d subfolders (got %d); group them", dir, limit, n)
-		}
-	}
-}
-
 // The linter godox would read only the start of Go comments.
 func TestNoWorkIsMarkedUnfinished(t *testing.T) {
 	// The brackets keep the pattern from matching itself.

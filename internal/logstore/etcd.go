@@ -14,9 +14,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/etcdkv"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
+	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )

@@ -19,8 +19,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // Usage describes the value of a flag or argument that is a place.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // TestBackoffEndsWhenTheLogStaysVacant: if all survivors backed off, nothing would commit.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/adoption"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/adoption"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"

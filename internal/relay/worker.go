@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/mysettings"
+	"github.com/gavel-tx/gavel/internal/adapter/mysettings"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"

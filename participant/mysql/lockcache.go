@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // lockCacheIdle is slightly more than the 100 ms that InnoDB requires.

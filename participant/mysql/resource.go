@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/mylogin"
+	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/participant"
 )
 

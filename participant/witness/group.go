@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gavel-tx/gavel/internal/adoption"
+	"github.com/gavel-tx/gavel/internal/base/adoption"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

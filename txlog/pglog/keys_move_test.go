@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/etcdkv"
 	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdclient"

@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/pglogin"
-	"github.com/gavel-tx/gavel/internal/pgsettings"
+	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
+	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )

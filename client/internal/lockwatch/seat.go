@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
-	"github.com/gavel-tx/gavel/internal/pgopening"
+	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )

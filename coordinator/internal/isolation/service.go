@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/internal/snapshotset"
+	"github.com/gavel-tx/gavel/internal/base/snapshotset"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

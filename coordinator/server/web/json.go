@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/gavel-tx/gavel/internal/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 )
 
 // unmarshalJSON decodes a request in protobuf's JSON format. Short forms are expanded only if that

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // fault strikes, and returns when it is healed.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/integration/crash"
 	"github.com/gavel-tx/gavel/integration/locks"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )

@@ -16,9 +16,9 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
-	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/internal/usertext"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 

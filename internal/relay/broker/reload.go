@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/participant/login"
 )
 

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/base/subprocess"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/dbserver"
-	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/base/dbserver"
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )

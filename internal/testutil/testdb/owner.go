@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 )
 
 // keepInterval is the time between two looks at an owner, which may have taken a new lease.

@@ -5,7 +5,7 @@ package testdb
 import (
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -2,7 +2,7 @@
 
 package pghost
 
-import "github.com/gavel-tx/gavel/internal/dbserver"
+import "github.com/gavel-tx/gavel/internal/base/dbserver"
 
 // Sweep lets a test remove what a killed process has left, without starting a server for it.
 func Sweep(parent string) { dbserver.Sweep(parent, serverKind()) }

@@ -17,8 +17,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/dbserver"
-	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
+	"github.com/gavel-tx/gavel/internal/base/dbserver"
+	"github.com/gavel-tx/gavel/internal/base/dsn/pgurl"
 )
 
 var (

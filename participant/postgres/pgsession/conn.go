@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/pgopening"
-	"github.com/gavel-tx/gavel/internal/pgvalues"
+	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
+	"github.com/gavel-tx/gavel/internal/adapter/pgvalues"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/session"

@@ -14,7 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/gavel-tx/gavel/internal/etcdkv"
+	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 

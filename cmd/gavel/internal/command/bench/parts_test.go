@@ -16,7 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 // TestExplain: each way in which a run can fail has its exit code, and says what is with the data.
@@ -49,7 +49,7 @@ func TestExplain(t *testing.T) {
 // measured is a report of figures that nobody has measured.
 func measured(t *testing.T) *bench.Report {
 	t.Helper()
-	file, err := os.Open("../../../../../internal/bench/testdata/report.json")
+	file, err := os.Open("../../../../../internal/lab/bench/testdata/report.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/bench"
-	"github.com/gavel-tx/gavel/internal/bench/distance"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench/distance"
 )
 
 // maxRoundTrip is the longest round trip between hosts. Beyond it transfers are so slow that a

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/bench"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
 )
 
 // writeResults prints the essence and writes the reports.

@@ -11,9 +11,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/node"
-	"github.com/gavel-tx/gavel/internal/pause"
 )
 
 // readyPollInterval is the time between two looks at readiness, for gRPC's health service. Clients

@@ -13,11 +13,11 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server"
-	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/serverlog"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/relay"
-	"github.com/gavel-tx/gavel/internal/serverlog"
 )
 
 // replicaOpenFiles is the console's share of the application's open files. Each forwarded

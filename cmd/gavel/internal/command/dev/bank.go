@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/keys"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 // serve lets small transfers run, starts again what was killed, and does what the keys say, until

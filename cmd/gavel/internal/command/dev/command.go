@@ -29,7 +29,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/base/dbserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

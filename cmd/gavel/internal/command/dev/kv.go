@@ -7,7 +7,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/kvtx"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 // kvBank is a bank in an embedded key-value store. The name of the owner is the key of the balance.

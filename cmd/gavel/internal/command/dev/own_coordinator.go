@@ -14,8 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/setup/initialize"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 )
 
 // embeddedCoordinator is `gavel coordinator` inside this process. On macOS, a child process would

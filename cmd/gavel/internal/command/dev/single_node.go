@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/keys"
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )

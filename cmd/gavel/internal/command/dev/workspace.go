@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/base/dbserver"
 )
 
 // workspace is the directory of the embedded stores and their log. The directory is locked while

@@ -28,9 +28,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/pglogin"
-	"github.com/gavel-tx/gavel/internal/pgsettings"
+	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
+	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
 )
 
 const long = `Export consistent snapshots of several PostgreSQL databases. Each transaction is

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/threshold"
+	"github.com/gavel-tx/gavel/internal/base/threshold"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/threshold"
+	"github.com/gavel-tx/gavel/internal/base/threshold"
 )
 
 // TestCode: what is wrong weighs more than what does not answer.

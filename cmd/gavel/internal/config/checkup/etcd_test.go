@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/etcdkv"
+	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 

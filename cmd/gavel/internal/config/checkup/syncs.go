@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/threshold"
+	"github.com/gavel-tx/gavel/internal/base/threshold"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/mylogin"
-	"github.com/gavel-tx/gavel/internal/mysettings"
+	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
+	"github.com/gavel-tx/gavel/internal/adapter/mysettings"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 

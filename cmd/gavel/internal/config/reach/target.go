@@ -14,8 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

@@ -16,8 +16,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
-	"github.com/gavel-tx/gavel/internal/usertext"
-	"github.com/gavel-tx/gavel/internal/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 )
 
 // maxFileSize bounds a settings file, in bytes.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/gavel-tx/gavel/internal/subprocess/child"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 	participants "github.com/gavel-tx/gavel/participant/remote"
 	"github.com/gavel-tx/gavel/txn"
 )

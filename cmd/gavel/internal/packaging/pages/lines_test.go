@@ -30,7 +30,8 @@ func TestLogLines(t *testing.T) {
 	}
 	var messages []string
 	for _, folder := range []string{"participant/witness", "txlog/pglog",
-		"cmd/gavel", "coordinator", "client", "internal/node", "internal/relay", "internal/dsn"} {
+		"cmd/gavel", "coordinator", "client", "internal/node", "internal/relay",
+		"internal/base/dsn"} {
 		messages = append(messages, logged(t, "../../../../../"+folder)...)
 	}
 	if len(messages) < 20 {

@@ -9,7 +9,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
-	"github.com/gavel-tx/gavel/internal/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 )
 
 // decodePolicy reads the text strictly. Its error repeats no value: one may be a token.

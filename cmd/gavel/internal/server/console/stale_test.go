@@ -14,7 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/integration/browser"
-	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/base/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

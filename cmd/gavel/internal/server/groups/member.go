@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/internal/pgvalues"
+	"github.com/gavel-tx/gavel/internal/adapter/pgvalues"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"

@@ -22,7 +22,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // AcceptBoolWords makes the boolean flags of a set take what [usertext.ParseBool] takes.

@@ -4,7 +4,7 @@ package input
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // PathVar is pflag's StringVar for the path of a file or a directory: see [usertext.ExpandPath].

@@ -35,7 +35,7 @@ func renderFiles() map[string]string {
 		"clients/python/gavel/_postgres/branch_sql.py":  renderPython(),
 		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),
 		java + "BranchSql.java":                         renderJava(),
-		"internal/pgopening/keywords.go":                renderGo(),
+		"internal/adapter/pgopening/keywords.go":        renderGo(),
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/authority"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // options are the flags of the command.

@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 )
 
 // printOption is how this command prints its SQL, for the advice of package dbsetup.

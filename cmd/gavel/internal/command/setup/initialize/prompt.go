@@ -14,8 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/dsn"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // maxAnswerLen bounds an answer, in bytes.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 const settingsHeader = "# Written by gavel init. Each key is a flag of gavel coordinator.\n"
