@@ -15,9 +15,7 @@ if [[ ! -e $name/installed ]] || ! "$name/bin/python" -c ''; then
   rm -rf "$name"
   python3 -m venv "$name"
   echo "$requirements" >"$name/requirements.txt"
-  "$name/bin/pip" install --quiet --disable-pip-version-check --no-deps --no-compile --requirement "$name/requirements.txt" >&2
-  # With PYTHONDONTWRITEBYTECODE, each test process would otherwise compile these libraries again.
-  "$name/bin/python" -m compileall -q "$name"/lib/*/site-packages/{sqlalchemy,django,psycopg*,asyncpg} >&2
+  "$name/bin/pip" install --quiet --disable-pip-version-check --no-deps --requirement "$name/requirements.txt" >&2
   touch "$name/installed"
 fi
 echo "$PWD/$name"

@@ -8,11 +8,6 @@ libraries=$(./install.sh driver)
 ./build.sh
 cmp LICENSE ../../LICENSE
 
-# The tools are locked, so the same files get the same verdict.
-passed=$tools/.passed
-files=$(find . -name node_modules -prune -o -type f -exec cksum {} + | sort)
-[[ ! -e $passed || $(<"$passed") != "$files" ]] || exit 0
-
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 tar -c --exclude node_modules . | tar -x -C "$copy"
@@ -31,4 +26,3 @@ done | tsort >/dev/null
 package=$(./package.sh .)
 node_modules/.bin/publint run --strict "$package"
 node_modules/.bin/attw --no-definitely-typed --format ascii "$package"
-echo "$files" >"$passed"

@@ -5,7 +5,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 build=$here/../../../build/_clients/java
 mkdir -p "$build"
-build=$(cd "$build" && pwd)
+build=$(cd -P "$build" && pwd)
 cached=$build/$1-$(cksum <"$here/pom.xml" | cut -d ' ' -f 1).classpath
 
 is_complete() {

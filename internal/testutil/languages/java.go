@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // JVM returns the start of a command for a short program. It spares the processor.
@@ -74,11 +75,15 @@ func Javac(t testing.TB, root string, classPath []string, folders ...string) str
 	if err == nil {
 		err = os.MkdirAll(cache, 0o755)
 	}
+	if err == nil {
+		cache, err = filepath.EvalSymlinks(cache) // Clones that share it get the same class paths.
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	classes := filepath.Join(cache, fmt.Sprintf("%x", hash.Sum(nil)[:10]))
-	if _, err := os.Stat(classes); err == nil {
+	// scripts/install-tools removes classes that were not used recently.
+	if err := os.Chtimes(classes, time.Time{}, time.Now()); err == nil {
 		return classes
 	}
 	partial, err := os.MkdirTemp(cache, "partial")
