@@ -5,7 +5,7 @@ package main
 import (
 	"testing"
 
-	"github.com/gavel-tx/gavel/integration/browser"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 )
 
 // TestIncidents: in none of them a surface says that all is well, and with what the alert, the

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator/server/web"
-	"github.com/gavel-tx/gavel/integration/browser"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 )
 
 // begin begins a transaction with a label, and returns its page.

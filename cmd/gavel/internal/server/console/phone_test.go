@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/integration/browser"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 	"github.com/gavel-tx/gavel/txn"
 )
 

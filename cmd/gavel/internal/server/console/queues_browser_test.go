@@ -5,7 +5,7 @@ package console_test
 import (
 	"testing"
 
-	"github.com/gavel-tx/gavel/integration/browser"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

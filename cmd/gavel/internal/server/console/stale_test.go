@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/integration/browser"
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

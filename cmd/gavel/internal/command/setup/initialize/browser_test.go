@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/integration/browser"
+	"github.com/gavel-tx/gavel/internal/testutil/browser"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
