@@ -9,18 +9,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// previousRelease is version 0.3.0.
-const previousRelease = "bc893add"
-
 // TestReleasedClients runs the contract of the previous release, with its clients and drivers,
 // against the coordinator of this tree.
 func TestReleasedClients(t *testing.T) {
-	tree := languages.ExtractCommit(t, root, previousRelease)
+	tree := releases.Previous().Extract(t)
 	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
@@ -61,10 +58,7 @@ func TestReleasedSpringChecks(t *testing.T) {
 
 // TestReleasedCoordinator runs the clients of this tree against the previous release.
 func TestReleasedCoordinator(t *testing.T) {
-	gavel := filepath.Join(t.TempDir(), "gavel")
-	tree := languages.ExtractCommit(t, root, previousRelease)
-	languages.Output(t, "go", "build", "-C", tree, "-o", gavel, "./cmd/gavel")
-	t.Setenv(testdb.GavelVariable, gavel)
+	t.Setenv(testdb.GavelVariable, releases.Previous().Build(t, "./cmd/gavel"))
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		return l.can(b) && l.isIn(oneOfEach) && !b.needsCurrentCoordinator
 	}, func(c *trial) { c.front.allowsPrefetch.Store(true) })

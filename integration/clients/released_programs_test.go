@@ -18,28 +18,28 @@ import (
 // the class of the checks takes the place of the language.
 func exemptTests() map[string][]string {
 	return map[string][]string{
-		"164c6105/python": {
-			// The refusal is lifted, because it broke programs of bc893add.
+		"0.4.0/python": {
+			// The refusal is lifted, because it broke programs of 0.3.0.
 			"test_begin_block_that_has_written_is_left_to_its_owner",
 			// The test counts the client's cached plans, and SET_OWNER no longer needs a plan.
 			"test_cached_plans_survive_their_deallocation",
 		},
 		// The refusal of MySQL is lifted.
-		"bc893add/SpringChecks": {"wrongSettingsStopTheStart"},
+		"0.3.0/SpringChecks": {"wrongSettingsStopTheStart"},
 		// The test replaces a private method.
-		"bc893add/python": {"test_interrupted_commit_is_in_doubt"},
-		// These tests join imitations of connections, which bc893add already refused.
-		"d496415c/python": {"test_commits_at_the_end_of_the_block",
+		"0.3.0/python": {"test_interrupted_commit_is_in_doubt"},
+		// These tests join imitations of connections, which 0.3.0 already refused.
+		"0.2.0/python": {"test_commits_at_the_end_of_the_block",
 			"test_rolls_back_if_a_branch_is_not_prepared", "test_rolls_back_if_the_block_raises",
 			"test_waits_for_slots_before_it_prepares"},
-		"d496415c/typescript": {
+		"0.2.0/typescript": {
 			"a transaction commits when its function has ended",
 			"work that is sent without waiting for join comes after BEGIN",
 			"a client that joins after the end goes back to its pool",
 			"a transaction rolls back if its function throws, or a branch is not prepared",
 		},
-		// The test compares whole votes, which have two more fields since d496415c.
-		"1bcc9ae/go": {"TestTwoWritersPrepareAndVoteOnce"},
+		// The test compares whole votes, which have two more fields since 0.2.0.
+		"0.1.0/go": {"TestTwoWritersPrepareAndVoteOnce"},
 	}
 }
 
@@ -48,7 +48,7 @@ func exemptTests() map[string][]string {
 func TestReleasedPrograms(t *testing.T) {
 	forEachSample(t, func(t *testing.T, s sample) {
 		t.Run("go", s.checkGo)
-		if s.release == "1bcc9ae" { // It had no other library.
+		if s.release == "0.1.0" { // It had no other library.
 			return
 		}
 		t.Run("python", s.checkPython)
@@ -100,7 +100,7 @@ func unpackSample(t *testing.T, file string) string {
 
 // hasDatabaseTests reports whether the release tested its other clients with real servers. The
 // Maven artifacts came with those tests.
-func (s sample) hasDatabaseTests() bool { return s.release != "1bcc9ae" && s.release != "d496415c" }
+func (s sample) hasDatabaseTests() bool { return s.release != "0.1.0" && s.release != "0.2.0" }
 
 func (s sample) expectTransfer(t *testing.T, command ...string) {
 	t.Helper()
@@ -213,7 +213,7 @@ func currentStarter(t *testing.T) []string {
 	return append(languages.JavaClient(t, root), b.starter, b.resources)
 }
 
-// javaLauncher runs one class of checks. The main method of bc893add always runs all of them.
+// javaLauncher runs one class of checks. The main method of 0.3.0 always runs all of them.
 const javaLauncher = `package checks;
 final class Launcher {
   public static void main(String[] args) {
@@ -231,7 +231,7 @@ final class Launcher {
 func (s sample) runJavaChecks(t *testing.T, class string) {
 	checks, path, schema := s.dir+"/clients/java/driver/checks", currentStarter(t), newName()
 	launcher, lines := junit(class), testOutput{ran: junitPassed, failed: `(\w+)` + junitFailed}
-	if s.release == "bc893add" || s.release == "164c6105" { // Their checks have their own runner.
+	if s.release == "0.3.0" || s.release == "0.4.0" { // Their checks have their own runner.
 		launcher = []string{"checks.Launcher", class}
 		lines = testOutput{ran: `^ok `, failed: `^FAIL (\w+)`}
 		if err := os.WriteFile(checks+"/Launcher.java", []byte(javaLauncher), 0o600); err != nil {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
-	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -21,11 +21,7 @@ import (
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
-const (
-	root = "../.."
-	// previousRelease is version 0.3.0.
-	previousRelease = "bc893add"
-)
+const root = "../.."
 
 func TestMain(m *testing.M) { testmain.Run(m) }
 
@@ -101,7 +97,7 @@ func buildApp(t *testing.T, tree string) string {
 }
 
 func buildPreviousApp(t *testing.T) string {
-	return buildApp(t, languages.ExtractCommit(t, root, previousRelease))
+	return releases.Previous().Build(t, "./examples/replicas")
 }
 
 func TestAdoptionFencesThePreviousRelease(t *testing.T) {

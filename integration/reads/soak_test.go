@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
@@ -31,7 +32,7 @@ func TestLongStormIsSerializable(t *testing.T) {
 
 // buildReleasedClient compiles the current appender with the Go SDK 0.4.0.
 func buildReleasedClient(t *testing.T) *stormClient {
-	dir := filepath.Join(languages.ExtractCommit(t, root, "164c6105"), "integration", "reads")
+	dir := filepath.Join(releases.Find(t, "0.4.0").Extract(t), "integration", "reads")
 	program := filepath.Join(dir, "appender")
 	languages.Output(t, "cp", "appender_test.go", dir)
 	languages.Output(t, "rm", filepath.Join(dir, "storm_test.go"))

@@ -56,7 +56,7 @@ func (c cluster) newNamespace(t *testing.T, name string) namespace {
 		t.Fatal(err)
 	}
 	n.run(fmt.Sprintf(`cp %[1]q kubeconfig
-		ln -s %[2]q/deploy %[2]q/integration/deploy/ha/testdata/released .
+		ln -s %[2]q/deploy .
 		kubectl config set-context --current --namespace %[3]s`, c.Kubeconfig, tree, name))
 	n.call(http.MethodPost, "/api/v1/namespaces", fmt.Sprintf(`{"metadata": {"name": %q,
 		"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, name), nil)

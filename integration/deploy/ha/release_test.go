@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -203,7 +204,7 @@ func (n namespace) readClaimSize(name string) string {
 // checkMove: three coordinators continue the log that one has begun in its volume.
 func checkMove(n namespace) {
 	t := n.t
-	n.run("helm install gavel ./released")
+	n.installFirstChart()
 	first := listBoxes(n.awaitPods(coordinatorPods, 1), nil)
 	s, running := boot(t, first)
 	before := s.client(of(first, box.isCoordinator))()
@@ -278,9 +279,15 @@ func (n namespace) runEtcd(s *site) {
 	}
 }
 
+// installFirstChart installs the oldest released chart. It links to a file elsewhere in deploy.
+func (n namespace) installFirstChart() {
+	tree := releases.Find(n.t, "0.2.0").Extract(n.t, "deploy")
+	n.run(fmt.Sprintf("helm install gavel %q", tree+"/deploy/helm/gavel"))
+}
+
 // checkReleasedChart: a release of the published chart, whose witness has 64Mi, can be upgraded.
 func checkReleasedChart(n namespace) {
-	n.run("helm install gavel ./released")
+	n.installFirstChart()
 	n.awaitPods(coordinatorPods, 1)
 	n.run(upgrade + "--set image=gavel:2")
 	n.run("helm upgrade gavel deploy/helm/gavel --set image=gavel:3")

@@ -106,14 +106,6 @@ func JDBC(t testing.TB, dsn string) string {
 		url.Values{"user": {at.User.Username()}, "password": {password}}.Encode()
 }
 
-// ExtractCommit returns a temporary directory with the files of a commit, such as a release.
-func ExtractCommit(t testing.TB, root, commit string) string {
-	t.Helper()
-	tree := t.TempDir()
-	Output(t, "sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, root, commit, tree)
-	return tree
-}
-
 // Output returns what a program prints, and ends the test if it fails.
 func Output(t testing.TB, command ...string) string {
 	t.Helper()

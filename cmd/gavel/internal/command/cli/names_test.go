@@ -58,7 +58,7 @@ func TestCompletionOffersOnlyCurrentNames(t *testing.T) {
 // TestReleasedFlagsParse passes every released flag to the released name of its command. Package
 // integration/released compares their types and defaults, the variables and the settings keys.
 func TestReleasedFlagsParse(t *testing.T) {
-	text, err := os.ReadFile(repositoryRoot + "integration/released/testdata/bc893add/surface.txt")
+	text, err := os.ReadFile(repositoryRoot + "integration/released/testdata/0.3.0/surface.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

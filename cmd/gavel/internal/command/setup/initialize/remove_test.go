@@ -175,7 +175,7 @@ func TestRemovalKeepsWhatInitDidNotCreate(t *testing.T) {
 func TestSetUpOfAReleaseIsRecognized(t *testing.T) {
 	s := newSite(t, "10")
 	before := testdb.DumpSchemas(t, s.srv)
-	stored, err := os.ReadFile(releases + "bc893add/init.txt")
+	stored, err := os.ReadFile(releases + "0.3.0/init.txt")
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(s.dir, "secrets"), 0o700)
 	}

@@ -27,9 +27,9 @@ func TestTablesOfReleasesAreUpgraded(t *testing.T) {
 	s := newSite(t, "10")
 	s.init(s.resource("billing"), "--application=app", "--apply").Want(t, exit.OK)
 	s.exec("postgres", "CREATE ROLE admin")
-	for name, dump := range map[string]string{"marker1": "1bcc9ae/postgres.sql",
-		"marker2": "d496415c/postgres.sql", "fence": "d496415c/lockfence.sql",
-		"outbox": "d496415c/outbox.sql"} {
+	for name, dump := range map[string]string{"marker1": "0.1.0/postgres.sql",
+		"marker2": "0.2.0/postgres.sql", "fence": "0.2.0/lockfence.sql",
+		"outbox": "0.2.0/outbox.sql"} {
 		text, err := os.ReadFile(filepath.Join(releases, dump))
 		if err != nil {
 			t.Fatal(err)
