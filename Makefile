@@ -126,8 +126,8 @@ soak: ## the packages with tests of the tag soak, with a fresh seed
 soak-long: ## the explorer, the simulations and the crash tests at their largest size
 	@echo SEED=$(SEED) && scripts/install-tools etcd mariadb-11.8
 	@GAVEL_EXPLORE=deep GAVEL_FULL=1 GAVEL_KILLS=200 GAVEL_READS=100000 \
-		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,explore crash cluster reads))
-	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/sim/...)
+		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,model/explore crash cluster isolation))
+	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/model/sim/...)
 	@$(call run_tests,-tags=soak -run=TestUnderFire -fire=10,./txlog)
 	@$(call run_tests,-tags=soak -run=TestKeysLevelOff -keys.duration=10m -keys.retention=2m,./txlog/pglog)
 

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
@@ -118,11 +117,7 @@ func workload(t *testing.T, r *rig, rng *rand.Rand, steps int) {
 // any moment, a second one during the recovery from it, and a third; nothing appears that was not
 // appended, and no append is there in part.
 func TestEveryCrash(t *testing.T) {
-	seeds := uint64(2)
-	if testmain.Quick {
-		seeds = 1
-	}
-	for seed := range seeds {
+	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { everyCrash(t, seed) })
 		})

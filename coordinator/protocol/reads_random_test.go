@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -16,11 +15,7 @@ import (
 // transaction everything that it can have followed.
 func TestRandomReads(t *testing.T) {
 	accepted, again := 0, 0
-	seeds := uint64(500)
-	if testmain.Quick {
-		seeds = 100
-	}
-	for seed := range seeds {
+	for seed := range uint64(500) {
 		w := newReadRace(t, seed)
 		for range 1000 {
 			w.step()

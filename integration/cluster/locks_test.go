@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/gavel-tx/gavel/integration/locks"
+	"github.com/gavel-tx/gavel/integration/model/locks"
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"

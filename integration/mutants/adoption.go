@@ -13,7 +13,7 @@ var adoptionMutants = []mutant{{
 			"a wrong sum"},
 		{"S21", "integration/edges", "TestRunningOriginalOfAdoptedLogRefusesReads",
 			"want a refusal"},
-		{"S21", "integration/sim/owners", "TestWorldsWithAdoption", "an accepted read shows"}},
+		{"S21", "integration/model/sim/owners", "TestWorldsWithAdoption", "an accepted read shows"}},
 }, {
 	name:  "ADOPTED_SESSION_HIDES_BRANCH",
 	fault: "allows a read if an adopted log has a session at the database of its prepared branch",
@@ -41,7 +41,7 @@ var adoptionMutants = []mutant{{
 			"the original can be used"},
 		{"S9", "cmd/gavel/internal/command/log", "TestAdoptionFencesTheOriginalInEtcd",
 			"the original can be used"},
-		{"S9", "integration/sim/owners", "TestWorldsWithAdoption", "no witness has fenced"}},
+		{"S9", "integration/model/sim/owners", "TestWorldsWithAdoption", "no witness has fenced"}},
 }, {
 	name: "ADOPTED_FENCE_NOT_RENEWED", fault: "assumes that a witness never loses a final fence",
 	edits: []edit{{"participant/witness/adopted.go", `time.Since(last.storedAt) < finalFenceMaxAge`,

@@ -60,14 +60,14 @@ var etcdlogMutants = []mutant{{
 		res, err := l.runTxnUnlessFailed(t)`}},
 	tests: []test{
 		{"S9", "txlog/etcdlog", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
-		{"S9", "integration/sim/owners", "TestFixedWorlds", "and the owner is {"},
+		{"S9", "integration/model/sim/owners", "TestFixedWorlds", "and the owner is {"},
 	},
 }, {
 	name: "APPEND_REPEATED", fault: "writes a frame again when its request arrives twice",
 	// It shares an edit of APPEND_UNFENCED.
 	tests: []test{
 		{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", `written twice: ["/gavel`},
-		{"S14", "integration/sim/owners", "TestFixedWorlds", "frames were written twice"},
+		{"S14", "integration/model/sim/owners", "TestFixedWorlds", "frames were written twice"},
 	},
 }, {
 	name: "LOSS_UNNOTICED", fault: "appends to a log that has lost its last frame",
@@ -84,7 +84,7 @@ var etcdlogMutants = []mutant{{
 	tests: []test{
 		{"S9", "txlog/etcdlog", "TestOwnershipIsReadAfterTheQuestion",
 			"rounds [1 2] are confirmed"},
-		{"S2", "integration/sim/owners", "TestFixedWorlds", "was begun, and is refused"},
+		{"S2", "integration/model/sim/owners", "TestFixedWorlds", "was begun, and is refused"},
 	},
 }, {
 	name: "CONFIRM_UNASKED", fault: "confirms the ownership of a log before etcd has answered",

@@ -12,7 +12,7 @@ var lockMutants = []mutant{{
 	tests: []test{
 		world("S22", "lock, two sessions", "log before send"),
 		{"S22", "coordinator/protocol", "TestHistories/locks", "reply #1 has report 1"},
-		{"S22", "integration/sim/owners", "TestFixedWorlds",
+		{"S22", "integration/model/sim/owners", "TestFixedWorlds",
 			"no order of these calls explains their answers"},
 	},
 }, {
@@ -27,7 +27,7 @@ var lockMutants = []mutant{{
 	tests: []test{
 		world("S22", "lock, a crash", "one holder"),
 		{"S22", "coordinator/protocol", "TestHistories/locks_restart", "lazy UNLOCK report 1"},
-		{"S22", "integration/sim/owners", "TestFixedWorlds", "two hold the lock at once"},
+		{"S22", "integration/model/sim/owners", "TestFixedWorlds", "two hold the lock at once"},
 	},
 }, {
 	name:  "RENEWAL_UNPROVEN",
@@ -38,7 +38,7 @@ var lockMutants = []mutant{{
 		world("S22", "lock, a deposed owner", "one holder"),
 		{"S22", "coordinator/protocol", "TestHistories/locks_shared",
 			"reply #2 has report 1 for 10s"},
-		{"S22", "integration/sim/owners", "TestFixedWorlds",
+		{"S22", "integration/model/sim/owners", "TestFixedWorlds",
 			"two hold the lock at once"},
 	},
 }, {

@@ -84,6 +84,7 @@ var markMutants = []mutant{{
 	name: "PREFIX_LEASE_KEPT", fault: "lets paused clients keep all exporters",
 	edits: []edit{{exportsFile, `for pause.For(ctx, revokeInterval) {`,
 		`for !mutant.On() && pause.For(ctx, revokeInterval) {`}},
-	tests: []test{{"L7", "integration/reads", "TestSerializableSnapshotsOfPausedClientsAreBounded",
+	tests: []test{{"L7", "integration/isolation",
+		"TestSerializableSnapshotsOfPausedClientsAreBounded",
 		"wait for a connection"}},
 }}

@@ -38,7 +38,7 @@ type test struct {
 	says string
 }
 
-const explorer = "integration/explore"
+const explorer = "integration/model/explore"
 
 // world is a world of the explorer in which a checker notices the mutant.
 func world(promise, name, checker string) test {

@@ -77,7 +77,7 @@ var protocolMutants = []mutant{{
 	tests: []test{
 		world("S9", "parallel, a deposed owner goes on", "unknown append"),
 		rule("S9", "who tells has confirmed that it owns the log", "one truth"),
-		{"S2", "integration/sim/owners", "TestFixedWorlds", " was told "},
+		{"S2", "integration/model/sim/owners", "TestFixedWorlds", " was told "},
 	},
 }, {
 	name:  "IMPLICIT_ACK_WITH_READER",

@@ -11,7 +11,7 @@ var readMutants = []mutant{{
 	tests: []test{
 		world("S21", "read, classic", "consistent read"),
 		{"S21", "coordinator/protocol", "TestRandomReads", "atomic: "},
-		{"S21", "integration/reads", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
+		{"S21", "integration/isolation", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
 	},
 }, {
 	name:  "READ_DELEGATE_UNAWAITED",
@@ -42,7 +42,7 @@ var readMutants = []mutant{{
 	tests: []test{
 		world("S21", "strict read, a deposed owner", "strict read"),
 		{"S21", "coordinator/protocol", "TestReadOfADeposedCoordinator", "ok without a proof"},
-		{"S21", "integration/sim/owners", "TestPartitions/the owner, cut off", `"read: yes"`},
+		{"S21", "integration/model/sim/owners", "TestPartitions/the owner, cut off", `"read: yes"`},
 	},
 }, {
 	name: "DELEGATE_UNHELD", fault: "lets delegates commit during the hold of a read",
@@ -102,7 +102,7 @@ var readMutants = []mutant{{
 		}`}},
 	tests: []test{
 		{"S21", "client/pgxtx", "TestRepeatableReadIsNeverHalf", "alice has 70 and bob 100"},
-		{"S21", "integration/reads", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
+		{"S21", "integration/isolation", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
 		{"S21", "client/pgxtx", "TestSnapshotsOfLaggingDatabaseAreRetryable",
 			"the function ran on half of a transfer"},
 	},

@@ -7,7 +7,7 @@ const (
 
 // schedule is a fixed schedule of serializable transactions.
 func schedule(name, says string) test {
-	return test{"S25", "integration/reads", "TestSerializable" + name, says}
+	return test{"S25", "integration/isolation", "TestSerializable" + name, says}
 }
 
 func watcherTest(promise, name, says string) []test {
@@ -22,7 +22,7 @@ var serializableMutants = []mutant{{
 		}
 		if s.isStale.Swap(false) {`}},
 	tests: []test{schedule("RefusesWriteSkewAtEachStep", "found G2"),
-		{"S25", "integration/reads", "TestShortStormIsSerializable", "is not serializable"}},
+		{"S25", "integration/isolation", "TestShortStormIsSerializable", "is not serializable"}},
 }, {
 	name: "WATCHER_UNCONFIRMED", fault: "commits although a watcher was lost",
 	edits: []edit{{"client/serializable.go", `ConfirmWatcher(ctx); err != nil {`,

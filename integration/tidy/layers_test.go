@@ -16,7 +16,8 @@ import (
 
 // forbiddenImports has, for each rule of depguard, packages with an import that breaks the rule.
 var forbiddenImports = map[string]map[string]string{
-	"product": {"client": self + "internal/testutil/proxy", "newfolder": self + "integration/sim",
+	"product": {"client": self + "internal/testutil/proxy",
+		"newfolder":                   self + "integration/model/sim",
 		"cmd/gavel/internal/lab/demo": self + "benchmarks/internal/section"},
 	"libraries":  {"outbox": self + "cmd/gavel/console", "internal/testutil/x": self + "examples"},
 	"vocabulary": {"txn": self + "txlog", "participant": self + "participant/login"},

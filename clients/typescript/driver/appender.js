@@ -1,4 +1,4 @@
-// Runs the transactions of the serializable storm. integration/reads/appender_test.go describes the protocol.
+// Runs the transactions of the serializable storm. integration/isolation/appender_test.go describes the protocol.
 import { createInterface } from "node:readline";
 
 import { CommittedError, Gavel, HeuristicError, InDoubtError, sqlstate } from "@gavel-tx/client";

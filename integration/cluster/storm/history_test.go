@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/integration/crash"
-	"github.com/gavel-tx/gavel/integration/locks"
+	"github.com/gavel-tx/gavel/integration/model/locks"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/crash"
-	"github.com/gavel-tx/gavel/integration/locks"
+	"github.com/gavel-tx/gavel/integration/model/locks"
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"

@@ -22,8 +22,8 @@ import java.util.concurrent.Executors;
 import javax.sql.DataSource;
 
 /**
- * Runs the transactions of the serializable storm. integration/reads/appender_test.go describes the
- * protocol.
+ * Runs the transactions of the serializable storm. integration/isolation/appender_test.go
+ * describes the protocol.
  */
 final class Appender {
   private static final ObjectMapper JSON = new ObjectMapper();

@@ -1,4 +1,4 @@
-"""Runs the transactions of the serializable storm. integration/reads/appender_test.go describes the protocol."""
+"""Runs the transactions of the serializable storm. integration/isolation/appender_test.go describes the protocol."""
 
 from __future__ import annotations
 

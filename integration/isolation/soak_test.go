@@ -1,0 +1,76 @@
+//go:build soak
+
+package isolation_test
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+)
+
+// root is the root of the module, as seen from this package.
+const root = "../.."
+
+var stormCommits = flag.Int("storm.commits", 100_000, "the commits of the long storm")
+
+// TestLongStormIsSerializable has pauses that can outlast the transactions' timeout and the
+// coordinator's lease.
+func TestLongStormIsSerializable(t *testing.T) {
+	clients := append(newGoClients(), buildReleasedClient(t), buildPythonClient(t),
+		buildTypeScriptClient(t), buildJavaClient(t))
+	s := &storm{bank: openBank(t), clients: clients, activeLists: 256, localShare: 0.5,
+		longestPause: 4 * time.Second}
+	s.run(faults(), 1+*stormCommits/20_000, *stormCommits)
+}
+
+// buildReleasedClient compiles the current appender with the Go SDK 0.4.0.
+func buildReleasedClient(t *testing.T) *stormClient {
+	dir := filepath.Join(releases.Find(t, "0.4.0").Extract(t), "integration", "reads")
+	program := filepath.Join(dir, "appender")
+	languages.Output(t, "cp", "appender_test.go", dir)
+	languages.Output(t, "rm", filepath.Join(dir, "storm_test.go"))
+	languages.Output(t, "go", "test", "-C", dir, "-c", "-vet=off", "-tags=integration",
+		"-o", program)
+	return &stormClient{name: "Go 0.4.0", workers: 4, lacksCommitLock: true,
+		command: []string{program}}
+}
+
+func buildPythonClient(t *testing.T) *stormClient {
+	python := languages.PythonEnvironment(t, root)
+	return &stormClient{name: "Python", workers: 2, namedShare: 1, command: []string{
+		"env", "PYTHONPATH=" + languages.PythonClient(t, root, python),
+		python, root + "/clients/python/tests/levels/appender.py"}}
+}
+
+func buildTypeScriptClient(t *testing.T) *stormClient {
+	source, dir := languages.TypeScriptClient(t, root), t.TempDir()
+	languages.Output(t, "env", "-C", source, "cp", "-R", "--parents", "package.json", "dist",
+		"driver/package.json", "driver/appender.js", dir)
+	languages.LinkNodeLibraries(t, root, dir)
+	return &stormClient{name: "TypeScript", workers: 2, namedShare: 1,
+		command: []string{"node", dir + "/driver/appender.js"}}
+}
+
+func buildJavaClient(t *testing.T) *stormClient {
+	path := languages.JavaClient(t, root)
+	path = append(path, languages.Javac(t, root, path, root+"/clients/java/driver/appender"))
+	return &stormClient{name: "Java", workers: 2, namedShare: 1,
+		command: append(languages.JVM(path...), "Appender")}
+}
+
+func TestSchedulesPassOnEachVersion(t *testing.T) {
+	for _, major := range []string{"14", "15", "16", "17", "18"} {
+		t.Run(major, func(t *testing.T) {
+			bin := filepath.Join(testmain.Tool(t, "postgresql-"+major), "bin")
+			testproc.MustRun(t, testproc.Command([]string{"PATH=" + bin + ":" + os.Getenv("PATH")},
+				os.Args[0], "-test.run=^Test(Hermitage|Serializable)"))
+		})
+	}
+}
