@@ -8,25 +8,23 @@ var connectionMutants = []mutant{{
 		condition += " OR p.here > 0"
 	}
 	return fmt.Sprintf(idleSQL,`}},
-	tests: []test{{"L1", "participant/postgres", "TestIdleListingMissesNothing",
-		"a prepared branch is not listed"}},
+	tests: []test{{"L1", "TestIdleListingMissesNothing", "a prepared branch is not listed"}},
 }, {
 	name: "OWNER_ROLE_KEPT", fault: "runs all queries in the role that commits branches",
 	edits: []edit{{"participant/internal/sqlresource/resource.go", `if r.Dialect.Reset == nil {`,
 		`if r.Dialect.Reset == nil || mutant.On() {`}},
-	tests: []test{{"L1", "participant/postgres", "TestOwnerRoleIsKeptOnlyBetweenCommits",
+	tests: []test{{"L1", "TestOwnerRoleIsKeptOnlyBetweenCommits",
 		"the session stayed in the owner role"}},
 }, {
 	name: "POOL_NEEDS_NEW_CONNECTION", fault: "fails a call if the pool cannot grow",
 	edits: []edit{{"participant/internal/sqlresource/pool.go", `if err == nil || isHeld ||`,
 		`if err == nil || mutant.On() || isHeld ||`}},
-	tests: []test{{"L1", "participant/postgres", "TestOwnerCommitsAtAFullServer",
-		"the commit needs a new connection"}},
+	tests: []test{{"L1", "TestOwnerCommitsAtAFullServer", "the commit needs a new connection"}},
 }, {
 	name: "POOL_CLOSES_RESERVE", fault: "closes the last session of an idle database",
 	edits: []edit{{"participant/internal/sqlresource/pool.go", `:= p.needsReserve()`,
 		`:= p.needsReserve() && !mutant.On()`}},
-	tests: []test{{"L1", "participant/internal/sqlresource", "TestIdlePoolKeepsOnlyTheReserve",
+	tests: []test{{"L1", "TestIdlePoolKeepsOnlyTheReserve",
 		"with the resolver lock: 1 connections"}},
 }, {
 	name: "SPARE_UNVERIFIED", fault: "takes the resolver lock at an unverified server",
@@ -35,56 +33,36 @@ var connectionMutants = []mutant{{
 		return s, nil
 	}
 	return k.verifyConn(ctx, s.PgConn)`}},
-	tests: []test{{"S15", "participant/postgres", "TestSpareConnectionToAnotherDatabaseIsRefused",
-		"is not verified"}},
+	tests: []test{{"S15", "TestSpareConnectionToAnotherDatabaseIsRefused", "is not verified"}},
 }, {
 	name: "SPARE_NOT_RESET", fault: "keeps the probe's role and settings in a spare connection",
 	edits: []edit{{"participant/postgres/spares.go", `if !s.Idle() {`, `if mutant.On() {
 		sql = "SELECT"
 	}
 	if !s.Idle() {`}},
-	tests: []test{{"L1", "participant/postgres", "TestStandbyCommitsOnSpareConnections",
+	tests: []test{{"L1", "postgres.TestStandbyCommitsOnSpareConnections",
 		"keeps the state of the probe"}},
-}, {
-	name: "BUDGET_IGNORED", fault: "lets each pool of a server grow to its own limit",
-	edits: []edit{{"participant/internal/sqlresource/budget.go", `return total <= c.Budget`,
-		`return mutant.On() || total <= c.Budget`}},
-	tests: []test{{"L7", "participant/internal/sqlresource", "TestDatabasesOfAServerShareItsBudget",
-		"the only busy database: 17 connections"}},
 }, {
 	name: "DROPPED_LOGIN_KEPT", fault: "keeps the sessions of a dropped login",
 	edits: []edit{{"participant/postgres/connector.go", `== codeUndefinedObject`,
 		`== codeUndefinedObject && !mutant.On()`}},
-	tests: []test{{"L1", "participant/postgres", "TestSessionsOfARetiredLoginAreReplaced",
+	tests: []test{{"L1", "TestSessionsOfARetiredLoginAreReplaced",
 		"after DROP ROLE v1 the branch stays prepared"}},
 }, {
 	name: "REVOKED_LOGIN_KEPT", fault: "keeps the sessions of a replaced login without privileges",
 	edits: []edit{{"participant/postgres/connector.go", `err == nil && config.User !=`,
 		`err == nil && !mutant.On() && config.User !=`}},
-	tests: []test{{"L1", "participant/postgres", "TestSessionsOfARetiredLoginAreReplaced",
+	tests: []test{{"L1", "TestSessionsOfARetiredLoginAreReplaced",
 		"after REVOKE gavel FROM v2 the branch stays prepared"}},
 }, {
 	name: "DROPPED_ACCOUNT_KEPT", fault: "keeps the sessions of a dropped MariaDB account",
 	edits: []edit{{"participant/mysql/connector.go", `== numTableDenied`,
 		`== numTableDenied && !mutant.On()`}},
-	tests: []test{{"L1", "participant/mysql", "TestTwoConnectionsSufficeThroughARotation",
+	tests: []test{{"L1", "TestTwoConnectionsSufficeThroughARotation",
 		"the listing after the rotation"}},
-}, {
-	name: "IDLE_LISTED_IN_FULL", fault: "sends all queries of a listing to an idle database",
-	edits: []edit{{"participant/postgres/idle.go", `if !r.wasIdle.Load() ||`,
-		`if mutant.On() || !r.wasIdle.Load() ||`}},
-	tests: []test{{"L7", "cmd/gavel/internal/command/setup/initialize",
-		"TestTwentyIdleDatabasesAreCheap", "one query for each listing"}},
-}, {
-	name: "SHORTAGE_UNREPORTED", fault: "does not compare the need for connections with the limit",
-	edits: []edit{{"participant/connections.go", `case c.Limit == 0:`,
-		`case c.Limit == 0 || mutant.On():`}},
-	tests: []test{{"L7", "cmd/gavel/internal/command/setup/initialize",
-		"TestConnectionShortageIsReported", "needs 4 connections"}},
 }, {
 	name: "ENDED_CONTROL_KEPT", fault: "does not replace a terminated control session",
 	edits: []edit{{"participant/postgres/resolver_lock.go", `|| !old.Control.hasEnded.Load()`,
 		`|| !old.Control.hasEnded.Load() || mutant.On()`}},
-	tests: []test{{"L1", "participant/postgres", "TestListingReplacesTerminatedControlSession",
-		"a new control session"}},
+	tests: []test{{"L1", "TestListingReplacesTerminatedControlSession", "a new control session"}},
 }}

@@ -15,20 +15,19 @@ var coordinatorMutants = []mutant{{
 	}
 	if err != nil {`}},
 	tests: []test{
-		{"S5", "coordinator", "TestCrashBetweenDecisionAndPhaseTwo",
-			"an acknowledged commit is lost"},
-		{"L3", "coordinator", "TestSnapshots", "Outcome:UNKNOWN"},
+		{"S5", "TestCrashBetweenDecisionAndPhaseTwo", "an acknowledged commit is lost"},
+		{"L3", "TestSnapshots", "Outcome:UNKNOWN"},
 	},
 }, {
 	name: "UNKNOWN_RECORD_SKIPPED", fault: "reads over a record that a newer version wrote",
 	// It shares an edit of READY_UNREAD.
-	tests: []test{{"S19", "coordinator", "TestRecordOfANewerVersion", "version safety"}},
+	tests: []test{{"S19", "TestRecordOfANewerVersion", "version safety"}},
 }, {
 	name:  "SNAPSHOT_GOES_ON",
 	fault: "writes a snapshot with outcomes from after its place in the log",
 	edits: []edit{{"coordinator/protocol/bitmap.go", `if r.shared {`,
 		`if r.shared && !mutant.On() {`}},
-	tests: []test{{"S5", "coordinator/protocol", "TestFrozenBitmap", "a frozen set has"}},
+	tests: []test{{"S5", "TestFrozenBitmap", "a frozen set has"}},
 }, {
 	name:  "SNAPSHOT_OF_THE_TAIL",
 	fault: "labels a snapshot with what is durable instead of what it holds",
@@ -37,15 +36,14 @@ var coordinatorMutants = []mutant{{
 		lsn = c.log.LSN()
 	}
 	s.tables = slices.Clone(`}},
-	tests: []test{{"S5", "coordinator", "TestSnapshotIsOfWhatWasReported", "decision 2 is lost"}},
+	tests: []test{{"S5", "TestSnapshotIsOfWhatWasReported", "decision 2 is lost"}},
 }, {
 	name: "ABORT_ON_LOG_ERROR", fault: "tells a client that a failed append is a rollback",
 	edits: []edit{{"coordinator/coordinator.go", `if err := c.Err(); err != nil {`,
 		`if err := c.Err(); err != nil && mutant.On() {
 		return txn.Refusef(txn.ReasonRolledBack, "", "the log failed")
 	} else if err != nil {`}},
-	tests: []test{{"S10", "coordinator", "TestLogFailureStops",
-		"the answer to a commit whose append failed"}},
+	tests: []test{{"S10", "TestLogFailureStops", "the answer to a commit whose append failed"}},
 }, {
 	name: "FSYNC_RETRY", fault: "tries a failed sync again and believes it",
 	edits: []edit{{"txlog/writer.go", `if err != nil {`,
@@ -53,7 +51,7 @@ var coordinatorMutants = []mutant{{
 		err = w.seg.file.Datasync()
 	}
 	if err != nil {`}},
-	tests: []test{{"S10", "txlog", "TestFailEveryCall", "calls for the log's files followed"}},
+	tests: []test{{"S10", "TestFailEveryCall", "calls for the log's files followed"}},
 }, {
 	name: "TRUNCATE_ON_ANY_CRC_ERROR", fault: "takes every damaged frame for a torn one",
 	edits: []edit{{"txlog/scanner.go", `return seg.corruptionAt(s.off, s.frameErr)`,
@@ -61,7 +59,7 @@ var coordinatorMutants = []mutant{{
 		return nil
 	}
 	return seg.corruptionAt(s.off, s.frameErr)`}},
-	tests: []test{{"S11", "txlog", "TestJudge", "want complete frame with a wrong checksum"}},
+	tests: []test{{"S11", "txlog.TestJudge", "want complete frame with a wrong checksum"}},
 }, {
 	name: "TAIL_NOT_ZEROED", fault: "leaves what is after a cut",
 	edits: []edit{{"txlog/open.go",
@@ -70,13 +68,12 @@ var coordinatorMutants = []mutant{{
 		reach = 0
 	}
 	if err := writeFull(t.seg.file, make([]byte, reach), t.off); err != nil {`}},
-	tests: []test{{"S12", "txlog", "TestEveryCrash", "after recovery and one more append"}},
+	tests: []test{{"S12", "TestEveryCrash", "after recovery and one more append"}},
 }, {
 	name: "PAGE_CACHE_TRUST", fault: "believes the last frame without writing it again",
 	edits: []edit{{"txlog/open.go", `if last.seg != nil {`,
 		`if last.seg != nil && !mutant.On() {`}},
-	tests: []test{{"S5", "txlog", "TestPageCacheLies",
-		"a later frame shows that this place was durable"}},
+	tests: []test{{"S5", "TestPageCacheLies", "a later frame shows that this place was durable"}},
 }, {
 	name: "EMPTY_LOG_IS_FRESH", fault: "makes a log in an empty directory at start",
 	edits: []edit{{"coordinator/log.go", `log, err := txlog.Open(txlog.Options{`,
@@ -84,13 +81,13 @@ var coordinatorMutants = []mutant{{
 		_, _ = Init(d.fs, d.dir)
 	}
 	log, err := txlog.Open(txlog.Options{`}},
-	tests: []test{{"S13", "coordinator", "TestLostLog", "an empty directory opens"}},
+	tests: []test{{"S13", "TestLostLog", "an empty directory opens"}},
 }, {
 	name:  "NO_LEAP",
 	fault: "begins an epoch with the sequence after the last one that the log knows of",
 	edits: []edit{{"coordinator/protocol/sequences.go", `if m.cfg.Leap == 0 {`,
 		`if m.cfg.Leap == 0 || mutant.On() {`}},
-	tests: []test{{"S13", "coordinator", "TestOlderLog", "lost to the older log"}},
+	tests: []test{{"S13", "TestOlderLog", "lost to the older log"}},
 }, {
 	name:  "TABLE_AFTER_SNAPSHOT",
 	fault: "leaves keys out of a snapshot whose table is not written yet",
@@ -102,12 +99,12 @@ var coordinatorMutants = []mutant{{
 			return err
 		}
 	}`}},
-	tests: []test{{"S14", "coordinator", "TestCrashWhileKeysMove", "stands for"}},
+	tests: []test{{"S14", "TestCrashWhileKeysMove", "stands for"}},
 }, {
 	name: "TABLE_DROPPED_EARLY", fault: "forgets tables whose keys are still retained",
 	edits: []edit{{"coordinator/protocol/keys.go", `return t.Last < s.Low })`,
 		`return t.Last < s.Low || mutant.On() })`}},
-	tests: []test{{"S14", "coordinator", "TestKeysCountWhereverTheyAre", "stands for"}},
+	tests: []test{{"S14", "TestKeysCountWhereverTheyAre", "stands for"}},
 }, {
 	name: "WORKING_UNSEEN", fault: "replaces a log on which a coordinator works",
 	edits: []edit{{"coordinator/lost.go", `for _, c := range l.Coordinators {`,
@@ -115,13 +112,7 @@ var coordinatorMutants = []mutant{{
 		if mutant.On() {
 			break
 		}`}},
-	tests: []test{{"S13", "cmd/gavel/internal/command/recover", "TestRebuildBesideItsCoordinator",
-		"want 4"}},
-}, {
-	name: "DEADLOCK_PRESUMED", fault: "ends a deadlock that may be over already",
-	edits: []edit{{"coordinator/deadlock/graph.go", `if !g.hasWait(w) {`,
-		`if !g.hasWait(w) && !mutant.On() {`}},
-	tests: []test{{"S4", "coordinator/deadlock", "TestWaitThatEndsIsNoDeadlock", "gave way"}},
+	tests: []test{{"S13", "TestRebuildBesideItsCoordinator", "want 4"}},
 }, {
 	name: "DEADLOCK_BY_HEARSAY", fault: "ends a transaction because of what another client says",
 	edits: []edit{
@@ -130,77 +121,65 @@ var coordinatorMutants = []mutant{{
 		{"coordinator/deadlock/graph.go", `(isVerified || s.first.Client == w.Client) {`,
 			`(isVerified || s.first.Client == w.Client || mutant.On()) {`},
 	},
-	tests: []test{{"S4", "coordinator/deadlock", "TestClientsGiveWayByTheWordOfDatabases",
-		"gave way"}},
+	tests: []test{{"S4", "TestClientsGiveWayByTheWordOfDatabases", "gave way"}},
 }, {
 	name:  "READER_WAITS",
 	fault: "lets a client that may only read say what a transaction waits for",
 	edits: []edit{{"coordinator/deadlocks.go", `case !caller.isAllowed(r.Principal, ActJoin):`,
 		`case !caller.isAllowed(r.Principal, ActJoin) && !mutant.On():`}},
-	tests: []test{{"S4", "coordinator", "TestOthersCannotTouchATransaction", "may only read says"}},
+	tests: []test{{"S4", "TestOthersCannotTouchATransaction", "may only read says"}},
 }, {
 	name: "WAITS_UNSHARED", fault: "lets one client use up the room for waits",
 	edits: []edit{{"coordinator/deadlock/graph.go",
 		`if g.waitsByClient[w.Client] >= maxWaits-g.size {`,
 		`if g.waitsByClient[w.Client] >= maxWaits-g.size && !mutant.On() ||
 		g.size >= maxWaits {`}},
-	tests: []test{{"S4", "coordinator/deadlock", "TestNoClientTakesAllWaits", "no room was left"}},
+	tests: []test{{"S4", "TestNoClientTakesAllWaits", "no room was left"}},
 }, {
 	name: "SET_BACK_RETRIED", fault: "lets a log be opened again that a resource has seen further",
 	edits: []edit{{"coordinator/coordinator.go", `case errors.Is(err, participant.ErrSetBack),`,
 		`case mutant.On():
 	case errors.Is(err, participant.ErrSetBack),`}},
-	tests: []test{{"S13", "coordinator", "TestALogThatWasSetBackStaysRefused", "the second start"}},
+	tests: []test{{"S13", "TestALogThatWasSetBackStaysRefused", "the second start"}},
 }, {
 	name: "WITNESS_UNHEARD", fault: "goes on with a log that its witness has seen further",
 	edits: []edit{{"coordinator/witness.go", `if c.cfg.Witness == nil || `,
 		`if c.cfg.Witness == nil || mutant.On() || `}},
-	tests: []test{{"S13", "coordinator", "TestWitnessRefusesALogThatWasSetBack",
-		"the snapshot: <nil>"}},
+	tests: []test{{"S13", "TestWitnessRefusesALogThatWasSetBack", "the snapshot: <nil>"}},
 }, {
 	name: "RIGHTS_NOT_AWAITED", fault: "recovers before every resource refuses older epochs",
 	edits: []edit{{"coordinator/core/takeover.go", `if !mon.helloAccepted && !mon.helloTried`,
 		`if !mutant.On() && !mon.helloAccepted && !mon.helloTried`}},
-	tests: []test{{"S9", "coordinator/core", "TestRightsComeBeforeRecovery", "before b was told"}},
+	tests: []test{{"S9", "TestRightsComeBeforeRecovery", "before b was told"}},
 }, {
 	name:  "RESOURCE_OVERSLEEPS",
 	fault: "looks at a resource only when something has happened there",
 	edits: []edit{{"coordinator/core/scheduler.go", `if rq.wakeAt = until; until != 0 {`,
 		`if rq.wakeAt = until; until != 0 && !mutant.On() {`}},
-	tests: []test{{"L1", "coordinator/core", "TestEveryResourceIsLookedAt",
-		"0 listings in a second"}},
+	tests: []test{{"L1", "TestEveryResourceIsLookedAt", "0 listings in a second"}},
 }, {
 	name:  "DESCRIBE_STARVES",
 	fault: "gives every Describe the same time, however often it has run out of it",
 	edits: []edit{{"coordinator/call_timeout.go", `if call.What != core.Describe {`,
 		`if call.What != core.Describe || mutant.On() {`}},
-	tests: []test{{"L1", "coordinator", "TestSlowDescribeLeavesNoOrphan",
-		"waited for nothing in doubt"}},
+	tests: []test{{"L1", "TestSlowDescribeLeavesNoOrphan", "waited for nothing in doubt"}},
 }, {
 	name:  "OWNER_UNASKED",
 	fault: "names a resource in a transaction before it has said who must own its branches",
 	edits: []edit{{"coordinator/core/begin.go", `case mon.described && `,
 		`case (mon.described || mutant.On()) && `}},
-	tests: []test{{"L1", "coordinator/core", "TestBeginAfterRestartWaitsForTheOwner",
-		"want RESOURCE_UNAVAILABLE"}},
+	tests: []test{{"L1", "TestBeginAfterRestartWaitsForTheOwner", "want RESOURCE_UNAVAILABLE"}},
 }, {
 	name:  "UNREACHABLE_ADMITTED",
 	fault: "admits new work at a resource that the coordinator cannot reach",
 	edits: []edit{{"coordinator/core/outage.go", `c.isFailing = true`,
 		`c.isFailing = !mutant.On()`}},
-	tests: []test{{"L1", "coordinator/core", "TestUnreachableResourceTakesNoWork",
-		"want RESOURCE_UNAVAILABLE"}},
+	tests: []test{{"L1", "TestUnreachableResourceTakesNoWork", "want RESOURCE_UNAVAILABLE"}},
 }, {
 	name: "AUDIT_TOLD_EARLY", fault: "tells an operator of an act before it is on record",
 	edits: []edit{{"coordinator/protocol/audit.go", `a.deferredReplies[r.Req]; !ok {`,
 		`a.deferredReplies[r.Req]; !ok || mutant.On() {`}},
 	tests: []test{world("S6", "an operator rolls back", "log before send")},
-}, {
-	name:  "REPEATED_ORDER_REFUSED",
-	fault: "refuses an operator's order whose first copy is being written",
-	edits: []edit{{"coordinator/protocol/pending_orders.go", `if e.Request.DryRun {`,
-		`if e.Request.DryRun || mutant.On() {`}},
-	tests: []test{world("S14", "an order arrives twice", "log before send")},
 }, {
 	name: "RESOLVED_UNLOGGED", fault: "carries out an operator's order before it is durable",
 	edits: []edit{{"coordinator/protocol/resolve.go",
@@ -228,31 +207,20 @@ var coordinatorMutants = []mutant{{
 		`case b.missedListings < requiredMissedListings && `,
 		`case !mutant.On() &&
 			b.missedListings < requiredMissedListings && `}},
-	tests: []test{{"S8", "coordinator/protocol", "TestHistories/forget",
-		"may still be prepared at a"}},
+	tests: []test{{"S8", "protocol.TestHistories/forget", "may still be prepared at a"}},
 }, {
 	name:  "ORPHAN_UNASKED",
 	fault: "does not ask how an orphan ended that is gone before it was rolled back",
 	edits: []edit{{"coordinator/protocol/sweep.go", `if e.Partial || len(r.suspects) == 0 {`,
 		`if e.Partial || len(r.suspects) == 0 || mutant.On() {`}},
-	tests: []test{{"S16", "coordinator/protocol", "TestHistories/shown",
-		"send b ROLLBACK 4.2 xid 704"}},
+	tests: []test{{"S16", "protocol.TestHistories/shown", "send b ROLLBACK 4.2 xid 704"}},
 }, {
 	name:  "CLOSED_IS_ENDED",
 	fault: "goes on with branches of a transaction that an operator has closed",
 	edits: []edit{{"coordinator/protocol/recovery_table.go",
 		`d != nil && !d.mustRollBack(n.Branch) {`,
 		`d != nil && !d.mustRollBack(n.Branch) && !mutant.On() {`}},
-	tests: []test{{"S7", "coordinator/protocol", "TestHistories/forget", "note ALARM @X 1.1"}},
-}, {
-	name:  "HEURISTIC_HOLDS_ALL",
-	fault: "keeps every outcome that is newer than that of a heuristic transaction",
-	edits: []edit{{"coordinator/protocol/heuristic.go",
-		`return t.state == txn.StateHeuristic && !t.closing &&`,
-		`return !mutant.On() &&
-		t.state == txn.StateHeuristic && !t.closing &&`}},
-	tests: []test{{"L7", "coordinator/protocol", "TestHistories/forget_retention",
-		"lazy RANGE [3, 9)"}},
+	tests: []test{{"S7", "protocol.TestHistories/forget", "note ALARM @X 1.1"}},
 }, {
 	name:  "NEXT_BEGIN_UNCHECKED",
 	fault: "skips the permissions for a Begin that comes with a Commit",
@@ -261,42 +229,29 @@ var coordinatorMutants = []mutant{{
 	if mutant.On() {
 		begin = beginIfSlotsAreFree(s)
 	}`}},
-	tests: []test{{"S18", "coordinator/server/web", "TestFailedNextBeginDoesNotAffectCommit",
-		"began a transaction"}},
+	tests: []test{{"S18", "TestFailedNextBeginDoesNotAffectCommit", "began a transaction"}},
 }, {
 	name: "EXECUTE_TRUSTS_OK", fault: "takes a response without an outcome for a commit",
 	edits: []edit{{"client/remote/execute.go", `if outcome ==`, `if mutant.On() || outcome ==`}},
-	tests: []test{{"S17", "client/remote", "TestExecute", "committed after 1 calls"}},
+	tests: []test{{"S17", "remote.TestExecute", "committed after 1 calls"}},
 }, {
 	name:  "UNUSED_ANYHOW",
 	fault: "forgets a transaction that its client calls unused although it commits",
 	edits: []edit{{"coordinator/protocol/prefetch.go",
 		`if t == nil || !m.seemsUnused(t) {`,
 		`if t == nil || !m.seemsUnused(t) && !mutant.On() {`}},
-	tests: []test{{"S5", "coordinator/protocol", "TestUnusedComesTooLate",
-		"became durable of no transaction"}},
-}, {
-	name:  "SLOTS_UNCOUNTED",
-	fault: "prepares branches without regard to the slots that others have",
-	edits: []edit{{"coordinator/core/slots.go", `prepared, ours := c.machine.Slots(rm)`,
-		`prepared, ours := c.machine.Slots(rm)
-			if mutant.On() {
-				ours = 0
-			}`}},
-	tests: []test{{"S4", "coordinator/core", "TestSlotIsFreeAfterEveryEnd", "want Ask true"}},
+	tests: []test{{"S5", "TestUnusedComesTooLate", "became durable of no transaction"}},
 }, {
 	name: "ANYONE_DECIDES", fault: "lets each client act on the transactions of all others",
 	edits: []edit{{"coordinator/caller.go", `if c.isAllowed(m.Principal(id), act) {`,
 		`if mutant.On() || c.isAllowed(m.Principal(id), act) {`}},
-	tests: []test{{"S18", "coordinator", "TestOthersCannotTouchATransaction",
-		"a stranger may commit: <nil>"}},
+	tests: []test{{"S18", "TestOthersCannotTouchATransaction", "a stranger may commit: <nil>"}},
 }, {
 	name:  "KEY_OF_ANYONE",
 	fault: "answers a client by the transaction of another one that has the same key",
 	edits: []edit{{"coordinator/protocol/keys.go", `if r.Principal != "" {`,
 		`if r.Principal != "" && !mutant.On() {`}},
-	tests: []test{{"S18", "coordinator", "TestQuotaAndKeysOfClients",
-		"the key of another client: <nil>"}},
+	tests: []test{{"S18", "TestQuotaAndKeysOfClients", "the key of another client: <nil>"}},
 }, {
 	name: "DOWN_FOR_ALL", fault: "stops asking every resource when one does not answer",
 	edits: []edit{{"coordinator/core/resource_queue.go", `for rq.runningCalls < rq.c.cfg.Workers {`,
@@ -305,23 +260,22 @@ var coordinatorMutants = []mutant{{
 		return
 	}
 	for rq.runningCalls < rq.c.cfg.Workers {`}},
-	tests: []test{{"L2", "coordinator", "TestDeadResourceHarmsNobodyElse", "result {"}},
+	tests: []test{{"L2", "TestDeadResourceHarmsNobodyElse", "result {"}},
 }, {
 	name: "ROOM_IGNORED", fault: "takes on work while the disk is full",
 	edits: []edit{{"coordinator/protocol/begin.go", `case !m.logHasRoom:`,
 		`case !m.logHasRoom && !mutant.On():`}},
-	tests: []test{{"L4", "coordinator/protocol", "TestHistories/limits", "refused LOG_FULL"}},
+	tests: []test{{"L4", "protocol.TestHistories/limits", "refused LOG_FULL"}},
 }, {
 	name: "STALL_UNNOTICED", fault: "calls a coordinator healthy whose disk has stopped",
 	edits: []edit{{"coordinator/core/core.go", `if len(c.appender.unsynced) == 0 {`,
 		`if len(c.appender.unsynced) == 0 || mutant.On() {`}},
-	tests: []test{{"L6", "coordinator", "TestStalledDiskIsNoticed", "stall unnoticed"}},
+	tests: []test{{"L6", "TestStalledDiskIsNoticed", "stall unnoticed"}},
 }, {
 	name: "NO_LIMIT", fault: "takes on work for a dead resource without end",
 	edits: []edit{{"coordinator/protocol/begin.go", `case r.pending >= m.cfg.MaxPending:`,
 		`case r.pending >= m.cfg.MaxPending && !mutant.On():`}},
-	tests: []test{{"L7", "coordinator/protocol", "TestHistories/limits",
-		"refused RESOURCE_UNAVAILABLE"}},
+	tests: []test{{"L7", "protocol.TestHistories/limits", "refused RESOURCE_UNAVAILABLE"}},
 }, {
 	name: "NO_DEADLINE", fault: "never rolls back an abandoned transaction",
 	edits: []edit{{"coordinator/protocol/begin.go",
@@ -332,17 +286,17 @@ var coordinatorMutants = []mutant{{
 		timeout = 1 << 60
 	}
 `}},
-	tests: []test{{"L8", "coordinator", "TestDeadline", "rolled back 0, want 0 and 1"}},
+	tests: []test{{"L8", "coordinator.TestDeadline", "rolled back 0, want 0 and 1"}},
 }, {
 	name: "DEATH_UNNOTICED", fault: "waits for a dead client until the timeout",
 	edits: []edit{{"coordinator/clients.go", `case a.IsDead &&`,
 		`case a.IsDead && !mutant.On() &&`}},
-	tests: []test{{"L8", "coordinator", "TestOnlyLostClientsAreRolledBack", "still prepared"}},
+	tests: []test{{"L8", "TestOnlyLostClientsAreRolledBack", "still prepared"}},
 }, {
 	name: "SILENCE_IS_DEATH", fault: "rolls back a silent client that blocks no session",
 	edits: []edit{{"coordinator/clients.go", `return w.Total > 0`,
 		`return w.Total > 0 || mutant.On()`}},
-	tests: []test{{"L8", "coordinator", "TestOnlyLostClientsAreRolledBack", "want COMMITTED"}},
+	tests: []test{{"L8", "TestOnlyLostClientsAreRolledBack", "want COMMITTED"}},
 }, {
 	name: "ABANDON_SKIPS_PLAN", fault: "rolls back a lost client without asking its delegate",
 	edits: []edit{{"coordinator/protocol/abandon.go", `t != nil && t.awaitsClient() {`,
@@ -356,5 +310,5 @@ var coordinatorMutants = []mutant{{
 	name: "GIVES_UP", fault: "stops asking a resource that has failed some times",
 	edits: []edit{{"coordinator/core/resource_queue.go", `return act.Lasting() && `,
 		`return !mutant.On() && act.Lasting() && `}},
-	tests: []test{{"L9", "coordinator", "TestBentAnswers", "State:COMMITTING"}},
+	tests: []test{{"L9", "TestBentAnswers", "State:COMMITTING"}},
 }}

@@ -1,11 +1,9 @@
 package mutants
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,43 +12,47 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/overlay"
 )
 
-// root is the module's directory, seen from here.
-const root = "../.."
-
-var rewrite = flag.Bool("rewrite", false, "write docs/internals/promises.md")
+var printTable = flag.Bool("table", false, "print the tests and mutants of each promise")
 
 const (
 	promisesPage = root + "/docs/internals/promises.md"
 	testingPage  = root + "/docs/internals/testing.md"
-	promisesHead = `# Promises, tests and mutants
-
-<!-- written by go test ./integration/mutants -run TestPage -rewrite -->
-
-Each test passes on the product. With its [mutant](testing.md#mutants) it fails, and prints the
-text in the last column.
-`
 )
 
-// TestPage: docs/internals/promises.md says what the tests run.
-func TestPage(t *testing.T) {
-	want := promisesHead + table()
-	if *rewrite {
-		if err := os.WriteFile(promisesPage, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
+type promise struct{ id, text string }
+
+func readPromises(t *testing.T) (promises []promise) {
+	t.Helper()
+	page, err := os.ReadFile(promisesPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	row := regexp.MustCompile(`(?m)^\| \*\*(\w+)\*\* \| (.*) \|$`)
+	for _, match := range row.FindAllStringSubmatch(string(page), -1) {
+		promises = append(promises, promise{match[1], match[2]})
+	}
+	return promises
+}
+
+func TestPromisesExist(t *testing.T) {
+	promises, kills := readPromises(t), listKills(t)
+	for _, k := range kills {
+		if !slices.ContainsFunc(promises, func(p promise) bool { return p.id == k.promise }) {
+			t.Errorf("%s: %s is not promised", k.mutant, k.promise)
 		}
 	}
-	if text, err := os.ReadFile(promisesPage); err != nil || string(text) != want {
-		t.Errorf("%s is not what the tests run (%v); write it with -rewrite", promisesPage, err)
+	if *printTable {
+		fmt.Fprint(t.Output(), formatTable(promises, kills))
 	}
 }
 
-func table() string {
+func formatTable(promises []promise, kills []kill) string {
 	var b strings.Builder
-	b.WriteString("\n| promise | test | mutant that it kills, and by what |\n|---|---|---|\n")
-	for _, p := range Promises() {
-		first := fmt.Sprintf("**%s** %s", p.ID, p.Words)
-		for _, k := range allKills() {
-			if k.promise == p.ID {
+	b.WriteString("| Promise | Test | Mutant and expected failure |\n|---|---|---|\n")
+	for _, p := range promises {
+		first := fmt.Sprintf("**%s** %s", p.id, p.text)
+		for _, k := range kills {
+			if k.promise == p.id {
 				fmt.Fprintf(&b, "| %s | `%s` %s | `%s`: %s |\n", first, k.pkg, k.name,
 					k.mutant, strings.TrimSuffix(k.says, ": "))
 				first = ""
@@ -61,9 +63,10 @@ func table() string {
 }
 
 func TestSampleCoversEveryPromise(t *testing.T) {
-	for _, p := range Promises() {
-		if !slices.ContainsFunc(sampleKills(), func(k kill) bool { return k.promise == p.ID }) {
-			t.Errorf("the gate kills no mutant of %s", p.ID)
+	sample := sampleKills(t)
+	for _, p := range readPromises(t) {
+		if !slices.ContainsFunc(sample, func(k kill) bool { return k.promise == p.id }) {
+			t.Errorf("the gate kills no mutant of %s", p.id)
 		}
 	}
 }
@@ -76,15 +79,9 @@ func TestMutantsAreComplete(t *testing.T) {
 		}
 		seen[m.name] = true
 	}
-	for _, k := range allKills() {
-		if !slices.ContainsFunc(Promises(), func(p Promise) bool { return p.ID == k.promise }) {
-			t.Errorf("%s: %s is not promised", k.mutant, k.promise)
-		}
+	for _, k := range listKills(t) {
 		if len(k.says) < 6 {
 			t.Errorf("%s may be killed for any reason", k.mutant)
-		}
-		if name, _, _ := strings.Cut(k.name, "/"); !hasTest(t, k.pkg, name) {
-			t.Errorf("%s: %s has no test %s", k.mutant, k.pkg, name)
 		}
 	}
 }
@@ -125,24 +122,10 @@ func TestCommandsOfThePage(t *testing.T) {
 	if len(commands) < 5 {
 		t.Fatalf("only %d commands are found", len(commands))
 	}
+	index := indexTests(t)
 	for _, c := range commands {
-		if !hasTest(t, string(c[1]), string(c[2])) {
+		if !slices.Contains(index[string(c[2])], string(c[1])) {
 			t.Errorf("%s has no test %s", c[1], c[2])
 		}
 	}
-}
-
-func hasTest(t *testing.T, pkg, name string) bool {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, pkg, "*_test.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return slices.ContainsFunc(files, func(file string) bool {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return bytes.Contains(source, []byte("func "+name+"("))
-	})
 }

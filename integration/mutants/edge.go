@@ -6,16 +6,15 @@ var edgeMutants = []mutant{{
 	edits: []edit{{"coordinator/core/otherlogs.go", `if len(resources) < 2 {`,
 		`if len(resources) < 2 || mutant.On() {`}},
 	tests: []test{
-		{"S21", "integration/edges", "TestReadsAreRefusedWhileAnotherLogWorks", "want a refusal"},
-		{"S21", "integration/edges", "TestLogsBehindSidecarsSeeEachOther", "a read is refused"},
+		{"S21", "TestReadsAreRefusedWhileAnotherLogWorks", "want a refusal"},
+		{"S21", "TestLogsBehindSidecarsSeeEachOther", "a read is refused"},
 	},
 }, {
 	name:  "LEFT_LOG_FORGOTTEN",
 	fault: "reads although another log has left one database in the middle of a commit",
 	edits: []edit{{"coordinator/core/otherlogs.go", `hasLeft := o.Prepared &&`,
 		`hasLeft := o.Prepared && !mutant.On() &&`}},
-	tests: []test{{"S21", "coordinator/core", "TestOtherLogRefusesAReadByTheTable/left",
-		"want a refusal"}},
+	tests: []test{{"S21", "TestOtherLogRefusesAReadByTheTable/left", "want a refusal"}},
 }, {
 	name: "ARRIVAL_UNANNOUNCED", fault: "misses a log that comes and goes between two looks",
 	edits: []edit{{"participant/postgres/other_logs.go", `{ l.arrivals++ }`,
@@ -24,26 +23,24 @@ var edgeMutants = []mutant{{
 				l.arrivals++
 			}
 		}`}},
-	tests: []test{{"S21", "integration/edges", "TestLogThatComesAndGoesExpiresARead",
-		"half a transfer"}},
+	tests: []test{{"S21", "TestLogThatComesAndGoesExpiresARead", "half a transfer"}},
 }, {
 	name: "LOCK_LOG_UNNAMED", fault: "raises a token without the name of its log",
 	edits: []edit{{"participant/postgres/pgbranch/fence.go", `if f.Log != 0 {`,
 		`if f.Log != 0 && !mutant.On() {`}},
-	tests: []test{{"S22", "integration/edges", "TestLockNameBelongsToOneLogAtATime",
-		"want a refusal"}},
+	tests: []test{{"S22", "TestLockNameBelongsToOneLogAtATime", "want a refusal"}},
 }, {
 	name: "TOKEN_CLOCK_STOPPED", fault: "counts tokens from the start of the epoch",
 	edits: []edit{{"coordinator/protocol/internal/locktable/acquire.go", `if t.wallAtStart != 0 {`,
 		`if t.wallAtStart != 0 && !mutant.On() {`}},
-	tests: []test{{"S22", "integration/edges", "TestLockNameBelongsToOneLogAtATime", "is lost"}},
+	tests: []test{{"S22", "TestLockNameBelongsToOneLogAtATime", "is lost"}},
 }, {
 	name: "FORK_UNCOMPARED", fault: "takes every higher timeline for progress",
 	edits: []edit{{"coordinator/protocol/failover.go", `if l.Fork >= committed.LSN {`,
 		`if l.Fork >= committed.LSN || mutant.On() {`}},
 	tests: []test{
-		{"S16", "integration/edges", "TestLossStaysUntilItIsAcknowledged", `the loss is ""`},
-		{"S16", "integration/edges", "TestLossOfADelegateIsFound", `the loss is ""`},
+		{"S16", "TestLossStaysUntilItIsAcknowledged", `the loss is ""`},
+		{"S16", "TestLossOfADelegateIsFound", `the loss is ""`},
 	},
 }, {
 	name: "HISTORY_UNSAVED", fault: "leaves the positions of commits out of a snapshot",
@@ -52,39 +49,29 @@ var edgeMutants = []mutant{{
 		if mutant.On() {
 			break
 		}`}},
-	tests: []test{{"S16", "integration/edges", "TestLossIsFoundAfterARestart/from_a_snapshot",
-		`the loss is ""`}},
+	tests: []test{{"S16", "TestLossIsFoundAfterARestart/from_a_snapshot", `the loss is ""`}},
 }, {
 	name: "EPOCH_UNCONFIRMED", fault: "acknowledges by the log alone",
 	edits: []edit{{"coordinator/core/confirm.go", `c.cfg.Machine.Shared {`,
 		`c.cfg.Machine.Shared || mutant.On() {`}},
 	tests: []test{
-		{"S9", "integration/edges",
-			"TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/classic",
+		{"S9", "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/classic",
 			"the original has acknowledged"},
-		{"S9", "integration/edges",
-			"TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/delegate",
+		{"S9", "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/delegate",
 			"the original has acknowledged"},
-		{"S9", "integration/edges", "TestPausedProcessAndItsSnapshot/classic",
-			"was acknowledged, and is missing"},
-		{"S9", "integration/edges", "TestPausedProcessAndItsSnapshot/delegate",
-			"nothing is prepared"},
-		{"S9", "integration/edges", "TestSidecarRefusesTheOriginal",
-			"the original has acknowledged"},
-		{"S9", "coordinator/core", "TestRollbackAfterAnIntentNeedsAConfirmation",
-			"the reply without a confirmation"},
-		{"S9", "integration/edges", "TestRestartedOriginalAcknowledgesNothing",
-			"the original has acknowledged"},
+		{"S9", "TestPausedProcessAndItsSnapshot/classic", "was acknowledged, and is missing"},
+		{"S9", "TestPausedProcessAndItsSnapshot/delegate", "nothing is prepared"},
+		{"S9", "TestSidecarRefusesTheOriginal", "the original has acknowledged"},
+		{"S9", "TestRollbackAfterAnIntentNeedsAConfirmation", "the reply without a confirmation"},
+		{"S9", "TestRestartedOriginalAcknowledgesNothing", "the original has acknowledged"},
 	},
 }, {
 	name: "SILENCE_CONFIRMS", fault: "acknowledges although no database has answered",
 	edits: []edit{{"coordinator/core/confirm.go", `|| silent == nil {`,
 		`|| silent == nil || mutant.On() {`}},
 	tests: []test{
-		{"S9", "integration/edges", "TestOriginalWithoutDatabasesAcknowledgesNothing",
-			"the original has acknowledged"},
-		{"S9", "coordinator/core", "TestPausedResourceConfirmsNothing",
-			"the reply without a confirmation"},
+		{"S9", "TestOriginalWithoutDatabasesAcknowledgesNothing", "the original has acknowledged"},
+		{"S9", "TestPausedResourceConfirmsNothing", "the reply without a confirmation"},
 	},
 }, {
 	name:  "DEPOSED_RESTARTS",
@@ -93,13 +80,12 @@ var edgeMutants = []mutant{{
 		`!shared && errors.Is(err, participant.ErrFenced):`,
 		`!shared && errors.Is(err, participant.ErrFenced) &&
 		!mutant.On():`}},
-	tests: []test{{"S9", "integration/edges", "TestDeposedOriginalDoesNotStartAgain",
-		"starts again"}},
+	tests: []test{{"S9", "TestDeposedOriginalDoesNotStartAgain", "starts again"}},
 }, {
 	name: "WITNESS_UNASKED", fault: "acknowledges without a question to the witness",
 	edits: []edit{{"coordinator/witness.go", `if c.cfg.Witness == nil {`,
 		`if c.cfg.Witness == nil || mutant.On() {`}},
-	tests: []test{{"S9", "integration/edges", "TestWitnessRemembersASuccessorThatHasEnded",
+	tests: []test{{"S9", "TestWitnessRemembersASuccessorThatHasEnded",
 		"the original has acknowledged"}},
 }, {
 	name:  "MARKER_IGNORED",
@@ -108,16 +94,14 @@ var edgeMutants = []mutant{{
 		`if f.Says == SaysNothing && m.hasUnexplainedMarker(id) {`,
 		`if f.Says == SaysNothing && m.hasUnexplainedMarker(id) &&
 		!mutant.On() {`}},
-	tests: []test{{"S13", "integration/edges", "TestMarkerStopsARollback",
-		"the transfer is split"}},
+	tests: []test{{"S13", "TestMarkerStopsARollback", "the transfer is split"}},
 }, {
 	name: "MARKER_UNPLANNED", fault: "does the same as MARKER_IGNORED in the plan of gavel recover",
 	edits: []edit{{"coordinator/recover.go", `marked[id] = true`, `marked[id] = !mutant.On()`}},
-	tests: []test{{"S13", "integration/edges", "TestMarkerStopsARollback", "recover would split"}},
+	tests: []test{{"S13", "TestMarkerStopsARollback", "recover would split"}},
 }, {
 	name: "MARKERS_UNAWAITED", fault: "rolls an orphan back before the first listing of a delegate",
 	edits: []edit{{"coordinator/core/monitor.go", `return mon.isPolling && !mon.polled &&`,
 		`return mon.isPolling && !mon.polled && !mutant.On() &&`}},
-	tests: []test{{"S13", "coordinator/core", "TestOrphanWaitsForTheFirstMarkers",
-		"the transaction is split"}},
+	tests: []test{{"S13", "TestOrphanWaitsForTheFirstMarkers", "the transaction is split"}},
 }}

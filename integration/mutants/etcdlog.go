@@ -10,7 +10,7 @@ var etcdlogMutants = []mutant{{
 		return newLog(s, c, r, h.owner.Epoch+1, t, e), nil
 	}
 	if err := r.readFramesFrom(ctx, r.keys.frameKey(r.end)); err != nil {`}},
-	tests: []test{{"S5", "txlog/etcdlog", "TestOwnerWorksWhileItsLogIsRead", "replayed ["}},
+	tests: []test{{"S5", "TestOwnerWorksWhileItsLogIsRead", "replayed ["}},
 }, {
 	name: "TAKEN_FROM_ANYONE", fault: "takes a log from another owner than the one that was read",
 	edits: []edit{{"txlog/etcdlog/store.go", `res, err = c.runTxn(ctx, Txn{`,
@@ -20,28 +20,14 @@ var etcdlogMutants = []mutant{{
 		if mutant.On("SNAPSHOT_UNCOMPARED") {
 			snap, _ = c.getValue(ctx, k.snapKey(), 0)
 		}
-		alive := k.aliveKey()
-		if mutant.On("TAKEN_UNSEEN") {
-			alive = k.ownerKey() + "/nowhere"
-		}
 		res, err = c.runTxn(ctx, Txn{`}},
-	tests: []test{{"S9", "txlog/etcdlog", "TestOneOfTwoTakesTheLog",
-		"the second of two takes the log too"}},
+	tests: []test{{"S9", "TestOneOfTwoTakesTheLog", "the second of two takes the log too"}},
 }, {
 	name:  "SNAPSHOT_UNCOMPARED",
 	fault: "takes a log although its owner has replaced what was read of it",
 	// It shares an edit of TAKEN_FROM_ANYONE.
-	tests: []test{{"S5", "txlog/etcdlog", "TestOwnerWorksWhileItsLogIsRead",
+	tests: []test{{"S5", "TestOwnerWorksWhileItsLogIsRead",
 		"while the owner replaces what was read"}},
-}, {
-	name:  "TAKEN_UNSEEN",
-	fault: "takes a log over and does not show that it has an owner who works",
-	// It shares an edit of TAKEN_FROM_ANYONE.
-	edits: []edit{{"txlog/etcdlog/store.go",
-		`{Key: k.aliveKey(), Value: t.ownerValue, Lease: t.lease}}`,
-		`{Key: alive, Value: t.ownerValue, Lease: t.lease}}`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestStandbyWaitsForTheOwner",
-		"a standby beside a working owner waits: false"}},
 }, {
 	name: "APPEND_UNFENCED", fault: "appends to a log without asking who owns it",
 	edits: []edit{{"txlog/etcdlog/write.go",
@@ -59,21 +45,20 @@ var etcdlogMutants = []mutant{{
 	for {
 		res, err := l.runTxnUnlessFailed(t)`}},
 	tests: []test{
-		{"S9", "txlog/etcdlog", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
-		{"S9", "integration/model/sim/owners", "TestFixedWorlds", "and the owner is {"},
+		{"S9", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
+		{"S9", "owners.TestFixedWorlds", "and the owner is {"},
 	},
 }, {
 	name: "APPEND_REPEATED", fault: "writes a frame again when its request arrives twice",
 	// It shares an edit of APPEND_UNFENCED.
 	tests: []test{
-		{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", `written twice: ["/gavel`},
-		{"S14", "integration/model/sim/owners", "TestFixedWorlds", "frames were written twice"},
+		{"S14", "TestLateRequestsChangeNothing", `written twice: ["/gavel`},
+		{"S14", "owners.TestFixedWorlds", "frames were written twice"},
 	},
 }, {
 	name: "LOSS_UNNOTICED", fault: "appends to a log that has lost its last frame",
 	// It shares an edit of APPEND_UNFENCED.
-	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreUnderTheOwnerIsNoticed",
-		"the owner goes on: <nil>"}},
+	tests: []test{{"S13", "TestRestoreUnderTheOwnerIsNoticed", "the owner goes on: <nil>"}},
 }, {
 	name: "CONFIRM_SERIALIZABLE", fault: "reads the owner of a log from a member that lags",
 	edits: []edit{{"txlog/etcdlog/write.go", `b, err := l.c.getValue(l.ctx, l.keys.ownerKey(), 0)`,
@@ -82,9 +67,8 @@ var etcdlogMutants = []mutant{{
 			b = l.ownerValue
 		}`}},
 	tests: []test{
-		{"S9", "txlog/etcdlog", "TestOwnershipIsReadAfterTheQuestion",
-			"rounds [1 2] are confirmed"},
-		{"S2", "integration/model/sim/owners", "TestFixedWorlds", "was begun, and is refused"},
+		{"S9", "TestOwnershipIsReadAfterTheQuestion", "rounds [1 2] are confirmed"},
+		{"S2", "owners.TestFixedWorlds", "was begun, and is refused"},
 	},
 }, {
 	name: "CONFIRM_UNASKED", fault: "confirms the ownership of a log before etcd has answered",
@@ -93,7 +77,7 @@ var etcdlogMutants = []mutant{{
 	return false`,
 		`trySignal(l.wake)
 	return mutant.On()`}},
-	tests: []test{{"S9", "txlog/etcdlog", "TestContract/reliable/an older owner appends nothing",
+	tests: []test{{"S9", "etcdlog.TestContract/reliable/an older owner appends nothing",
 		"a deposed owner confirms that it owns the log"}},
 }, {
 	name: "CONFIRM_LATE", fault: "lets a frame confirm what was asked after it was written",
@@ -104,46 +88,37 @@ var etcdlogMutants = []mutant{{
 		round = l.mu.round
 		l.mu.Unlock()
 	}`}},
-	tests: []test{{"S9", "txlog/etcdlog", "TestFrameProvesNothingLater",
+	tests: []test{{"S9", "TestFrameProvesNothingLater",
 		"rounds [1] are confirmed after a takeover"}},
 }, {
 	name: "RIGHT_ASSUMED", fault: "votes that the right is still there without a look",
 	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
 		`if len(after) > 1 && after[1] == "true" {`,
 		`if len(after) > 1 && (after[1] == "true" || mutant.On()) {`}},
-	tests: []test{{"S9", "participant/postgres", "TestVoteShowsTheRight",
-		"after a takeover, the vote has"}},
+	tests: []test{{"S9", "postgres.TestVoteShowsTheRight", "after a takeover, the vote has"}},
 }, {
 	name: "LOOK_WITHOUT_RIGHT", fault: "looks for branches that an older owner may still count on",
 	edits: []edit{{"coordinator/core/takeover.go", `case m.Act == protocol.ActInquire`,
 		`case !mutant.On() && m.Act == protocol.ActInquire`}},
-	tests: []test{{"S9", "coordinator/core", "TestNoLookWithoutTheRight",
-		"without the right at b"}},
+	tests: []test{{"S9", "TestNoLookWithoutTheRight", "without the right at b"}},
 }, {
 	name: "REGRESSION_UNPROVEN", fault: "gives a final answer about the ids of a successor",
 	edits: []edit{{"coordinator/protocol/machine.go", `txn.ReasonOf(err) == txn.ReasonRegression)`,
 		`txn.ReasonOf(err) == txn.ReasonRegression &&
 		!mutant.On())`}},
-	tests: []test{{"S2", "coordinator/core", "TestRegressionWaitsForConfirmation",
-		"1 answers without a proof"}},
+	tests: []test{{"S2", "TestRegressionWaitsForConfirmation", "1 answers without a proof"}},
 }, {
 	name:  "ORDERS_OVERLAP",
 	fault: "takes an operator's order while another one is written to the log",
 	edits: []edit{{"coordinator/protocol/resolve.go", `m.pendingOrders.find(r.ID); first != nil {`,
 		`m.pendingOrders.find(r.ID); first != nil && !mutant.On() {`}},
-	tests: []test{{"S6", "coordinator/protocol", "TestHistories/resolve_overlap",
-		"force RESOLVE 500 roll back"}},
+	tests: []test{{"S6", "protocol.TestHistories/resolve_overlap", "force RESOLVE 500 roll back"}},
 }, {
 	name: "ORDER_BELIEVED", fault: "takes an operator's order for the way in which a branch ended",
 	edits: []edit{{"coordinator/protocol/resolve.go", `o.describeDeviation(ended); how != 0 &&`,
 		`o.describeDeviation(ended); how != 0 && !mutant.On() &&`}},
-	tests: []test{{"S16", "coordinator/protocol", "TestHistories/resolve_otherwise",
+	tests: []test{{"S16", "protocol.TestHistories/resolve_otherwise",
 		"the branch had been committed before"}},
-}, {
-	name: "ALARM_UNPROVEN", fault: "notifies operators of the branches of a successor",
-	edits: []edit{{"coordinator/protocol/machine.go", `if m.cfg.Shared && n.Kind == NoteAlarm {`,
-		`if m.cfg.Shared && n.Kind == NoteAlarm && !mutant.On() {`}},
-	tests: []test{{"S2", "coordinator/protocol", "TestHistories/shared", "note ALARM @I 12.1"}},
 }, {
 	name: "LSN_IS_REVISION", fault: "takes the revision of etcd for the end of the log",
 	edits: []edit{{"txlog/etcdlog/store.go",
@@ -152,7 +127,7 @@ var etcdlogMutants = []mutant{{
 		if mutant.On() {
 			fence.LSN = uint64(r.revision)
 		}`}},
-	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreWithoutAnOwner", "to be admitted: "}},
+	tests: []test{{"S13", "TestRestoreWithoutAnOwner", "to be admitted: "}},
 }, {
 	name: "SET_BACK_CONTINUED", fault: "leaves a log that was set back to the next owner",
 	edits: []edit{{"txlog/etcdlog/write.go", `return errors.Join(l.c.setBackError(), l.Disown())`,
@@ -160,37 +135,35 @@ var etcdlogMutants = []mutant{{
 		return ErrSetBack
 	}
 	return errors.Join(l.c.setBackError(), l.Disown())`}},
-	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreUnderTheOwnerIsNoticed",
+	tests: []test{{"S13", "TestRestoreUnderTheOwnerIsNoticed",
 		"the log that was set back is opened: <nil>"}},
 }, {
 	name: "ANY_CLUSTER", fault: "believes the answers of another cluster than that of the log",
 	edits: []edit{{"txlog/etcdlog/client.go", `if err == nil && c.cluster != 0 && `,
 		`if err == nil && c.cluster != 0 && !mutant.On() && `}},
-	tests: []test{{"S13", "txlog/etcdlog", "TestOtherClusterIsNotBelieved",
-		"an answer of another cluster: <nil>"}},
+	tests: []test{{"S13", "TestOtherClusterIsNotBelieved", "an answer of another cluster: <nil>"}},
 }, {
 	name: "LOSS_OUTGROWN", fault: "measures a log that was set back by what it has grown to since",
 	edits: []edit{{"coordinator/hello.go", `&& !w.epochAccepted.Load() {`,
 		`&& !w.epochAccepted.Load() && !mutant.On() {`}},
-	tests: []test{{"S13", "coordinator", "TestALogThatWasSetBackStaysRefused/a little more",
+	tests: []test{{"S13", "TestALogThatWasSetBackStaysRefused/a little more",
 		"the first start: <nil>"}},
 }, {
 	name: "ACTS_UNGREETED", fault: "sends orders to a resource at which Hello has failed",
 	edits: []edit{{"coordinator/hello.go", `if w.epochAccepted.Load() || call`,
 		`if mutant.On() || w.epochAccepted.Load() || call`}},
-	tests: []test{{"S13", "coordinator", "TestRestoredLogIsNoticedAfterAFailedHello",
-		"has rolled a branch back"}},
+	tests: []test{{"S13", "TestRestoredLogIsNoticedAfterAFailedHello", "has rolled a branch back"}},
 }, {
 	name: "OPEN_IS_REFUSED", fault: "answers an open commit with the refusal that cut it off",
 	edits: []edit{{"proto/wire/status.go", `reason != "" && !errors.Is(err, txn.ErrUnknown) {`,
 		`reason != "" &&
 		(!errors.Is(err, txn.ErrUnknown) || mutant.On()) {`}},
-	tests: []test{{"S2", "coordinator", "TestFencedCommitIsUnknown", "the client receives"}},
+	tests: []test{{"S2", "TestFencedCommitIsUnknown", "the client receives"}},
 }, {
 	name: "VANISHED_EPOCH", fault: "takes an epoch that the log has lost for that of a newer owner",
 	edits: []edit{{"coordinator/coordinator.go", `if c.disownLog() == nil {`,
 		`if !mutant.On() && c.disownLog() == nil {`}},
-	tests: []test{{"S13", "coordinator",
+	tests: []test{{"S13",
 		"TestALogThatWasSetBackStaysRefused/a newer epoch was there, and has vanished",
 		"the second start: <nil>"}},
 }, {
@@ -203,8 +176,7 @@ var etcdlogMutants = []mutant{{
 		}
 	}
 	aside, err := from.SetAside(ctx, name)`}},
-	tests: []test{{"S13", "internal/logstore/etcdkv", "TestMoveMayBeInterrupted",
-		"two places have the log"}},
+	tests: []test{{"S13", "etcdkv.TestMoveMayBeInterrupted", "two places have the log"}},
 }, {
 	name:  "EPOCH_RETURNS",
 	fault: "lets a log come back with the epoch of an owner that may still run",
@@ -213,8 +185,7 @@ var etcdlogMutants = []mutant{{
 		b.epoch = first.Epoch
 	}
 	res, err := c.runTxn(ctx, Txn{`}},
-	tests: []test{{"S9", "internal/logstore/etcdkv", "TestOwnerOfAMovedLogIsDeposed",
-		"the old owner: "}},
+	tests: []test{{"S9", "TestOwnerOfAMovedLogIsDeposed", "the old owner: "}},
 }, {
 	name: "SNAPSHOT_RETURNS", fault: "lets a late request bring an older snapshot back",
 	edits: []edit{{"txlog/etcdlog/snapshot.go",
@@ -224,13 +195,13 @@ var etcdlogMutants = []mutant{{
 		conds = nil
 	}
 	put := func() error { return l.commitIfOwner(conds, `}},
-	tests: []test{{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", "want ["}},
+	tests: []test{{"S14", "TestLateRequestsChangeNothing", "want ["}},
 }, {
 	name:  "FULL_IS_UNPUBLISHED",
 	fault: "believes that a snapshot is not the log's if etcd has reported no space",
 	edits: []edit{{"txlog/etcdlog/snapshot.go", `errors.Is(err, ErrFull); err = put() {`,
 		`errors.Is(err, ErrFull) && !mutant.On(); err = put() {`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestFullEtcdLeavesNoSnapshotInDoubt",
+	tests: []test{{"L9", "TestFullEtcdLeavesNoSnapshotInDoubt",
 		"acknowledged records are missing"}},
 }, {
 	name: "LAST_FRAME_DROPPED", fault: "deletes the frame that an append on its way relies on",
@@ -240,15 +211,5 @@ var etcdlogMutants = []mutant{{
 			_, _ = l.c.runTxn(l.ctx, Txn{Then: []Op{{Key: last, End: last + "0"}}})
 		}
 		n := min(below-1, maxDeleteBatch)`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestAppendDuringSnapshot",
-		"acknowledged records are missing"}},
-}, {
-	name: "LEASE_IS_OWNERSHIP", fault: "gives a log up when a lease ends",
-	edits: []edit{{"txlog/etcdlog/alive.go", `err = l.restoreAliveKey()`,
-		`err = l.restoreAliveKey()
-			if mutant.On() {
-				err = ErrDeposed
-			}`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestLostLeaseIsNoLostLog",
-		"another process has taken the log over"}},
+	tests: []test{{"L9", "TestAppendDuringSnapshot", "acknowledged records are missing"}},
 }}

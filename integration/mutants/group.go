@@ -7,10 +7,8 @@ var groupMutants = []mutant{{
 		`(len(candidates) == 1 || isLockWait(f.err) ||
 				mutant.On()):`}},
 	tests: []test{
-		{"S17", "cmd/gavel/internal/testing/groups", "TestAnswersAreThoseOfOneOrder",
-			"a false answer"},
-		{"S17", "client/pgxtx", "TestFailureAfterAnUndoneMemberIsNoAnswer/in its pass",
-			"a false failure"},
+		{"S17", "TestAnswersAreThoseOfOneOrder", "a false answer"},
+		{"S17", "TestFailureAfterAnUndoneMemberIsNoAnswer/in its pass", "a false failure"},
 	},
 }, {
 	name:  "FAILURE_TOLD_EARLY",
@@ -19,79 +17,63 @@ var groupMutants = []mutant{{
 		`case e.state == failed && mutant.On():
 			e.finish(e.err)
 		case r.isQueued:`}},
-	tests: []test{{"S17", "client/pgxtx", "TestFailureAfterAnUndoneMemberIsNoAnswer/at PREPARE",
+	tests: []test{{"S17", "TestFailureAfterAnUndoneMemberIsNoAnswer/at PREPARE",
 		"a false failure"}},
 }, {
 	name: "PROBE_KEPT", fault: "commits what the last probe of a group has done",
 	edits: []edit{{"client/pgxtx/group_branch.go", `	if !b.needsUndo {`,
 		`	if !b.needsUndo || mutant.On() &&
 		b.pgConn().TxStatus() == 'T' {`}},
-	tests: []test{{"S1", "cmd/gavel/internal/testing/groups", "TestAnswersAreThoseOfOneOrder",
-		"with balances"}},
+	tests: []test{{"S1", "TestAnswersAreThoseOfOneOrder", "with balances"}},
 }, {
 	name: "MEMBER_UNCHECKED", fault: "leaves the constraints of a member deferred",
 	edits: []edit{{"client/pgxtx/group_bind.go", `if b.catalog.HasDeferrable {`,
 		`if b.catalog.HasDeferrable && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestConstraintsAreCheckedAtTheEndOfEachMember",
+	tests: []test{{"S17", "TestConstraintsAreCheckedAtTheEndOfEachMember",
 		"has repaired a violation"}},
 }, {
 	name: "KEY_COMES_LAST", fault: "tells a repetition why its statements fail now",
 	edits: []edit{{"client/pgxtx/group_run.go", `f.statement.number < first.statement.number`,
 		`f.statement.number < first.statement.number != mutant.On()`}},
-	tests: []test{{"S14", "client/pgxtx", "TestKeyedMemberHappensOnce",
-		"a repetition is not told so"}},
-}, {
-	name: "STAYS_IMMEDIATE", fault: "checks the deferred constraints of later members at once",
-	edits: []edit{{"client/pgxtx/group_catalog.go", `if b.catalog.HasDeferrable {`,
-		`if b.catalog.HasDeferrable && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestGroupsEqualPlainTransactions/1",
-		"the group differs"}},
+	tests: []test{{"S14", "TestKeyedMemberHappensOnce", "a repetition is not told so"}},
 }, {
 	name: "ALL_DEFERRED", fault: "also defers constraints that are initially immediate",
 	edits: []edit{{"client/pgxtx/group_catalog.go", `names != "" {`,
 		`names != "" && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestGroupsEqualPlainTransactions/1",
-		"the group differs"}},
+	tests: []test{{"S17", "TestGroupsEqualPlainTransactions/1", "the group differs"}},
 }, {
 	name: "SETTING_INHERITED", fault: "leaves a member's settings to later members",
 	edits: []edit{{"client/pgxtx/group_catalog.go", `len(names) > 0 {`,
 		`len(names) > 0 && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestSettingsEndWithTheirMember",
-		"wrong settings"}},
+	tests: []test{{"S17", "TestSettingsEndWithTheirMember", "wrong settings"}},
 }, {
 	name: "CANCEL_SWALLOWED", fault: "accepts a member that has caught a cancellation",
 	edits: []edit{{"client/pgxtx/group_wait.go", `if cancels > 0 {`,
 		`if cancels > 0 && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestHandlerDoesNotSwallowTheEndOfAWait",
-		"without the work"}},
+	tests: []test{{"S17", "TestHandlerDoesNotSwallowTheEndOfAWait", "without the work"}},
 }, {
 	name: "LATE_MEMBER", fault: "takes members that were called after BEGIN",
 	edits: []edit{{"client/pgxtx/group_queue.go", `if n < 0 {`,
 		`if n < 0 || mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestMemberSeesNoTimeBeforeItsCall",
-		"before the call"}},
+	tests: []test{{"S17", "TestMemberSeesNoTimeBeforeItsCall", "before the call"}},
 }, {
 	name: "NUMBER_SHARED", fault: "lets members that read xmin share a transaction",
 	edits: []edit{{"client/pgxtx/group_solo.go", `g.effectsOf(q.member) != 0`,
 		`g.effectsOf(q.member) != 0 && !mutant.On()`}},
-	tests: []test{{"S17", "client/pgxtx", "TestMemberThatReadsTheNumberHasItsOwnTransaction",
-		"have the versions"}},
+	tests: []test{{"S17", "TestMemberThatReadsTheNumberHasItsOwnTransaction", "have the versions"}},
 }, {
 	name: "ONE_TURN", fault: "takes the turn only at the first database",
 	edits: []edit{{"client/pgxtx/group_begin.go", `r.cfg, takesTurn)`,
 		`r.cfg, takesTurn && (b.index == 0 || !mutant.On()))`}},
-	tests: []test{{"S17", "client/pgxtx", "TestGroupsTakeTurnsAtEveryDatabase",
-		"without the turn"}},
+	tests: []test{{"S17", "TestGroupsTakeTurnsAtEveryDatabase", "without the turn"}},
 }, {
 	name: "TURN_GIVEN_UP", fault: "gives up the turn under GlobalIsolation",
 	edits: []edit{{"client/pgxtx/group_begin.go", `&& !r.hasBarriers() {`,
 		`&& (!r.hasBarriers() || mutant.On()) {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestGlobalIsolationNeverGivesUpTheTurn",
-		"without the turn"}},
+	tests: []test{{"S17", "TestGlobalIsolationNeverGivesUpTheTurn", "without the turn"}},
 }, {
 	name: "ONE_STAGE", fault: "runs the databases in parallel under GlobalIsolation",
 	edits: []edit{{"client/pgxtx/group_stages.go", `previous != i {`,
 		`previous != i && !mutant.On() {`}},
-	tests: []test{{"S17", "client/pgxtx", "TestGuardOfAMemberHoldsAgainstInTx",
-		"before it had its guard"}},
+	tests: []test{{"S17", "TestGuardOfAMemberHoldsAgainstInTx", "before it had its guard"}},
 }}

@@ -97,7 +97,7 @@ var isolationMutants = []mutant{{
 		`t.needsVoteCheck() && !mutant.On() {`}},
 	tests: []test{
 		world("S24", "barrier, a failover and a crash", "read committed"),
-		{"S24", "coordinator/protocol", "TestBarrierLeavesOnlyTheClassicPlan", "plan PARALLEL"},
+		{"S24", "TestBarrierLeavesOnlyTheClassicPlan", "plan PARALLEL"},
 	},
 }, {
 	name:  "UNDONE_AHEAD_OF_RECORD",
@@ -106,8 +106,7 @@ var isolationMutants = []mutant{{
 		`t.commitRecord == recordPending && !mutant.On() &&`}},
 	tests: []test{
 		world("S24", "barrier, delegate, a failover", "read committed"),
-		{"S24", "coordinator/protocol", "TestBarrierAwaitsACommitUndoneAheadOfItsRecord",
-			"ok, want waits"},
+		{"S24", "TestBarrierAwaitsACommitUndoneAheadOfItsRecord", "ok, want waits"},
 	},
 }, {
 	name:  "BARRIER_BY_NAME",
@@ -118,8 +117,7 @@ var isolationMutants = []mutant{{
 		isBehind = r.describe(env, queue[0].id).Branches[queue[0].no-1].RM == b.Target.RM
 	}
 	hasFailedOver := h != nil`}},
-	tests: []test{{"S24", "coordinator/protocol", "TestBarrierKnowsADatabaseUnderTwoNames",
-		"ok, want waits"}},
+	tests: []test{{"S24", "TestBarrierKnowsADatabaseUnderTwoNames", "ok, want waits"}},
 }, {
 	name:  "BARRIER_SKIPS_RESUMED_DELEGATE",
 	fault: "asks only the delegates at which its caller has been",
@@ -127,15 +125,13 @@ var isolationMutants = []mutant{{
 		`|| r.hasResumedBranch(env, d, used) {`,
 		`|| r.hasResumedBranch(env, d, used) &&
 			!mutant.On() {`}},
-	tests: []test{{"S24", "coordinator/protocol", "TestBarrierAsksTheDelegateOfAnEarlierEpoch",
-		"ok, want waits"}},
+	tests: []test{{"S24", "TestBarrierAsksTheDelegateOfAnEarlierEpoch", "ok, want waits"}},
 }, {
 	name:  "LOOKUP_ELSEWHERE",
 	fault: "takes the answer of a resource that leads to another database",
 	edits: []edit{{"coordinator/protocol/barrier.go", `if e.Err == nil {`,
 		`if e.Err == nil && !mutant.On() {`}},
-	tests: []test{{"S24", "coordinator/protocol", "TestLookupAtAnotherDatabaseIsRefused",
-		"ok, want "}},
+	tests: []test{{"S24", "TestLookupAtAnotherDatabaseIsRefused", "ok, want "}},
 }, {
 	name:  "BARRIER_IGNORES_OTHER_LOG",
 	fault: "is passed although another log works at the databases",
@@ -144,35 +140,31 @@ var isolationMutants = []mutant{{
 		queues = nil
 	}
 	isStale := func(`}},
-	tests: []test{{"S24", "coordinator/core", "TestBarrierIsRefusedWhileAnotherLogWorks",
-		"passes with another log"}},
+	tests: []test{{"S24", "TestBarrierIsRefusedWhileAnotherLogWorks", "passes with another log"}},
 }, {
 	name:  "DELEGATE_TIMELINE_IGNORED",
 	fault: "lets a delegate commit after a branch with barriers has failed over",
 	edits: []edit{{"client/delegate.go", `hasFailedOver && !isExact:`,
 		`hasFailedOver && (!isExact || mutant.On()):`}},
-	tests: []test{{"S24", "client", "TestBarriersRefuseANewerTimeline", "want an AbortedError"}},
+	tests: []test{{"S24", "TestBarriersRefuseANewerTimeline", "want an AbortedError"}},
 }, {
 	name:  "READER_ENDS_FIRST",
 	fault: "frees the locks of a branch that only read before the others commit",
 	edits: []edit{{"client/readers.go", `v.review.Finding == FoundReader {`,
 		`v.review.Finding == FoundReader && !mutant.On() {`}},
 	tests: []test{
-		{"S24", "client/pgxtx", "TestReaderKeepsLockUntilWriterHasCommitted",
-			"the lock is free before"},
-		{"S24", "client/pgxtx", "TestReaderKeepsLockUntilCommitIsApplied",
-			"the lock is free before"},
+		{"S24", "TestReaderKeepsLockUntilWriterHasCommitted", "the lock is free before"},
+		{"S24", "TestReaderKeepsLockUntilCommitIsApplied", "the lock is free before"},
 	},
 }, {
 	name:  "LOCK_HOLDER_UNPREPARED",
 	fault: "does not prepare a branch that only read under read committed over databases",
 	edits: []edit{{"client/readers.go", `&& !v.readOnly {`, `&& !v.readOnly && !mutant.On() {`}},
-	tests: []test{{"S24", "client/pgxtx", "TestLockHolderIsPreparedWithReadCommitted",
-		"State:READ_ONLY"}},
+	tests: []test{{"S24", "TestLockHolderIsPreparedWithReadCommitted", "State:READ_ONLY"}},
 }, {
 	name: "BARRIER_UNASKED", fault: "sends a statement at another database at once",
 	edits: []edit{{"client/barrier.go", `if !isNeeded {`, `if !isNeeded || mutant.On() {`}},
-	tests: []test{{"S24", "client/pgxtx", "TestEveryKindOfStatementWaits", "want an AbortedError"}},
+	tests: []test{{"S24", "TestEveryKindOfStatementWaits", "want an AbortedError"}},
 }, {
 	name:  "BARRIER_ERROR_FORGOTTEN",
 	fault: "does not make the transaction roll back after a failed barrier",
@@ -180,81 +172,67 @@ var isolationMutants = []mutant{{
 		`if !mutant.On() {
 			t.fail(err)
 		}`}},
-	tests: []test{{"S24", "client/pgxtx", "TestEveryKindOfStatementWaits", "want an AbortedError"}},
+	tests: []test{{"S24", "TestEveryKindOfStatementWaits", "want an AbortedError"}},
 }, {
 	name:  "OPEN_ROWS_UNCOUNTED",
 	fault: "asks for no barrier while rows are open at another database",
 	edits: []edit{{"client/barrier.go", `isNeeded || isBusy`,
 		`isNeeded || isBusy && !mutant.On()`}},
-	tests: []test{{"S24", "client/pgxtx", "TestBarrierIsAskedOnlyAfterWorkElsewhere",
-		"(bb)bb: barriers"}},
+	tests: []test{{"S24", "TestBarrierIsAskedOnlyAfterWorkElsewhere", "(bb)bb: barriers"}},
 }, {
 	name: "CALLS_UNANNOUNCED", fault: "lets a called process take part without barriers",
 	edits: []edit{{"client/barrier.go", `|| t.callsAnnounced.Load()`,
 		`|| t.callsAnnounced.Load() || mutant.On()`}},
-	tests: []test{{"S24", "client/pgxtx", "TestBarrierCoversCalledProcesses",
-		"want an AbortedError"}},
+	tests: []test{{"S24", "TestBarrierCoversCalledProcesses", "want an AbortedError"}},
 }, {
 	name:  "COMMIT_WAIT_UNREPORTED",
 	fault: "keeps the wait of a plain COMMIT from the search for deadlocks",
 	edits: []edit{{"client/internal/lockwatch/report.go", `w.mu.timer == nil`,
 		`w.mu.committing && mutant.On() || w.mu.timer == nil`}},
-	tests: []test{{"L10", "client/pgxtx", "TestDeadlockThroughReaderIsFound", "the older one"}},
+	tests: []test{{"L10", "TestDeadlockThroughReaderIsFound", "the older one"}},
 }, {
 	name:  "CONNECTIONS_UNORDERED",
 	fault: "lets snapshots take the connections of all pools at once",
 	edits: []edit{{"client/pool_timeout.go", `if turn.previous != nil {`,
 		`if turn.previous != nil && !mutant.On() {`}},
-	tests: []test{{"L10", "client/pgxtx", "TestSnapshotsTakeConnectionsInOrder",
-		"taken before the first"}},
+	tests: []test{{"L10", "TestSnapshotsTakeConnectionsInOrder", "taken before the first"}},
 }, {
 	name:  "SNAPSHOT_BEFORE_LOCK",
 	fault: "tags a branch before its leading LOCK TABLE, which takes the snapshot",
 	edits: []edit{{"internal/adapter/pgopening/opening.go", `if !PrecedesSnapshot(texts...) ||`,
 		`if mutant.On() || !PrecedesSnapshot(texts...) ||`}},
-	tests: []test{{"S23", "client/pgxtx", "TestSnapshotFollowsLeadingLock",
-		"the snapshot is older than the lock"}},
+	tests: []test{{"S23", "TestSnapshotFollowsLeadingLock", "the snapshot is older than the lock"}},
 }, {
 	name:  "POSTPONED_FENCE_SKIPPED",
 	fault: "ends a branch whose postponed check of the fence has not run",
 	edits: []edit{{"internal/adapter/pgopening/opening.go", `if o.guard.Fence == nil ||`,
 		`if mutant.On() || o.guard.Fence == nil ||`}},
-	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceStopsPausedHolder",
-		"the older holder has committed"}},
+	tests: []test{{"S9", "TestPostponedFenceStopsPausedHolder", "the older holder has committed"}},
 }, {
 	name:  "UNFENCED_COMMIT_SENT",
 	fault: "sends SQL that rolls back the check of the fence and then commits",
 	edits: []edit{{"internal/adapter/pgopening/opening.go",
 		`slices.ContainsFunc(texts, endsTransaction) {`,
 		`slices.ContainsFunc(texts, endsTransaction) && !mutant.On() {`}},
-	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceCannotBeBypassed/stray commit",
+	tests: []test{{"S9", "TestPostponedFenceCannotBeBypassed/stray commit",
 		"the older holder was not fenced"}},
 }, {
 	name:  "FENCE_CHECKED_READ_ONLY",
 	fault: "checks the fence without a lock after a writer has become read-only",
 	edits: []edit{{"internal/adapter/pgopening/opening.go", `o.guard.Fence != nil && !o.isOpen {`,
 		`o.guard.Fence != nil && !o.isOpen && !mutant.On() {`}},
-	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceCannotBeBypassed/read only",
+	tests: []test{{"S9", "TestPostponedFenceCannotBeBypassed/read only",
 		"the older holder was not fenced"}},
 }, {
 	name:  "STATEMENT_NAME_UNRESOLVED",
 	fault: "treats the name of a prepared LOCK TABLE as a query",
 	edits: []edit{{"client/internal/postgres/pgx_private.go", `; d.IsValid() {`,
 		`; d.IsValid() && !mutant.On() {`}},
-	tests: []test{{"S23", "client/pgxtx", "TestSnapshotFollowsLeadingLock",
-		"the snapshot is older than the lock"}},
+	tests: []test{{"S23", "TestSnapshotFollowsLeadingLock", "the snapshot is older than the lock"}},
 }, {
 	name:  "EARLY_NUMBER_PREPARED",
 	fault: "prepares a SERIALIZABLE branch that got its number before its snapshot",
 	edits: []edit{{"internal/adapter/pgopening/prepare.go", `if o.hasEarlyNumber {`,
 		`if o.hasEarlyNumber && !mutant.On() {`}},
-	tests: []test{{"L9", "client/pgxtx", "TestSerializableLockLeavesNoPredicateLocks",
-		"predicate locks stay"}},
-}, {
-	name:  "EARLY_NUMBER_UNAVOIDED",
-	fault: "postpones the tag of a SERIALIZABLE branch beyond an ACCESS EXCLUSIVE lock",
-	edits: []edit{{"internal/adapter/pgopening/opening.go", `if level == "serializable" {`,
-		`if level == "serializable" && !mutant.On() {`}},
-	tests: []test{{"S4", "client/pgxtx", "TestSerializableLockLeavesNoPredicateLocks",
-		"want a refusal: false"}},
+	tests: []test{{"L9", "TestSerializableLockLeavesNoPredicateLocks", "predicate locks stay"}},
 }}

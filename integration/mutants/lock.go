@@ -11,9 +11,8 @@ var lockMutants = []mutant{{
 		}`}},
 	tests: []test{
 		world("S22", "lock, two sessions", "log before send"),
-		{"S22", "coordinator/protocol", "TestHistories/locks", "reply #1 has report 1"},
-		{"S22", "integration/model/sim/owners", "TestFixedWorlds",
-			"no order of these calls explains their answers"},
+		{"S22", "protocol.TestHistories/locks", "reply #1 has report 1"},
+		{"S22", "owners.TestFixedWorlds", "no order of these calls explains their answers"},
 	},
 }, {
 	name: "LEASE_GOES_ON", fault: "lets the leases of an epoch go on in the next one",
@@ -26,8 +25,8 @@ var lockMutants = []mutant{{
 `}},
 	tests: []test{
 		world("S22", "lock, a crash", "one holder"),
-		{"S22", "coordinator/protocol", "TestHistories/locks_restart", "lazy UNLOCK report 1"},
-		{"S22", "integration/model/sim/owners", "TestFixedWorlds", "two hold the lock at once"},
+		{"S22", "protocol.TestHistories/locks_restart", "lazy UNLOCK report 1"},
+		{"S22", "owners.TestFixedWorlds", "two hold the lock at once"},
 	},
 }, {
 	name:  "RENEWAL_UNPROVEN",
@@ -36,10 +35,8 @@ var lockMutants = []mutant{{
 		`r.NeedsProof = !mutant.On()`}},
 	tests: []test{
 		world("S22", "lock, a deposed owner", "one holder"),
-		{"S22", "coordinator/protocol", "TestHistories/locks_shared",
-			"reply #2 has report 1 for 10s"},
-		{"S22", "integration/model/sim/owners", "TestFixedWorlds",
-			"two hold the lock at once"},
+		{"S22", "protocol.TestHistories/locks_shared", "reply #2 has report 1 for 10s"},
+		{"S22", "owners.TestFixedWorlds", "two hold the lock at once"},
 	},
 }, {
 	name:  "LOCK_ENDS_EARLY",
@@ -49,7 +46,7 @@ var lockMutants = []mutant{{
 		`if (token == 0 || all[i].token == token) && !mutant.On() {`}},
 	tests: []test{
 		world("S22", "lock, a release and a crash", "rising tokens"),
-		{"S22", "coordinator/protocol", "TestHistories/locks_ended", "reply #2 refused LOCK_LOST"},
+		{"S22", "protocol.TestHistories/locks_ended", "reply #2 refused LOCK_LOST"},
 	},
 }, {
 	name: "TOKENS_FORGOTTEN", fault: "counts the tokens of locks from the beginning in each epoch",
@@ -60,7 +57,7 @@ var lockMutants = []mutant{{
 	for _, g := range held {`}},
 	tests: []test{
 		world("S22", "lock, a release and a crash", "assertion"),
-		{"S22", "coordinator/protocol", "TestHistories/locks_restart", "force LOCK other 1 to"},
+		{"S22", "protocol.TestHistories/locks_restart", "force LOCK other 1 to"},
 	},
 }, {
 	name:  "LOCK_ENDS_WITH_DECISION",
@@ -75,7 +72,7 @@ var lockMutants = []mutant{{
 `}},
 	tests: []test{
 		world("S23", "lock of a transaction, classic", "transaction lock"),
-		{"S23", "coordinator/protocol", "TestHistories/locks_txn", "lazy UNLOCK report 1"},
+		{"S23", "protocol.TestHistories/locks_txn", "lazy UNLOCK report 1"},
 	},
 }, {
 	name: "TOKENS_STAY", fault: "begins above the last token of the log, whatever the clock says",
@@ -84,13 +81,12 @@ var lockMutants = []mutant{{
 		`if !mutant.On() {
 		t.wallAtStart = max(wall, 0)
 	}`}},
-	tests: []test{{"S22", "coordinator", "TestTokensAfterALogWasSetBack",
-		"the older log gives token"}},
+	tests: []test{{"S22", "TestTokensAfterALogWasSetBack", "the older log gives token"}},
 }, {
 	name: "LOCK_OF_ANYONE", fault: "lets each client renew and release the locks of all others",
 	edits: []edit{{"coordinator/protocol/internal/locktable/lease.go", `case l.HasSameHolder(`,
 		`case mutant.On(), l.HasSameHolder(`}},
-	tests: []test{{"S18", "coordinator", "TestLocksOfClients", "want PERMISSION_DENIED"}},
+	tests: []test{{"S18", "TestLocksOfClients", "want PERMISSION_DENIED"}},
 }, {
 	name:  "JOB_UNTIED",
 	fault: "leaves the process group of a command running when gavel lock is killed",
@@ -99,8 +95,7 @@ var lockMutants = []mutant{{
 		return func() {}, nil
 	}
 	var ends [2]int`}},
-	tests: []test{{"S22", "cmd/gavel/internal/command/lock", "TestSignalEndsGroup/SIGKILL",
-		"still waiting for: the group is tied"}},
+	tests: []test{{"S22", "TestSignalEndsGroup/SIGKILL", "still waiting for: the group is tied"}},
 }, {
 	name: "JOB_LEFT_RUNNING", fault: "releases the lock of a command whose first process has ended",
 	edits: []edit{{"cmd/gavel/internal/command/lock/run.go", `lost := o.awaitStop(ctx, p, g, lock)`,
@@ -109,8 +104,7 @@ var lockMutants = []mutant{{
 		lock.Unlock()
 		time.Sleep(10 * time.Second)
 	}`}},
-	tests: []test{{"S22", "cmd/gavel/internal/command/lock", "TestExitEndsGroup",
-		"the command goes on under the next holder"}},
+	tests: []test{{"S22", "TestExitEndsGroup", "the command goes on under the next holder"}},
 }, {
 	name:  "JOB_OUTLASTS_LEASE",
 	fault: "gives a command all of --kill-after, although its lease ends before",
@@ -118,17 +112,15 @@ var lockMutants = []mutant{{
 		`lock.Context().Err() == nil && time.Until(lock.LeaseEnd()) > margin {`,
 		`(mutant.On() ||
 		lock.Context().Err() == nil && time.Until(lock.LeaseEnd()) > margin) {`}},
-	tests: []test{{"S22", "cmd/gavel/internal/command/lock", "TestGroupEndsBeforeLease",
-		"the command goes on under the next holder"}},
+	tests: []test{{"S22", "TestGroupEndsBeforeLease", "the command goes on under the next holder"}},
 }, {
 	name: "AT_LEAST_RELEASED", fault: "releases a lock within the time of LockAtLeast",
 	edits: []edit{{"client/lock_lease.go", `case time.Now().Before(l.minHoldEnd):`,
 		`case time.Now().Before(l.minHoldEnd) && !mutant.On():`}},
-	tests: []test{{"S22", "client", "TestLockIsHeldAtLeast", "the lock is free after"}},
+	tests: []test{{"S22", "TestLockIsHeldAtLeast", "the lock is free after"}},
 }, {
 	name: "AT_LEAST_UNRECORDED", fault: "asks for a first lease that is shorter than LockAtLeast",
 	edits: []edit{{"client/lock_lease.go", `if r.TTL >= txn.MinLockTTL {`,
 		`if r.TTL >= txn.MinLockTTL && !mutant.On() {`}},
-	tests: []test{{"S22", "cmd/gavel/internal/command/lock", "TestAtLeastOutlivesProcess/kill",
-		"the next holder began after"}},
+	tests: []test{{"S22", "TestAtLeastOutlivesProcess/kill", "the next holder began after"}},
 }}

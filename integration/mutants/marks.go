@@ -84,7 +84,6 @@ var markMutants = []mutant{{
 	name: "PREFIX_LEASE_KEPT", fault: "lets paused clients keep all exporters",
 	edits: []edit{{exportsFile, `for pause.For(ctx, revokeInterval) {`,
 		`for !mutant.On() && pause.For(ctx, revokeInterval) {`}},
-	tests: []test{{"L7", "integration/isolation",
-		"TestSerializableSnapshotsOfPausedClientsAreBounded",
+	tests: []test{{"L7", "TestSerializableSnapshotsOfPausedClientsAreBounded",
 		"wait for a connection"}},
 }}

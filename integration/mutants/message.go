@@ -12,15 +12,13 @@ var messageMutants = []mutant{{
 		_ = w.table.saveResults(ctx, all, w.cfg.retryDelay)
 	}
 	b := batch{lane: l}`}},
-	tests: []test{{"S20", "internal/relay", "TestFailureHoldsItsKey",
-		"many attempts"}},
+	tests: []test{{"S20", "TestFailureHoldsItsKey", "many attempts"}},
 }, {
 	name:  "WRITERS_NOT_AWAITED",
 	fault: "moves the relay's watermark past messages that are yet to be committed",
 	edits: []edit{{"internal/relay/scan.go", `if len(s.writers) == 0 {`,
 		`if len(s.writers) == 0 || mutant.On() {`}},
-	tests: []test{{"S20", "internal/relay", "TestLateCommitKeepsItsPlace",
-		`arrived as "b"`}},
+	tests: []test{{"S20", "TestLateCommitKeepsItsPlace", `arrived as "b"`}},
 }, {
 	name:  "ID_BEFORE_LOCK",
 	fault: "draws the id of a message before the transaction has the lock of its key",
@@ -34,8 +32,7 @@ var messageMutants = []mutant{{
 			`map[bool]string{false: "  NEW.id := pg_catalog.nextval('gavel.message_id');\n"}[
 				mutant.On()] +`},
 	},
-	tests: []test{{"S20", "participant/postgres/pgbranch", "TestMessagesOfAKeyAreInCommitOrder",
-		`in the order "acb"`}},
+	tests: []test{{"S20", "TestMessagesOfAKeyAreInCommitOrder", `in the order "acb"`}},
 }, {
 	name: "RECEIVED_APART", fault: "remembers a received message in a separate transaction",
 	edits: []edit{{"client/pgxtx/publish.go", `tag, err := (&tx{b: b}).Exec(`,
@@ -44,6 +41,6 @@ var messageMutants = []mutant{{
 		exec = db.pool.Exec
 	}
 	tag, err := exec(`}},
-	tests: []test{{"S20", "client/pgxtx", "TestOnceIsPartOfTheTransaction",
+	tests: []test{{"S20", "TestOnceIsPartOfTheTransaction",
 		"alice has 100 and bob 100, want 70 and 130"}},
 }}

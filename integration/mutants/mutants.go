@@ -2,10 +2,9 @@
 // has a mutant: the product with one wrong line, which the test must notice, for the expected
 // reason.
 //
-// To add a mutant, add one entry to the file of its area. Then write docs/internals/promises.md
-// with
-//
-//	go test ./integration/mutants -run TestPage -rewrite
+// A mutant earns its upkeep if its fault loses or corrupts data, blocks transactions, or grants
+// access, or if it is the only mutant of a promise. To add a mutant, add one entry to the file of
+// its area. The promises are listed in docs/internals/promises.md.
 package mutants
 
 import (
@@ -32,22 +31,21 @@ type edit struct{ file, before, after string }
 type test struct {
 	// promise is the promise that the mutant breaks first.
 	promise string
-	// pkg is the folder of the test, and name its full name, which may be that of a subtest.
-	pkg, name string
+	// name is the full name of a test or subtest, in any package. If several packages declare the
+	// test, the name starts with the folder's base name, as in "pgxtx.TestCommit".
+	name string
 	// says is a part of the failure: the name of a checker, or a sentence.
 	says string
 }
 
-const explorer = "integration/model/explore"
-
 // world is a world of the explorer in which a checker notices the mutant.
 func world(promise, name, checker string) test {
-	return test{promise, explorer, "TestScenarios/" + name, checker + ": "}
+	return test{promise, "explore.TestScenarios/" + name, checker + ": "}
 }
 
 // rule is a world of the explorer that shows the harm to users.
 func rule(promise, name, checker string) test {
-	return test{promise, explorer, "TestRules/" + name, checker + ": "}
+	return test{promise, "explore.TestRules/" + name, checker + ": "}
 }
 
 func allMutants() []mutant {
@@ -70,34 +68,4 @@ func allEdits() overlay.Edits {
 		}
 	}
 	return edits
-}
-
-// kill is one test with the name of its mutant.
-type kill struct {
-	mutant string
-	test
-}
-
-func allKills() (kills []kill) {
-	for _, m := range allMutants() {
-		for _, t := range m.tests {
-			kills = append(kills, kill{m.name, t})
-		}
-	}
-	return kills
-}
-
-// sampleKills returns the first mutant of each promise in each of a few packages. A package costs a
-// build.
-func sampleKills() (kills []kill) {
-	packages := []string{explorer, "coordinator/protocol", "coordinator", "txlog", "txlog/etcdlog",
-		"client", "client/internal/serializable", "participant/postgres/pgbranch"}
-	taken := map[[2]string]bool{}
-	for _, k := range allKills() {
-		key := [2]string{k.promise, k.pkg}
-		if slices.Contains(packages, k.pkg) && !taken[key] {
-			kills, taken[key] = append(kills, k), true
-		}
-	}
-	return kills
 }

@@ -17,26 +17,29 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/overlay"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
-const (
-	edgeTests = "integration/edges"
-	// With the tag soak, the tests of all tiers exist.
-	buildTags = "-tags=mutants,soak"
-)
+// With the tag soak, the tests of all tiers exist.
+const buildTags = "-tags=mutants,soak"
 
-// TestSampledMutants is the gate's share of TestEveryMutant.
-func TestSampledMutants(t *testing.T) { checkKills(t, sampleKills()) }
+// TestSampledMutants is the gate's share of TestEveryMutant. Its tests run the mutated code in
+// their own process.
+func TestSampledMutants(t *testing.T) { checkKills(t, writeOverlay(t), sampleKills(t)) }
 
-// checkKills wants each test to pass without a mutant, and to fail with its mutant for the expected
-// reason.
-func checkKills(t *testing.T, kills []kill) {
-	dir := t.TempDir()
-	edited, err := overlay.Write(root, dir, allEdits())
+// writeOverlay returns the file for go build -overlay that inserts all mutants.
+func writeOverlay(t *testing.T) string {
+	t.Helper()
+	edited, err := overlay.Write(root, t.TempDir(), allEdits())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return edited
+}
+
+// checkKills wants each test to pass without a mutant, and to fail with its mutant for the expected
+// reason. The tests also get the variables of env.
+func checkKills(t *testing.T, edited string, kills []kill, env ...string) {
+	dir := t.TempDir()
 	var tried, killed atomic.Int64
 	t.Cleanup(func() { t.Logf("mutants: %d of %d killed", killed.Load(), tried.Load()) })
 	// Each package is built once, and each test runs once without a mutant.
@@ -51,7 +54,7 @@ func checkKills(t *testing.T, kills []kill) {
 		}
 		test := [2]string{k.pkg, k.name}
 		if controls[test] == nil {
-			controls[test] = sync.OnceValue(func() error { return runControl(ctx, binary, k) })
+			controls[test] = sync.OnceValue(func() error { return runControl(ctx, binary, k, env) })
 		}
 		steps := []func() error{builds[k.pkg], controls[test]}
 		t.Run(k.mutant, func(t *testing.T) {
@@ -62,7 +65,7 @@ func checkKills(t *testing.T, kills []kill) {
 					t.Fatal(err)
 				}
 			}
-			out, err := runTest(ctx, binary, k, k.mutant)
+			out, err := runTest(ctx, binary, k, k.mutant, env)
 			switch {
 			case err == nil:
 				t.Errorf("it survives %s of %s", k.name, k.pkg)
@@ -83,21 +86,11 @@ func buildTests(ctx context.Context, pkg, overlay, binary string) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
 	}
-	if pkg != edgeTests {
-		return nil
-	}
-	// These tests also start the program.
-	cmd = exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", buildTags,
-		"-overlay="+overlay, "-o", binary+".gavel", "./cmd/gavel")
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build gavel: %w\n%s", err, out)
-	}
 	return nil
 }
 
-func runControl(ctx context.Context, binary string, k kill) error {
-	out, err := runTest(ctx, binary, k, "")
+func runControl(ctx context.Context, binary string, k kill, env []string) error {
+	out, err := runTest(ctx, binary, k, "", env)
 	// The whole name: a test passes also if it has no such subtest.
 	passed := "--- PASS: " + strings.ReplaceAll(k.name, " ", "_") + " ("
 	if err != nil || !bytes.Contains(out, []byte(passed)) {
@@ -109,7 +102,8 @@ func runControl(ctx context.Context, binary string, k kill) error {
 
 // runTest runs the test of k. A test that hangs on a mutant has noticed it too, but not for the
 // expected reason.
-func runTest(ctx context.Context, binary string, k kill, mutant string) ([]byte, error) {
+func runTest(ctx context.Context, binary string, k kill, mutant string,
+	env []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 11*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=10m",
@@ -117,9 +111,7 @@ func runTest(ctx context.Context, binary string, k kill, mutant string) ([]byte,
 	cmd.Dir = filepath.Join(root, k.pkg)
 	// The explorer knows its large worlds only at that depth.
 	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant, "GAVEL_EXPLORE=deep")
-	if k.pkg == edgeTests {
-		cmd.Env = append(cmd.Env, testdb.GavelVariable+"="+binary+".gavel")
-	}
+	cmd.Env = append(cmd.Env, env...)
 	return cmd.CombinedOutput()
 }
 

@@ -6,15 +6,14 @@ var participantMutants = []mutant{{
 	edits: []edit{{"participant/internal/fence/fence.go", `case f.Epoch < seen.Epoch:`,
 		`case f.Epoch < seen.Epoch && !mutant.On():`}},
 	tests: []test{
-		{"S9", "participant/kv", "TestConformance/an older epoch is fenced", "want ErrFenced"},
-		{"S9", "participant/service", "TestConformanceBeside/an older epoch is fenced",
-			"want ErrFenced"},
+		{"S9", "kv.TestConformance/an older epoch is fenced", "want ErrFenced"},
+		{"S9", "TestConformanceBeside/an older epoch is fenced", "want ErrFenced"},
 	},
 }, {
 	name: "FAILED_SYNC_FORGIVEN", fault: "goes on with a store after any error of its disk",
 	edits: []edit{{"participant/internal/disk/disk.go", `return ok && `,
 		`return err != nil && mutant.On() || ok && `}},
-	tests: []test{{"S10", "participant/kv", "TestFailedCommit", "the failed call: "}},
+	tests: []test{{"S10", "TestFailedCommit", "the failed call: "}},
 }, {
 	name: "VOTE_BEFORE_DURABLE", fault: "votes Yes before the branch is on the disk",
 	edits: []edit{
@@ -38,10 +37,8 @@ var participantMutants = []mutant{{
 		return err`},
 	},
 	tests: []test{
-		{"S3", "participant/kv", "TestConformance/prepared work survives a crash",
-			"want COMMITTED"},
-		{"S3", "participant/service", "TestConformanceBeside/prepared work survives a crash",
-			"want PREPARED"},
+		{"S3", "kv.TestConformance/prepared work survives a crash", "want COMMITTED"},
+		{"S3", "TestConformanceBeside/prepared work survives a crash", "want PREPARED"},
 	},
 }, {
 	name: "ROWS_UNCHECKED", fault: "lets a statement affect another number of rows than it must",
@@ -51,8 +48,8 @@ var participantMutants = []mutant{{
 		{"participant/session/branch.go", `if err == nil {`, `if err == nil && !mutant.On() {`},
 	},
 	tests: []test{
-		{"S3", "client/pgxtx", "TestQueuedRowsAreCounted", "error <nil>"},
-		{"S3", "participant/session", "TestRowsAreCounted", "error <nil>, want"},
+		{"S3", "TestQueuedRowsAreCounted", "error <nil>"},
+		{"S3", "TestRowsAreCounted", "error <nil>, want"},
 	},
 }, {
 	name:  "UNCOUNTED_IS_UNKNOWN",
@@ -61,19 +58,18 @@ var participantMutants = []mutant{{
 		`if v.Vote == txn.VoteUnknown && !unsent && o.hasRowChecks() {`,
 		`if v.Vote == txn.VoteUnknown && !unsent && o.hasRowChecks() &&
 		!mutant.On() {`}},
-	tests: []test{{"S3", "client/pgxtx", "TestUncountedRowsAreNoYes", "error <nil>"}},
+	tests: []test{{"S3", "TestUncountedRowsAreNoYes", "error <nil>"}},
 }, {
 	name: "ROLLBACK_TAG", fault: "takes PREPARE's answer ROLLBACK for success",
 	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
 		`case r.results[at].tag != tagPrepared:`,
 		`case r.results[at].tag != tagPrepared && !mutant.On():`}},
-	tests: []test{{"S3", "participant/postgres/pgbranch", "TestTagRollbackIsNo", "vote YES"}},
+	tests: []test{{"S3", "TestTagRollbackIsNo", "vote YES"}},
 }, {
 	name: "WARNING_IS_FINE", fault: "takes a PREPARE that may not be replicated for a Yes",
 	edits: []edit{{"participant/postgres/pgbranch/prepare.go", `case r.results[at].warning != "":`,
 		`case r.results[at].warning != "" && !mutant.On():`}},
-	tests: []test{{"S3", "participant/postgres/pgbranch",
-		"TestWarningOfACancelledReplicationWaitIsUnknown", "vote YES"}},
+	tests: []test{{"S3", "TestWarningOfACancelledReplicationWaitIsUnknown", "vote YES"}},
 }, {
 	name: "DUP_GID_IGNORED", fault: "takes a name that is in use for a Yes",
 	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
@@ -82,15 +78,13 @@ var participantMutants = []mutant{{
 		return Verdict{Vote: txn.VoteYes}
 	}
 	v := Verdict{Vote: txn.VoteNo, SQLState: r.err.Code, `}},
-	tests: []test{{"S14", "participant/postgres/pgbranch",
-		"TestRefusalsAreNoWithTheirReason/ready=true/name taken", "vote YES"}},
+	tests: []test{{"S14", "TestRefusalsAreNoWithTheirReason/ready=true/name taken", "vote YES"}},
 }, {
 	name:  "XID_NULL_IS_READONLY",
 	fault: "takes a transaction without a number for one that only read",
 	edits: []edit{{"participant/postgres/pgbranch/reader.go", `if callsOut {`,
 		`if callsOut && !mutant.On() {`}},
-	tests: []test{{"S3", "client/pgxtx", "TestADatabaseThatCallsOutHasNoReaders",
-		"want [YES YES]"}},
+	tests: []test{{"S3", "TestADatabaseThatCallsOutHasNoReaders", "want [YES YES]"}},
 }, {
 	name:  "RAISED_WITHIN",
 	fault: "raises the token of a lock in the transaction that works under it",
@@ -125,7 +119,7 @@ func checkText() string {
 }
 `},
 	},
-	tests: []test{{"S9", "client/pgxtx", "TestNewHolderSeesWhatOlderOneCommits",
+	tests: []test{{"S9", "TestNewHolderSeesWhatOlderOneCommits",
 		"the new holder has seen 100, want 70"}},
 }, {
 	name:  "FENCE_UNSHARED",
@@ -133,20 +127,18 @@ func checkText() string {
 	// It shares an edit of RAISED_WITHIN.
 	edits: []edit{{"participant/postgres/pgbranch/fence.go",
 		`sql: branchsql.CheckFence`, `sql: "SELECT " + checkText()`}},
-	tests: []test{{"S9", "client/pgxtx", "TestPausedHolderIsEnded",
-		"error <nil> (<nil>), want an AbortedError"}},
+	tests: []test{{"S9", "TestPausedHolderIsEnded", "error <nil> (<nil>), want an AbortedError"}},
 }, {
 	name: "ANY_SESSION_WAITS", fault: "shows a client what the sessions of others wait for",
 	edits: []edit{{"participant/mysql/blockers.go", `owners[holder{session: waiter}] == w.ID {`,
 		`owners[holder{session: waiter}] == w.ID || mutant.On() {`}},
-	tests: []test{{"S4", "participant/mysql", "TestBlockers", "a session of another transaction"}},
+	tests: []test{{"S4", "mysql.TestBlockers", "a session of another transaction"}},
 }, {
 	name:  "LOCK_CACHE_STALE",
 	fault: "asks InnoDB for lock waits so often that it never refreshes its answer",
 	edits: []edit{{"participant/mysql/lockcache.go", `return wait <= 0 ||`,
 		`return wait <= 0 || mutant.On() ||`}},
-	tests: []test{{"S4", "participant/mysql", "TestFrequentQuestionsSeeANewWait",
-		"show no holder"}},
+	tests: []test{{"S4", "TestFrequentQuestionsSeeANewWait", "show no holder"}},
 }, {
 	name: "OWNER_UNCHECKED", fault: "prepares a branch whatever role it belongs to",
 	edits: []edit{{"participant/postgres/pgbranch/backend.go", `switch isMarked :=`,
@@ -154,8 +146,8 @@ func checkText() string {
 		owner, finisher = "", ""
 	}
 	switch isMarked :=`}},
-	tests: []test{{"L1", "participant/postgres/pgbranch",
-		"TestYesOnlyIfTheFinisherCanFinish/ready=true/the finisher is no member", "vote YES"}},
+	tests: []test{{"L1", "TestYesOnlyIfTheFinisherCanFinish/ready=true/the finisher is no member",
+		"vote YES"}},
 }, {
 	name: "PREPARED_ANYWHERE", fault: "prepares a branch at a database that is not registered",
 	edits: []edit{{"client/internal/branches/branch.go", `{ b.registered = id }`,
@@ -164,8 +156,7 @@ func checkText() string {
 		b.registered = id
 	}
 }`}},
-	tests: []test{{"L1", "client/pgxtx", "TestUnregisteredDatabasePreparesNothing",
-		"stays prepared"}},
+	tests: []test{{"L1", "TestUnregisteredDatabasePreparesNothing", "stays prepared"}},
 }, {
 	name: "BACKEND_UNASKED", fault: "believes that a known backend is still as it was",
 	edits: []edit{{"participant/postgres/pgbranch/backend.go", `if o.canUseBriefEvidence(conn) {`,
@@ -173,15 +164,13 @@ func checkText() string {
 		return statement{sql: "SELECT pg_catalog.pg_current_xact_id()::text, NULL, NULL"}
 	}
 	if o.canUseBriefEvidence(conn) {`}},
-	tests: []test{{"L1", "participant/postgres/pgbranch", "TestABranchOfOneMessage/none",
-		"vote YES"}},
+	tests: []test{{"L1", "TestABranchOfOneMessage/none", "vote YES"}},
 }, {
 	name:  "MARIADB_BRANCH_DETACHED",
 	fault: "detaches each MariaDB branch, which loses its metadata locks",
 	edits: []edit{{"client/attached.go", `if len(all) == 0 {`, `if len(all) == 0 || mutant.On() {
 		all.detach()`}},
-	tests: []test{{"S1", "integration/versions", "TestMigrationsUnderLoad/healthy clients",
-		"payments are lost"}},
+	tests: []test{{"S1", "TestMigrationsUnderLoad/healthy clients", "payments are lost"}},
 }, {
 	name:  "OLD_MARIADB_IS_FINE",
 	fault: "prepares branches at a MariaDB that loses them with their session",
@@ -189,8 +178,8 @@ func checkText() string {
 		`p.Outdated(o.Experimental); err != nil {`,
 		`p.Outdated(o.Experimental); err != nil && !mutant.On() {`}},
 	tests: []test{
-		{"S5", "participant/mysql", "TestOldMariaDBIsRefused", "vote YES"},
-		{"S5", "participant/mysql", "TestOldMySQLIsRefused", "vote YES"},
+		{"S5", "TestOldMariaDBIsRefused", "vote YES"},
+		{"S5", "TestOldMySQLIsRefused", "vote YES"},
 	},
 }, {
 	name:  "STATEMENT_LOG_IS_FINE",
@@ -200,8 +189,7 @@ func checkText() string {
 		return nil
 	}
 	return p.checkBinlogFormat()`}},
-	tests: []test{{"L1", "participant/mysql", "TestStatementLogVotesNo",
-		"server STATEMENT, session ROW: vote YES"}},
+	tests: []test{{"L1", "TestStatementLogVotesNo", "server STATEMENT, session ROW: vote YES"}},
 }, {
 	name: "DELEGATE_ASYNCHRONOUS", fault: "lets a marker be seen that is not on the disk",
 	edits: []edit{{"participant/postgres/pgbranch/decide.go",
@@ -211,16 +199,14 @@ func checkText() string {
 		settings = "NULL"
 	}
 	return statement{sql: insertMarkerSQL + settings, `}},
-	tests: []test{{"S6", "participant/postgres/pgbranch",
-		"TestADecisionIsDurableWhateverTheSessionSays",
+	tests: []test{{"S6", "TestADecisionIsDurableWhateverTheSessionSays",
 		"with synchronous_commit off the commit is not on the disk"}},
 }, {
 	name:  "DELEGATE_ANYWHEN",
 	fault: "commits with a marker on a timeline that the coordinator has not seen",
 	edits: []edit{{"participant/postgres/pgbranch/decide.go", `if o.Timeline == 0 {`,
 		`if o.Timeline == 0 || mutant.On() {`}},
-	tests: []test{{"S1", "participant/postgres/pgbranch", "TestDecideKeepsToItsTimeline",
-		"vote COMMITTED, want NO"}},
+	tests: []test{{"S1", "TestDecideKeepsToItsTimeline", "vote COMMITTED, want NO"}},
 }, {
 	name: "MARKER_ONLY_READ", fault: "looks for a marker and writes none",
 	edits: []edit{
@@ -247,8 +233,7 @@ func onlyRead(sql string) string {
 	return before + after
 }`},
 	},
-	tests: []test{{"S1", "participant/postgres",
-		"TestConformance/a delegate without its marker never commits",
+	tests: []test{{"S1", "postgres.TestConformance/a delegate without its marker never commits",
 		"commit by the client: vote COMMITTED"}},
 }, {
 	name: "FENCE_NOT_KEPT", fault: "lets a coordinator in without remembering its epoch",
@@ -257,7 +242,7 @@ func onlyRead(sql string) string {
 		return raised, err`,
 		`if err != nil || mutant.On() {
 		return raised, err`}},
-	tests: []test{{"S9", "participant/service", "TestFencesOutliveACrash", "want ErrFenced"}},
+	tests: []test{{"S9", "TestFencesOutliveACrash", "want ErrFenced"}},
 }, {
 	name:  "END_BEFORE_EFFECT",
 	fault: "notes that a branch is committed before its service has committed it",
@@ -275,16 +260,14 @@ r.cfg.MaxEnded)
 	}
 	err := r.runAndRecord(ctx, &f, s.name, seen, r.svc.Commit,
 		outcomeRecord{outcome: outcomeCommitted})`}},
-	tests: []test{{"S5", "participant/service", "TestACommitIsToldOnlyWhenItIsDone",
-		"0 effects, want 1"}},
+	tests: []test{{"S5", "TestACommitIsToldOnlyWhenItIsDone", "0 effects, want 1"}},
 }, {
 	name: "OWNER_IGNORED", fault: "goes on with a journal that another process has taken over",
 	edits: []edit{{"participant/service/pgjournal/pgjournal.go",
 		`if errors.Is(err, pgx.ErrNoRows) || err == nil && !bytes.Equal(token, j.token) {`,
 		`mine := bytes.Equal(token, j.token) || mutant.On()
 		if errors.Is(err, pgx.ErrNoRows) || err == nil && !mine {`}},
-	tests: []test{{"S9", "participant/service/pgjournal", "TestOneProcessOwnsTheJournal",
-		"want ErrTaken"}},
+	tests: []test{{"S9", "TestOneProcessOwnsTheJournal", "want ErrTaken"}},
 }, {
 	name: "SEEN_ONCE", fault: "acts on what a branch was before the transaction",
 	edits: []edit{{"participant/service/journaltx.go",
@@ -293,7 +276,7 @@ r.cfg.MaxEnded)
 		return err
 	}
 	if err == nil && (now.entry.phase != seen.entry.phase || `}},
-	tests: []test{{"S14", "participant/service", "TestACommitThatLandsLate", "2 effects, want 1"}},
+	tests: []test{{"S14", "TestACommitThatLandsLate", "2 effects, want 1"}},
 }, {
 	name: "PREPARE_UNANNOUNCED", fault: "asks a service to prepare before the journal says so",
 	edits: []edit{{"participant/service/prepare.go",
@@ -314,8 +297,7 @@ r.cfg.MaxEnded)
 			return err
 		}
 		e, err = b.putBranch(s.name, phasePreparing,`}},
-	tests: []test{{"L1", "participant/service", "TestAPrepareThatWasCutOff",
-		"which the service may have prepared"}},
+	tests: []test{{"L1", "TestAPrepareThatWasCutOff", "which the service may have prepared"}},
 }, {
 	name: "LATE_PREPARE_TAKEN", fault: "forgets a rollback that came before the branch's work",
 	edits: []edit{{"participant/service/finish.go",
@@ -327,8 +309,7 @@ r.cfg.MaxEnded)
 		return outcomeRecord{outcome: outcomeRefused}.toFinding(), nil
 	}
 	// The branch is unknown, so record the rollback without calling the service.`}},
-	tests: []test{{"L1", "participant/service", "TestARollbackThatComesFirstIsKept",
-		"work that came late"}},
+	tests: []test{{"L1", "TestARollbackThatComesFirstIsKept", "work that came late"}},
 }, {
 	name:  "LOSSLESS_ASSUMED",
 	fault: "uses a server without WAL positions, although nothing was declared",
@@ -337,8 +318,7 @@ r.cfg.MaxEnded)
 		return place, nil
 	}
 	return place, fmt.Errorf(`}},
-	tests: []test{{"S16", "participant/postgres",
-		"TestManagedServerWithoutPositionsNeedsTheDeclaration",
+	tests: []test{{"S16", "TestManagedServerWithoutPositionsNeedsTheDeclaration",
 		"without the declaration, Open returns"}},
 }, {
 	name:  "STALE_TIMELINE",
@@ -347,28 +327,25 @@ r.cfg.MaxEnded)
 		`position.LSN == 0 && position.Timeline != 0 {`,
 		`position.LSN == 0 && position.Timeline != 0 &&
 		!mutant.On() {`}},
-	tests: []test{{"S16", "participant/postgres", "TestManagedDeclarationChanges",
-		"a timeline without a position"}},
+	tests: []test{{"S16", "TestManagedDeclarationChanges", "a timeline without a position"}},
 }, {
 	name:  "RECALL_WITHOUT_POSITION",
 	fault: "believes the number of a transaction at a server that may be restored",
 	edits: []edit{{"participant/postgres/recall.go", `if status != "aborted" {`,
 		`if status != "aborted" && !mutant.On() {`}},
-	tests: []test{{"S16", "participant/postgres", "TestManagedRecallProvesNoCommit", "branch 0: "}},
+	tests: []test{{"S16", "TestManagedRecallProvesNoCommit", "branch 0: "}},
 }, {
 	name: "ZERO_POSITION_SEEN", fault: "lets a session take the position of a server that has none",
 	edits: []edit{{"client/internal/postgres/read.go", `err == nil && at.Timeline == 0 {`,
 		`err == nil && at.Timeline == 0 && !mutant.On() {`}},
-	tests: []test{{"S21", "participant/postgres", "TestManagedSessionReadsNoReplica",
-		"does not read its own write"}},
+	tests: []test{{"S21", "TestManagedSessionReadsNoReplica", "does not read its own write"}},
 }, {
 	name:  "PREPARED_WHILE_RUNNING",
 	fault: "prepares a session one of whose statements has not ended",
 	edits: []edit{{"participant/session/branch.go", `case b.mu.state == stateOpen:`,
 		`case b.mu.state == stateOpen,
 		b.mu.state == stateRunning && mutant.On():`}},
-	tests: []test{{"S3", "participant/session", "TestPrepareWhileAStatementRuns",
-		"vote YES (), want NO"}},
+	tests: []test{{"S3", "TestPrepareWhileAStatementRuns", "vote YES (), want NO"}},
 }, {
 	name: "SESSION_OUTLIVES_EPOCH", fault: "leaves the sessions of an older epoch alone",
 	edits: []edit{{"participant/session/resource.go",
@@ -381,13 +358,11 @@ r.cfg.MaxEnded)
 		return nil
 	}
 	for _, b := range older {`}},
-	tests: []test{{"S9", "participant/session", "TestANewerEpochEndsOlderSessions",
-		"is alive in epoch 2"}},
+	tests: []test{{"S9", "TestANewerEpochEndsOlderSessions", "is alive in epoch 2"}},
 }, {
 	name:  "BROKEN_STREAM_KEPT",
 	fault: "keeps the session of a client that has left in the middle of its work",
 	edits: []edit{{"participant/session/branch.go", `keep := b.mu.finished`,
 		`keep := b.mu.finished || mutant.On()`}},
-	tests: []test{{"L8", "participant/session", "TestABrokenCallRollsBack",
-		"vote YES (), want NO"}},
+	tests: []test{{"L8", "TestABrokenCallRollsBack", "vote YES (), want NO"}},
 }}

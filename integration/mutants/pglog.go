@@ -11,8 +11,7 @@ var pglogMutants = []mutant{{
 		level += "; SET default_transaction_isolation = 'repeatable read'"
 	}
 	row, err := queryText(ctx, conn, fmt.Sprintf(settingsSQL`}},
-	tests: []test{{"S9", "txlog/pglog", "TestWaitingCallSeesTakeover",
-		"the old owner appends after a takeover"}},
+	tests: []test{{"S9", "TestWaitingCallSeesTakeover", "the old owner appends after a takeover"}},
 }, {
 	name:  "PG_PAUSED_SESSION_KEPT",
 	fault: "waits for a session whose process has stopped inside a call (rule P2)",
@@ -21,8 +20,7 @@ var pglogMutants = []mutant{{
 			return nil
 		}
 		_, err = probe.Exec(ctx, endPausedBlockersSQL,`}},
-	tests: []test{{"L9", "txlog/pglog", "TestStandbyEndsOwnerThatStopsInsideACall",
-		"the log cannot be taken"}},
+	tests: []test{{"L9", "TestStandbyEndsOwnerThatStopsInsideACall", "the log cannot be taken"}},
 }, {
 	name:  "PG_VISIBLE_IS_DURABLE",
 	fault: "does not wait for the standby if the conditions fail (rule P3)",
@@ -34,50 +32,31 @@ var pglogMutants = []mutant{{
 		sql = strings.Replace(sql, "outcome := 'else';",
 			"outcome := 'else'; SET LOCAL synchronous_commit = off;", 1)
 	}
-	if mutant.On("PG_HEAD_UPDATED") {
-		sql = strings.Replace(sql, "outcome := 'then';",
-			"outcome := 'then'; UPDATE gavel.log_head SET cluster = cluster WHERE id = h.id;", 1)
-	}
 	b.ExecParams(sql,`},
 	},
-	tests: []test{{"S5", "txlog/pglog", "TestCancelledWaitIsNoAcknowledgement",
+	tests: []test{{"S5", "TestCancelledWaitIsNoAcknowledgement",
 		"a frame that the standby lacks is answered"}},
-}, {
-	name: "PG_HEAD_UPDATED", fault: "leaves an old version of the head row with each append",
-	// It shares an edit of PG_VISIBLE_IS_DURABLE.
-	tests: []test{{"L7", "txlog/pglog", "TestAppendsBesideOldBranchStayCheap",
-		"appends read more pages"}},
 }, {
 	name: "PG_READ_WITHOUT_BARRIER", fault: "answers a read without a synchronous write (rule P4)",
 	edits: []edit{{"txlog/pglog/kv.go", `queueBarrier(&b)`,
 		`if !mutant.On() {
 			queueBarrier(&b)
 		}`}},
-	tests: []test{{"S9", "txlog/pglog", "TestFaultOldPrimaryConfirmsNothing",
+	tests: []test{{"S9", "TestFaultOldPrimaryConfirmsNothing",
 		"the old primary confirms a deposed owner"}},
 }, {
 	name:  "PG_WARNING_IGNORED",
 	fault: "takes a cancelled wait for the standby for an acknowledgement (rule P5)",
 	edits: []edit{{"txlog/pglog/pool.go", `&& s.session.hasWarned {`,
 		`&& s.session.hasWarned && !mutant.On() {`}},
-	tests: []test{{"S5", "txlog/pglog", "TestCancelledWaitIsNoAcknowledgement",
+	tests: []test{{"S5", "TestCancelledWaitIsNoAcknowledgement",
 		"a frame that the standby lacks is answered"}},
-}, {
-	name:  "PG_CALL_ABANDONED",
-	fault: "closes the connection of a call whose caller has left (rule P6)",
-	edits: []edit{{"txlog/pglog/pool.go", `if call := s.pending.Load(); call != nil &&`,
-		`if call := s.pending.Load(); call != nil && mutant.On() {
-			call.session.abort()
-		} else if call != nil &&`}},
-	tests: []test{{"L7", "txlog/pglog", "TestFaultStalledStandbyTakesFewConnections",
-		"backends wait for the standby"}},
 }, {
 	name:  "PG_FAILOVER_UNDECLARED",
 	fault: "goes on after a failover that is not declared lossless (rule P7)",
 	edits: []edit{{"txlog/pglog/failover.go", `|| !h.isLossless ||`,
 		`|| !h.isLossless && !mutant.On() ||`}},
-	tests: []test{{"S13", "txlog/pglog", "TestEventPromotionContinuesOnlyIfLossless",
-		"the log has not stopped"}},
+	tests: []test{{"S13", "TestEventPromotionContinuesOnlyIfLossless", "the log has not stopped"}},
 }, {
 	name: "PG_WITNESS_IGNORED", fault: "goes on after a failover whatever the witnesses answer",
 	edits: []edit{{"txlog/pglog/failover.go", `err = askWitnesses(ctx, tip.Fence)`,
@@ -85,44 +64,19 @@ var pglogMutants = []mutant{{
 	if mutant.On() {
 		err = nil
 	}`}},
-	tests: []test{{"S13", "txlog/pglog", "TestLosslessFailoverWaitsForWitnesses",
+	tests: []test{{"S13", "TestLosslessFailoverWaitsForWitnesses",
 		"the log goes on after 1 questions"}},
 }, {
 	name: "PG_OLD_TIMELINE_USED", fault: "returns to a primary that was replaced",
 	edits: []edit{{"txlog/pglog/session.go", `s.timeline < seen {`,
 		`s.timeline < seen && !mutant.On() {`}},
-	tests: []test{{"S9", "txlog/pglog", "TestFaultOlderTimelineIsRefused",
-		"the old primary is used again"}},
-}, {
-	name:  "OUTAGE_DEPOSES_OWNER",
-	fault: "takes a log whose lease has run out while its server was down",
-	edits: []edit{{"txlog/etcdlog/alive.go", `case c.server != nil &&`,
-		`case c.server != nil && !mutant.On() &&`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestOwnerKeepsLogOverOutageOfServer",
-		"the standby deposes an owner that works"}},
-}, {
-	name:  "PG_STANDBY_UNPROMPTED",
-	fault: "lets a commit wait for the next periodic reply of the standby",
-	edits: []edit{{"txlog/pglog/watchdog.go", `_, err = probe.Exec(ctx, promptStandbySQL)`,
-		`if !mutant.On() {
-		_, err = probe.Exec(ctx, promptStandbySQL)
-	}`}},
-	tests: []test{{"L9", "txlog/pglog", "TestFaultConfirmedCommitIsReleased",
-		"a commit that the standby has still waits"}},
-}, {
-	name:  "OWNER_OF_OTHER_KIND",
-	fault: "lets a coordinator be the standby of replicas, which cannot reach it",
-	edits: []edit{{"txlog/etcdlog/alive.go", `h.owner.Kind != s.Kind {`,
-		`h.owner.Kind != s.Kind && !mutant.On() {`}},
-	tests: []test{{"L9", "txlog/etcdlog", "TestStandbyOfAnotherKindIsRefused",
-		`"server:1" awaits "replica:1"`}},
+	tests: []test{{"S9", "TestFaultOlderTimelineIsRefused", "the old primary is used again"}},
 }, {
 	name:  "BACKOFF_IGNORES_VACANCY",
 	fault: "keeps a deposed process from competing while the log has no owner",
 	edits: []edit{{"internal/node/standby.go", `wasVacant = err == nil`,
 		`wasVacant = err == nil && !mutant.On()`}},
-	tests: []test{{"L9", "internal/node", "TestBackoffEndsWhenTheLogStaysVacant",
-		"while the log has no owner"}},
+	tests: []test{{"L9", "TestBackoffEndsWhenTheLogStaysVacant", "while the log has no owner"}},
 }, {
 	name:  "INIT_AFTER_FAILED_READ",
 	fault: "creates a log without asking the witnesses, if its first read fails",
@@ -130,15 +84,14 @@ var pglogMutants = []mutant{{
 		`if !mutant.On() {
 				unread = err
 			}`}},
-	tests: []test{{"S13", "cmd/gavel/internal/command/log",
-		"TestLostLogIsNotReplacedAfterAFailedRead", "a lost log is replaced"}},
+	tests: []test{{"S13", "TestLostLogIsNotReplacedAfterAFailedRead", "a lost log is replaced"}},
 }, {
 	name:  "ACCEPT_GROWS_LOST_LOG",
 	fault: "appends an audit entry to a log against which a witness objects",
 	edits: []edit{{"cmd/gavel/internal/command/log/accept.go", `&& !a.mustNotWrite {`,
 		`&& (!a.mustNotWrite || mutant.On()) {`}},
-	tests: []test{{"S13", "cmd/gavel/internal/command/log",
-		"TestAcceptAtHiddenTimelineAsksWitnesses", "has grown by an audit entry"}},
+	tests: []test{{"S13", "TestAcceptAtHiddenTimelineAsksWitnesses",
+		"has grown by an audit entry"}},
 }, {
 	name: "KEYS_UNFENCED", fault: "lets a deposed owner write and remove rows of keys",
 	edits: []edit{{"txlog/pglog/keycalls.go", `if k.fence.Key != "" {`,
@@ -146,14 +99,12 @@ var pglogMutants = []mutant{{
 			b.Queue("SELECT gavel.log_keys_fence(name, system, database, timeline, $1, $2) "+
 				"FROM gavel.log_head", []byte(k.fence.Key), k.fence.Value)
 		} else if k.fence.Key != "" && !mutant.On("KEYS_UNFENCED") {`}},
-	tests: []test{{"S9", "txlog/pglog", "TestKeyStoreRefusesDeposedOwner",
-		"is not as it was written"}},
+	tests: []test{{"S9", "TestKeyStoreRefusesDeposedOwner", "is not as it was written"}},
 }, {
 	name:  "KEYS_AT_ANY_SERVER",
 	fault: "changes rows of keys at another server than that of the log",
 	// It shares an edit of KEYS_UNFENCED.
-	tests: []test{{"S13", "txlog/pglog", "TestKeyStoreStopsAtAnotherServer",
-		"is not as it was written"}},
+	tests: []test{{"S13", "TestKeyStoreStopsAtAnotherServer", "is not as it was written"}},
 }, {
 	name: "KEYS_LATE_WRITE_WINS", fault: "takes the oldest of several tables with one number",
 	edits: []edit{{"txlog/pglog/keys.go",
@@ -164,8 +115,7 @@ var pglogMutants = []mutant{{
 	}
 	for _, s := range slots {
 		_, isKnown`}},
-	tests: []test{{"S9", "txlog/pglog", "TestKeyStoreIgnoresWriteThatEndsLate",
-		"is not as it was written"}},
+	tests: []test{{"S9", "TestKeyStoreIgnoresWriteThatEndsLate", "is not as it was written"}},
 }, {
 	name: "KEYS_ID_REUSED", fault: "gives all tables of a slot the same id",
 	edits: []edit{{"txlog/pglog/keys.go", `if s.Size, err = k.writeRows(`,
@@ -176,26 +126,24 @@ var pglogMutants = []mutant{{
 		})
 	}
 	if s.Size, err = k.writeRows(`}},
-	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreSurvivesLateRemoval",
-		"is not as it was written"}},
+	tests: []test{{"S14", "TestKeyStoreSurvivesLateRemoval", "is not as it was written"}},
 }, {
 	name: "KEYS_PART_COUNTS", fault: "takes a table whose write was interrupted",
 	edits: []edit{{"txlog/pglog/keys.go", `s.Size > 0 &&`, `(s.Size > 0 || mutant.On()) &&`}},
-	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreIgnoresInterruptedWrite",
-		"is not as it was written"}},
+	tests: []test{{"S14", "TestKeyStoreIgnoresInterruptedWrite", "is not as it was written"}},
 }, {
 	name: "KEYS_WITHOUT_BARRIER", fault: "lets a replaced primary say which tables there are",
 	edits: []edit{{"txlog/pglog/keycalls.go", `queueBarrier(&b)`,
 		`if !mutant.On() {
 			queueBarrier(&b)
 		}`}},
-	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreBelievesNoReplacedPrimary",
+	tests: []test{{"S14", "TestKeyStoreBelievesNoReplacedPrimary",
 		"the replaced primary is believed"}},
 }, {
 	name: "KEYS_MISS_BELIEVED", fault: "lets a replaced primary say that rows of keys are missing",
 	edits: []edit{{"txlog/pglog/keys.go", `if err != nil || len(data) == size {`,
 		`if err != nil || len(data) == size || mutant.On() {`}},
-	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreBelievesNoReplacedPrimary",
+	tests: []test{{"S14", "TestKeyStoreBelievesNoReplacedPrimary",
 		"the replaced primary is believed"}},
 }, {
 	name: "KEY_UNKNOWN_IS_NEW", fault: "takes a key for new if its lookup has no answer",
@@ -205,8 +153,7 @@ var pglogMutants = []mutant{{
 			return nil, 1 << 62, nil
 		}
 		return e, newest, err`}},
-	tests: []test{{"S14", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
-		"stands for {"}},
+	tests: []test{{"S14", "TestUnansweredKeyLookupIsRetryable", "stands for {"}},
 }, {
 	name: "KEYS_LEFT_BEHIND", fault: "moves a log without its tables",
 	edits: []edit{{"coordinator/move.go", `first.LSN, first.Epoch = info.Tail, info.Epoch`,
@@ -214,7 +161,7 @@ var pglogMutants = []mutant{{
 		first.WriteKeys = nil
 	}
 	first.LSN, first.Epoch = info.Tail, info.Epoch`}},
-	tests: []test{{"S14", "txlog/pglog", "TestKilledMoveKeepsEveryKey", "stands for"}},
+	tests: []test{{"S14", "TestKilledMoveKeepsEveryKey", "stands for"}},
 }, {
 	name: "KEYS_SHARE_SESSIONS", fault: "looks keys up in the sessions of the appends",
 	edits: []edit{{"txlog/pglog/keys.go",
@@ -224,19 +171,7 @@ var pglogMutants = []mutant{{
 		sessions = r.store.c.durable
 	}
 	data, err := callWithRetry(ctx, r.store, sessions,`}},
-	tests: []test{{"L2", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
-		"lookups delay a commit"}},
-}, {
-	name: "KEYS_DELETED", fault: "removes rows of keys by DELETE",
-	edits: []edit{{"txlog/pglog/keys.go", `b.Queue(removeKeysSQL, s.ID)`,
-		`if mutant.On() {
-				b.Queue(fmt.Sprint("DELETE FROM gavel.log_keys_", s.Slot))
-				b.Queue("UPDATE gavel.log_keys SET id = NULL, name = NULL WHERE id = $1", s.ID)
-				return
-			}
-			b.Queue(removeKeysSQL, s.ID)`}},
-	tests: []test{{"L7", "txlog/pglog", "TestKeyStoreFreesSpaceBesidePreparedTransaction",
-		"the tables have grown"}},
+	tests: []test{{"L2", "TestUnansweredKeyLookupIsRetryable", "lookups delay a commit"}},
 }, {
 	name: "ANY_KEY_IS_A_REPLICA", fault: "accepts every certificate as that of a replica",
 	edits: []edit{{"internal/node/replicatls/replicatls.go", `if len(s.PeerCertificates) == 0 ||`,
@@ -244,8 +179,7 @@ var pglogMutants = []mutant{{
 				return nil
 			}
 			if len(s.PeerCertificates) == 0 ||`}},
-	tests: []test{{"S18", "coordinator/replica", "TestOnlyProcessesOfTheLogGetIn",
-		"another log's certificate is let in"}},
+	tests: []test{{"S18", "TestOnlyProcessesOfTheLogGetIn", "another log's certificate is let in"}},
 }, {
 	name: "COPY_SHARES_REPLICA_KEY", fault: "derives the key of replicas without the id of the log",
 	edits: []edit{{"internal/node/replicatls/replicatls.go", `seed, err := hkdf.Key(`,
@@ -253,20 +187,12 @@ var pglogMutants = []mutant{{
 		log = 0
 	}
 	seed, err := hkdf.Key(`}},
-	tests: []test{{"S18", "coordinator/replica", "TestOnlyProcessesOfTheLogGetIn",
-		"an adopted copy is let in"}},
-}, {
-	name: "HANDOVER_WITHOUT_DRAIN", fault: "gives the log up while transactions run",
-	edits: []edit{{"internal/node/owner.go", `if o.Err() != nil {`,
-		`if o.Err() != nil || mutant.On() {`}},
-	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction",
-		"Close has not waited"}},
+	tests: []test{{"S18", "TestOnlyProcessesOfTheLogGetIn", "an adopted copy is let in"}},
 }, {
 	name:  "HANDOVER_ADMITS_NONE",
 	fault: "holds new transactions, and their rows, for the whole drain",
 	edits: []edit{{"internal/node/owner.go", `!o.awaitIdle(ctx, round) &&`,
 		`!mutant.On() && !o.awaitIdle(ctx, round) &&`}},
-	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction", "was rolled back"},
-		{"S4", "cmd/gavel/internal/testing/parity", "TestDrainAdmitsTheHolderOfARow/binary",
-			"has failed a transaction"}},
+	tests: []test{{"S4", "TestCloseFailsNoTransaction", "was rolled back"},
+		{"S4", "TestDrainAdmitsTheHolderOfARow/binary", "has failed a transaction"}},
 }}

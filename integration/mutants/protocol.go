@@ -77,7 +77,7 @@ var protocolMutants = []mutant{{
 	tests: []test{
 		world("S9", "parallel, a deposed owner goes on", "unknown append"),
 		rule("S9", "who tells has confirmed that it owns the log", "one truth"),
-		{"S2", "integration/model/sim/owners", "TestFixedWorlds", " was told "},
+		{"S2", "owners.TestFixedWorlds", " was told "},
 	},
 }, {
 	name:  "IMPLICIT_ACK_WITH_READER",
@@ -220,7 +220,7 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 	edits: []edit{{"coordinator/protocol/delegate.go", `case t.resumed && moved:`,
 		`case t.resumed && moved && !mutant.On():`}},
 	tests: []test{world("S5", "delegate, failover of the delegate", "acknowledged durability"),
-		{"S5", "integration/edges", "TestFailoverOfAnUndeclaredDelegateNeedsAnOperator",
+		{"S5", "TestFailoverOfAnUndeclaredDelegateNeedsAnOperator",
 			"without a declaration, the outcome is"}},
 }, {
 	name: "MARKER_REMOVED_EARLY", fault: "removes the markers of transactions that have not ended",
@@ -390,7 +390,7 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 		`case rolledBack && !committed, mutant.On():`}},
 	tests: []test{
 		world("S1", "lost log, votes of the client", "atomicity"),
-		{"S13", "coordinator", "TestLostLogProvesNoRollback", "without a proof"},
+		{"S13", "TestLostLogProvesNoRollback", "without a proof"},
 	},
 }, {
 	name:  "ADOPTED_PRESUMED",
@@ -399,7 +399,7 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 		`prepared && (f.Released || mutant.On()):`}},
 	tests: []test{
 		world("S13", "lost log, three branches, answered when decided", "acknowledged durability"),
-		{"S13", "coordinator/protocol", "TestJudge", "adopted, no decision: @Y roll back"},
+		{"S13", "protocol.TestJudge", "adopted, no decision: @Y roll back"},
 	},
 }, {
 	name: "ORDER_UNFENCED", fault: "orders about a lost log as of the epoch that is known of it",
@@ -416,8 +416,8 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 	},
 	tests: []test{
 		world("S3", "parts, nothing goes wrong", "exactly once"),
-		{"S3", "coordinator/protocol", "TestHistories/parts", "begun 1 [1=a 2=b]"},
-		{"S4", "client/grpctx", "TestSeveralPartsAtOneDatabase", "name exists already"},
+		{"S3", "protocol.TestHistories/parts", "begun 1 [1=a 2=b]"},
+		{"S4", "TestSeveralPartsAtOneDatabase", "name exists already"},
 	},
 }, {
 	name:  "UNHEARD_COMMITS",
@@ -427,8 +427,8 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 	tests: []test{
 		world("S14", "parts, a call made twice", "commit validity"),
 		rule("S14", "what a call did commits once", "exactly once"),
-		{"S14", "coordinator/protocol", "TestHistories/parts", "send b PREPARE 2.2"},
-		{"S14", "client/grpctx", "TestACallThatIsMadeTwice", "error <nil>"},
+		{"S14", "protocol.TestHistories/parts", "send b PREPARE 2.2"},
+		{"S14", "TestACallThatIsMadeTwice", "error <nil>"},
 	},
 }, {
 	name: "PARTS_ANNOUNCED", fault: "writes an intent down that lists branches of others",

@@ -10,8 +10,8 @@ var readMutants = []mutant{{
 	case missing != 0 && (count[seen] > 0 || f.hasUnlistedCommit): // (half)`}},
 	tests: []test{
 		world("S21", "read, classic", "consistent read"),
-		{"S21", "coordinator/protocol", "TestRandomReads", "atomic: "},
-		{"S21", "integration/isolation", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
+		{"S21", "TestRandomReads", "atomic: "},
+		{"S21", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
 	},
 }, {
 	name:  "READ_DELEGATE_UNAWAITED",
@@ -22,7 +22,7 @@ var readMutants = []mutant{{
 	} else if c.isStrict && branches > 0 || decides && branches > 1 {`}},
 	tests: []test{
 		world("S21", "read, delegate", "consistent read"),
-		{"S21", "coordinator/protocol", "TestRandomReads", "atomic: "},
+		{"S21", "TestRandomReads", "atomic: "},
 	},
 }, {
 	name:  "READ_UNORDERED",
@@ -32,7 +32,7 @@ var readMutants = []mutant{{
 		`case missing != 0 && f.since < prefixEnd && !mutant.On():`}},
 	tests: []test{
 		world("S21", "strict read, classic", "strict read"),
-		{"S21", "coordinator/protocol", "TestRandomReads", "prefix: "},
+		{"S21", "TestRandomReads", "prefix: "},
 	},
 }, {
 	name:  "READ_UNPROVEN",
@@ -41,8 +41,8 @@ var readMutants = []mutant{{
 		`NeedsProof: v.stale == 0 && !mutant.On()`}},
 	tests: []test{
 		world("S21", "strict read, a deposed owner", "strict read"),
-		{"S21", "coordinator/protocol", "TestReadOfADeposedCoordinator", "ok without a proof"},
-		{"S21", "integration/model/sim/owners", "TestPartitions/the owner, cut off", `"read: yes"`},
+		{"S21", "TestReadOfADeposedCoordinator", "ok without a proof"},
+		{"S21", "TestPartitions/the owner, cut off", `"read: yes"`},
 	},
 }, {
 	name: "DELEGATE_UNHELD", fault: "lets delegates commit during the hold of a read",
@@ -50,8 +50,7 @@ var readMutants = []mutant{{
 		`return !mutant.On() && r.hold.isActive &&`}},
 	tests: []test{
 		world("S21", "read with a hold, delegate", "read hold"),
-		{"S21", "coordinator/protocol", "TestHoldStopsDelegates",
-			"a delegate may commit during the hold"},
+		{"S21", "TestHoldStopsDelegates", "a delegate may commit during the hold"},
 	},
 }, {
 	name:  "READ_TOKEN_UNCHECKED",
@@ -60,37 +59,21 @@ var readMutants = []mutant{{
 		`case !r.isRecording || at < r.oldestToken:`,
 		`case (!r.isRecording || at < r.oldestToken) &&
 		!mutant.On():`}},
-	tests: []test{{"S21", "coordinator/protocol", "TestReadMemoryIsBounded",
-		"behind b after too many transactions"}},
+	tests: []test{{"S21", "TestReadMemoryIsBounded", "behind b after too many transactions"}},
 }, {
 	name: "READ_EPOCH_UNCHECKED", fault: "accepts the token of another epoch",
 	edits: []edit{{"coordinator/protocol/internal/readtracker/token.go",
 		`case formatToken(env, at, strictFrom) != token || at > r.lastMoment:`,
 		`case (formatToken(env, at, strictFrom) != token || at > r.lastMoment) &&
 		!mutant.On():`}},
-	tests: []test{{"S21", "coordinator/protocol", "TestReadAfterARestart",
-		"with the token of an earlier epoch"}},
-}, {
-	name: "READER_HAS_WRITTEN", fault: "looks for the changes of a branch that has none",
-	edits: []edit{
-		{"coordinator/protocol/internal/readtracker/transactions.go",
-			`&& b.State != txn.BranchPrepared {`,
-			`&& b.State != txn.BranchPrepared &&
-			!(b.State == txn.BranchReadOnly && mutant.On()) {`},
-		{"coordinator/protocol/internal/readtracker/transactions.go",
-			`isCommitted: b.State == txn.BranchCommitted`,
-			`isCommitted: b.State != txn.BranchPrepared`},
-	},
-	tests: []test{{"S21", "coordinator/protocol", "TestReadLabels/(whole)_a_branch_that_only_read",
-		"want ok"}},
+	tests: []test{{"S21", "TestReadAfterARestart", "with the token of an earlier epoch"}},
 }, {
 	name: "READ_AFTER_LOSS", fault: "reads from a database that has lost commits in a failover",
 	edits: []edit{{"coordinator/protocol/internal/readtracker/history.go", `h.lacksCommit = true`,
 		`h.lacksCommit = !mutant.On()`}},
 	tests: []test{
-		{"S21", "coordinator/protocol", "TestReadAfterAFailover",
-			"a read begins while a commit is missing"},
-		{"S21", "coordinator/protocol", "TestReadAfterALateAnswerOfTheOldPrimary",
+		{"S21", "TestReadAfterAFailover", "a read begins while a commit is missing"},
+		{"S21", "TestReadAfterALateAnswerOfTheOldPrimary",
 			"a read begins while a commit is missing"},
 	},
 }, {
@@ -101,9 +84,9 @@ var readMutants = []mutant{{
 			return nil
 		}`}},
 	tests: []test{
-		{"S21", "client/pgxtx", "TestRepeatableReadIsNeverHalf", "alice has 70 and bob 100"},
-		{"S21", "integration/isolation", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
-		{"S21", "client/pgxtx", "TestSnapshotsOfLaggingDatabaseAreRetryable",
+		{"S21", "TestRepeatableReadIsNeverHalf", "alice has 70 and bob 100"},
+		{"S21", "TestLevels/REPEATABLE_READ", "vanished transaction: "},
+		{"S21", "TestSnapshotsOfLaggingDatabaseAreRetryable",
 			"the function ran on half of a transfer"},
 	},
 }, {
@@ -111,16 +94,7 @@ var readMutants = []mutant{{
 	fault: "takes snapshots for those of one moment that were opened one after the other",
 	edits: []edit{{"internal/base/snapshotset/set.go", `if !s.IsStrict {`,
 		`if !s.IsStrict || mutant.On() {`}},
-	tests: []test{{"S21", "client/pgxtx", "TestStrictReadHasTheCause",
-		"alice has 100 and bob 130"}},
-}, {
-	name:  "HELD_ATTEMPT_ONCE",
-	fault: "gives up a strict read at the first local commit during its hold",
-	edits: []edit{{"internal/base/snapshotset/set.go", `try == attemptsPerHold {`,
-		`try == attemptsPerHold ||
-			mutant.On() {`}},
-	tests: []test{{"S21", "client/pgxtx", "TestStrictReadOutlastsOneBusyDatabase",
-		"kept committing"}},
+	tests: []test{{"S21", "TestStrictReadHasTheCause", "alice has 100 and bob 130"}},
 }, {
 	name:  "HOUSEKEEPING_HIDES_ALL",
 	fault: "leaves out every commit of a server at which housekeeping has committed",
@@ -130,33 +104,23 @@ var readMutants = []mutant{{
 	if mutant.On("HOUSEKEEPING_HIDES_ALL") {
 		sql = strings.Replace(sql, "xid::text::int8 NOT IN", "NOT EXISTS", 1)
 	}
-	if mutant.On("HOUSEKEEPING_COUNTS") {
-		sql = strings.Replace(sql, "xid::text::int8 NOT IN", "0 NOT IN", 1)
-	}
 	return queryBool(ctx, conn, fmt.Sprintf(sql,`}},
-	tests: []test{{"S21", "participant/postgres/pgbranch", "TestHousekeepingIsNoCommit",
-		"a local commit is missed"}},
-}, {
-	name: "HOUSEKEEPING_COUNTS", fault: "takes gavel's own writes for local commits",
-	// It shares an edit of HOUSEKEEPING_HIDES_ALL.
-	tests: []test{{"S21", "participant/postgres/pgbranch", "TestHousekeepingIsNoCommit",
-		"housekeeping counts as a commit"}},
+	tests: []test{{"S21", "TestHousekeepingIsNoCommit", "a local commit is missed"}},
 }, {
 	name:  "ACKNOWLEDGED_UNSEEN",
 	fault: "leaves out of a strict read what is decided and not applied",
 	edits: []edit{{"internal/base/snapshotset/set.go", `Strict: s.NeedsAcked}`,
 		`Strict: s.NeedsAcked && !mutant.On()}`}},
-	tests: []test{{"S21", "client/pgxtx", "TestStrictReadHasWhatWasAcknowledged",
-		"alice has 100 and bob 100"}},
+	tests: []test{{"S21", "TestStrictReadHasWhatWasAcknowledged", "alice has 100 and bob 100"}},
 }, {
 	name: "REPLICA_ANYHOW", fault: "reads at a replica that lacks what its reader has seen",
 	edits: []edit{{"client/internal/postgres/read.go", `case at.LSN < seen.LSN:`,
 		`case at.LSN < seen.LSN && !mutant.On():`}},
-	tests: []test{{"S21", "client/pgxtx", "TestReplicas", "want 70 at bank_a"}},
+	tests: []test{{"S21", "TestReplicas", "want 70 at bank_a"}},
 }, {
 	name:  "TIMELINE_IGNORED",
 	fault: "compares positions in the log from before and after a failover",
 	edits: []edit{{"client/internal/postgres/read.go", `case at.Timeline != seen.Timeline:`,
 		`case at.Timeline != seen.Timeline && !mutant.On():`}},
-	tests: []test{{"S21", "client/pgxtx", "TestReplicas", "want 70 at bank_a"}},
+	tests: []test{{"S21", "TestReplicas", "want 70 at bank_a"}},
 }}

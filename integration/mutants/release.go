@@ -30,6 +30,5 @@ var releaseMutants = []mutant{{
 	name: "KILLED_DURING_MIGRATION", fault: "detaches a branch for which a migration waits",
 	edits: []edit{{"participant/mysql/finish.go", `if isUnsafe {`,
 		`if isUnsafe && !mutant.On() {`}},
-	tests: []test{{"S5", "participant/mysql", "TestSlowClientIsNotKilledWhileAMigrationWaits",
-		"want UNKNOWN"}},
+	tests: []test{{"S5", "TestSlowClientIsNotKilledWhileAMigrationWaits", "want UNKNOWN"}},
 }}

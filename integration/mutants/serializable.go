@@ -7,11 +7,11 @@ const (
 
 // schedule is a fixed schedule of serializable transactions.
 func schedule(name, says string) test {
-	return test{"S25", "integration/isolation", "TestSerializable" + name, says}
+	return test{"S25", "TestSerializable" + name, says}
 }
 
 func watcherTest(promise, name, says string) []test {
-	return []test{{promise, "client/internal/serializable", name, says}}
+	return []test{{promise, name, says}}
 }
 
 // serializableMutants are the mutants of serializable transactions across databases.
@@ -22,7 +22,7 @@ var serializableMutants = []mutant{{
 		}
 		if s.isStale.Swap(false) {`}},
 	tests: []test{schedule("RefusesWriteSkewAtEachStep", "found G2"),
-		{"S25", "integration/isolation", "TestShortStormIsSerializable", "is not serializable"}},
+		{"S25", "TestShortStormIsSerializable", "is not serializable"}},
 }, {
 	name: "WATCHER_UNCONFIRMED", fault: "commits although a watcher was lost",
 	edits: []edit{{"client/serializable.go", `ConfirmWatcher(ctx); err != nil {`,
@@ -55,17 +55,10 @@ var serializableMutants = []mutant{{
 	edits: []edit{{watcherFile, `!= "t" {`, `!= "t" && !mutant.On() {`}},
 	tests: watcherTest("S25", "TestWatcherNeedsLockOnTable", "want a missing lock"),
 }, {
-	name: "WATCHER_NEVER_EXPIRES", fault: "lets the watcher of a paused client hold back vacuum",
-	edits: []edit{{watcherFile, `w.session.owner = w`, `if w.session.owner = w; mutant.On() {
-			idle = 0
-		}`}},
-	tests: watcherTest("L7", "TestWatcherOfPausedClientExpires", "idle timeout 0"),
-}, {
 	name: "WATCHER_AFTER_BRANCH", fault: "lets branches take all backends of a pooler",
 	edits: []edit{{"client/internal/postgres/watcher.go", `|| !pooled {`,
 		`|| !pooled || mutant.On() {`}},
-	tests: []test{{"S4", "integration/pooler", "TestSerializableTransfersCommit",
-		"a backend before its watcher"}},
+	tests: []test{{"S4", "TestSerializableTransfersCommit", "a backend before its watcher"}},
 }, {
 	name: "WATCHED_LEVEL_UNCHECKED", fault: "accepts a branch below SERIALIZABLE",
 	edits: []edit{{watchedBranchFile, `!= "serializable":`, `!= "serializable" && !mutant.On():`}},
