@@ -219,7 +219,7 @@ linters:
           files:
             - '${config-path}/{client,coordinator,participant,txlog}/**'
             - '!${config-path}/client/{remote,grpctx}/**'
-            - '!${config-path}/coordinator/{server,replica,oteltrace}/**'
+            - '!${config-path}/coordinator/{server,replica,oteltrace,internal/rpctable}/**'
             - '!${config-path}/participant/remote/**'
             - '!${config-path}/participant/kv/service*.go'
           deny:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -83,7 +84,7 @@ func (t *transaction) notifyCoordinator(
 		return r
 	}
 	request := newUnanimousCommit(begun, vote, reason)
-	q, ok := t.client.decider.(commitQueuer)
+	q, ok := t.client.decider.(capability.CommitQueuer)
 	if ok && vote == txn.VoteReadOnly && t.isLone() && q.QueueCommit(request) {
 		return r
 	}

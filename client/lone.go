@@ -27,12 +27,6 @@ const (
 	probePause  = 100 * time.Millisecond
 )
 
-// commitQueuer is a Decider for which a call costs a round trip.
-type commitQueuer interface {
-	// QueueCommit reports whether it has accepted r, which it sends without waiting.
-	QueueCommit(r txn.CommitRequest) bool
-}
-
 // enlistEarly implements xa.EnlistFunc.
 func (t *transaction) enlistEarly(
 	ctx context.Context, resource string, mayCommitAlone bool,

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -24,7 +25,7 @@ type registrar struct {
 	wg   sync.WaitGroup
 	// outage receives the error of each request.
 	outage outageSignal
-	// endKeepAlive is set by the first request if the decider is a keepAliver.
+	// endKeepAlive is set by the first request if the decider is a capability.KeepAliver.
 	endKeepAlive func()
 
 	mu struct {
@@ -40,12 +41,6 @@ type registrar struct {
 		// deadline is when an undecided transaction is rolled back, or zero if that is not known.
 		deadline time.Time
 	}
-}
-
-// keepAliver is a Decider whose coordinator can outlive this process.
-type keepAliver interface {
-	// KeepAlive shows the coordinator that the client with this id lives, until release is called.
-	KeepAlive() (id string, release func())
 }
 
 // newRegistrar keeps ctx's values and deadline, so the coordinator can explain a wait before the
@@ -105,7 +100,7 @@ func (r *registrar) run() {
 		if !ok {
 			return
 		}
-		if k, ok := r.decider.(keepAliver); ok && req.ID.IsZero() {
+		if k, ok := r.decider.(capability.KeepAliver); ok && req.ID.IsZero() {
 			req.Client, r.endKeepAlive = k.KeepAlive()
 		}
 		begun, err := r.decider.Begin(r.ctx, req)

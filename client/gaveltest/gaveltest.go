@@ -65,9 +65,12 @@ type Gavel struct {
 }
 
 var (
-	_ client.Decider     = (*Gavel)(nil)
-	_ client.Rollbacker  = (*Gavel)(nil)
-	_ client.Snapshotter = (*Gavel)(nil)
+	_ client.Decider       = (*Gavel)(nil)
+	_ client.Rollbacker    = (*Gavel)(nil)
+	_ client.Snapshotter   = (*Gavel)(nil)
+	_ client.CommitAwaiter = (*Gavel)(nil)
+	_ client.Isolator      = (*Gavel)(nil)
+	_ client.Untangler     = (*Gavel)(nil)
 )
 
 // New starts a coordinator with these resources and stops it at the end of the test. If it cannot

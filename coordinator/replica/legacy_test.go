@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
@@ -42,9 +43,9 @@ func serveMember(t *testing.T) *member {
 // TestReplicaDoesNotClaimFromALegacyOwner: the owner has no resources and no joinMethod.
 func TestReplicaDoesNotClaimFromALegacyOwner(t *testing.T) {
 	owner := serveMember(t)
-	owner.router.replace(destination{local: services{
+	owner.router.replace(destination{local: rpctable.Table{
 		gavelv1.AdminService_ListResources_FullMethodName: {
-			stream: func(_ any, stream grpc.ServerStream) error {
+			Stream: func(_ any, stream grpc.ServerStream) error {
 				return stream.SendMsg(&gavelv1.ListResourcesResponse{})
 			}},
 	}})

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/base/pause"
@@ -128,10 +129,10 @@ func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
 	m.roster, m.claims = newRoster(m.router.creds), 0
 	m.lastRoster.Store(m.roster)
 	m.isNominated.Store(false)
-	local := services{joinMethod: {stream: m.roster.serveJoin},
-		drainMethod: {stream: m.roster.serveDrain}, forwardMethod: {stream: m.serveForward}}
+	local := rpctable.Table{joinMethod: {Stream: m.roster.serveJoin},
+		drainMethod: {Stream: m.roster.serveDrain}, forwardMethod: {Stream: m.serveForward}}
 	reads := statusServer{observer: m.cfg.Coordinator.Observer, api: local}
-	local[node.ReadMethod] = method{stream: reads.serveRead}
+	local[node.ReadMethod] = rpctable.Method{Stream: reads.serveRead}
 	m.api.Register(local)
 	m.showOwner(m.owned)
 	m.router.replace(destination{local: local})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	"github.com/gavel-tx/gavel/internal/node/replicatls"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -43,7 +44,8 @@ type decider interface {
 	client.Locker
 	client.Untangler
 	client.FailureReporter
-	KeepAlive() (id string, release func())
+	capability.KeepAliver
+	capability.CommitQueuer
 }
 
 // Replica gives this process access to the shared coordinator. Pass it to client.New: it implements

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
@@ -30,8 +31,9 @@ type router struct {
 // destination has local, conn or err, and never changes. With both conn and err, calls are held
 // back: they get err, and are retried.
 type destination struct {
-	// local is the API of this replica's coordinator.
-	local services
+	// local is the API of this replica's coordinator. A gRPC server cannot change its services, but
+	// each takeover creates a new coordinator.
+	local rpctable.Table
 	// conn leads to the owner at address.
 	conn    *grpc.ClientConn
 	address string
@@ -111,7 +113,7 @@ func (r *router) Invoke(
 ) error {
 	switch d := r.current.Load(); {
 	case d.local != nil:
-		return d.local.callInProcess(ctx, method, request, reply)
+		return callInProcess(ctx, d.local, method, request, reply)
 	case d.err == nil:
 		return d.explainError(d.conn.Invoke(ctx, method, request, reply, opts...))
 	default:
@@ -145,7 +147,7 @@ func (r *router) Changed() <-chan struct{} { return r.current.Load().replaced }
 func (r *router) serveStream(_ any, stream grpc.ServerStream) error {
 	switch d := r.current.Load(); {
 	case d.local != nil:
-		return d.local.serveStream(stream)
+		return servePeerCall(d.local, stream)
 	case d.conn != nil:
 		return wire.Status(txn.Refusef(txn.ReasonStandby, "", "this replica does not own the log; "+
 			"the owner is %s", d.address))

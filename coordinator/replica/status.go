@@ -16,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/internal/node"
 )
 
@@ -28,7 +29,7 @@ type healthSource interface {
 // statusServer answers gavel status at the owner.
 type statusServer struct {
 	observer coordinator.Observer
-	api      services
+	api      rpctable.Table
 }
 
 // serveRead implements node.ReadMethod.
@@ -55,11 +56,11 @@ func (s statusServer) read(ctx context.Context, r node.ReadRequest) ([]byte, err
 		return formatMetrics(source)
 	case r.Path == "/statusz":
 		return json.Marshal(source.Health())
-	case m.unary == nil:
+	case m.Unary == nil:
 		return nil, status.Errorf(codes.NotFound, "replicas do not serve %.100q", r.Path)
 	}
 	decode := func(into any) error { return protojson.Unmarshal(r.Body, into.(proto.Message)) }
-	response, err := m.unary(m.service, ctx, decode, nil)
+	response, err := m.Unary(m.Service, ctx, decode, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
@@ -45,23 +46,20 @@ func WithOperator(ctx context.Context, name, reason string) (context.Context, er
 	return operatorContext(ctx, name, reason)
 }
 
-// auditWriter is a Coordinator that records the actions of other programs.
-type auditWriter interface {
-	Managed
-	// Audit returns nil when the entry is durable.
-	Audit(context.Context, txn.AuditEntry) error
-}
-
 // RecordMessageChange implements the service.
 func (a *Admin) RecordMessageChange(
 	ctx context.Context, r *gavelv1.RecordMessageChangeRequest,
 ) (*gavelv1.RecordMessageChangeResponse, error) {
-	c, err := requireCapability[auditWriter](a)
+	c, err := requireCapability[capability.AuditWriter](a)
+	if err != nil {
+		return nil, err
+	}
+	managed, err := requireCapability[Managed](a)
 	if err != nil {
 		return nil, err
 	}
 	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err == nil {
-		err = recordMessageChange(ctx, c, txn.AuditEntry{Resource: r.GetResource(),
+		err = recordMessageChange(ctx, c, managed, txn.AuditEntry{Resource: r.GetResource(),
 			Action: wire.DecodeAuditAction(r.GetAction()), Before: r.GetBefore(),
 			After: r.GetAfter()})
 	}
@@ -71,11 +69,13 @@ func (a *Admin) RecordMessageChange(
 	return &gavelv1.RecordMessageChangeResponse{}, nil
 }
 
-func recordMessageChange(ctx context.Context, c auditWriter, e txn.AuditEntry) error {
+func recordMessageChange(
+	ctx context.Context, c capability.AuditWriter, managed Managed, e txn.AuditEntry,
+) error {
 	if e.Action != txn.AuditRetryMessage && e.Action != txn.AuditDropMessage {
 		return invalidField("action", "must be one of RETRY_MESSAGE, DROP_MESSAGE")
 	}
-	all, err := c.Resources(ctx)
+	all, err := managed.Resources(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,22 +6,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// commitAwaiter is a Coordinator that supports read committed across databases.
-type commitAwaiter interface {
-	// AwaitCommits returns when the database of a branch has caught up.
-	AwaitCommits(context.Context, txn.Barrier) error
-}
-
 // AwaitCommits implements the service.
 func (s *Server) AwaitCommits(
 	ctx context.Context, r *gavelv1.AwaitCommitsRequest,
 ) (*gavelv1.AwaitCommitsResponse, error) {
-	c, ok := s.coordinator.(commitAwaiter)
+	c, ok := s.coordinator.(capability.CommitAwaiter)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "this coordinator has no barriers")
 	}

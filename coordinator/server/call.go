@@ -6,93 +6,86 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
+// The oneofs that hold the request of a session call and its response.
+var (
+	callOneof   = (&gavelv1.SessionCall{}).ProtoReflect().Descriptor().Oneofs().ByName("call")
+	answerOneof = (&gavelv1.SessionAnswer{}).ProtoReflect().Descriptor().Oneofs().ByName("answer")
+)
+
+// sessionMethod is a method of TransactionService that a session can call.
+type sessionMethod struct {
+	name        string
+	run         grpc.UnaryHandler
+	answerField protoreflect.FieldDescriptor
+}
+
+// findSessionMethods returns the method for each field of callOneof, by the type of its request.
+func (s *Server) findSessionMethods() map[protoreflect.FieldNumber]sessionMethod {
+	table, methods := rpctable.Table{}, map[protoreflect.FieldNumber]sessionMethod{}
+	gavelv1.RegisterTransactionServiceServer(table, s)
+	for name, m := range table {
+		desc := rpctable.Describe(name)
+		if field := findFieldOfType(callOneof, desc.Input()); field != nil {
+			methods[field.Number()] = sessionMethod{name: name, run: m.Call,
+				answerField: findFieldOfType(answerOneof, desc.Output())}
+		}
+	}
+	return methods
+}
+
+func findFieldOfType(
+	oneof protoreflect.OneofDescriptor, message protoreflect.MessageDescriptor,
+) protoreflect.FieldDescriptor {
+	for i := range oneof.Fields().Len() {
+		if field := oneof.Fields().Get(i); field.Message() == message {
+			return field
+		}
+	}
+	return nil
+}
+
 // invokeCall runs a session call like a unary gRPC call: it applies the interceptor and converts an
 // error to a status.
 func (s *Server) invokeCall(ctx context.Context, call *gavelv1.SessionCall) *gavelv1.SessionAnswer {
-	method, request := unpackCall(call)
-	info := &grpc.UnaryServerInfo{Server: s, FullMethod: method}
-	response, err := s.options.Interceptor(ctx, request, info, s.dispatchRequest)
+	method, request := s.unpackCall(call)
+	info := &grpc.UnaryServerInfo{Server: s, FullMethod: method.name}
+	response, err := s.options.Interceptor(ctx, request, info, method.run)
 	answer := &gavelv1.SessionAnswer{Id: call.GetId()}
 	if err != nil {
 		answer.Answer = &gavelv1.SessionAnswer_Status{Status: wire.EncodeSessionStatus(err)}
-		return answer
-	}
-	switch r := response.(type) {
-	case *gavelv1.BeginTransactionResponse:
-		answer.Answer = &gavelv1.SessionAnswer_Begin{Begin: r}
-	case *gavelv1.EnlistBranchResponse:
-		answer.Answer = &gavelv1.SessionAnswer_Enlist{Enlist: r}
-	case *gavelv1.CommitTransactionResponse:
-		answer.Answer = &gavelv1.SessionAnswer_Commit{Commit: r}
-	case *gavelv1.RollbackTransactionResponse:
-		answer.Answer = &gavelv1.SessionAnswer_Rollback{Rollback: r}
-	case *gavelv1.GetTransactionResponse:
-		answer.Answer = &gavelv1.SessionAnswer_Get{Get: r}
-	case *gavelv1.AwaitCommitsResponse:
-		answer.Answer = &gavelv1.SessionAnswer_AwaitCommits{AwaitCommits: r}
-	case *gavelv1.OpenSnapshotsResponse:
-		answer.Answer = &gavelv1.SessionAnswer_OpenSnapshots{OpenSnapshots: r}
-	case *gavelv1.ReleaseSnapshotsResponse:
-		answer.Answer = &gavelv1.SessionAnswer_ReleaseSnapshots{ReleaseSnapshots: r}
-	case *gavelv1.ValidateBranchResponse:
-		answer.Answer = &gavelv1.SessionAnswer_ValidateBranch{ValidateBranch: r}
+	} else if m, ok := response.(proto.Message); ok && method.canAnswerWith(m.ProtoReflect()) {
+		answer.ProtoReflect().Set(method.answerField, protoreflect.ValueOfMessage(m.ProtoReflect()))
 	}
 	return answer
 }
 
-// unpackCall returns the method and the request of a call. The request is nil for an unknown
-// method.
-func unpackCall(call *gavelv1.SessionCall) (method string, request any) {
-	switch c := call.GetCall().(type) {
-	case *gavelv1.SessionCall_Begin:
-		return gavelv1.TransactionService_BeginTransaction_FullMethodName, c.Begin
-	case *gavelv1.SessionCall_Enlist:
-		return gavelv1.TransactionService_EnlistBranch_FullMethodName, c.Enlist
-	case *gavelv1.SessionCall_Commit:
-		return gavelv1.TransactionService_CommitTransaction_FullMethodName, c.Commit
-	case *gavelv1.SessionCall_Rollback:
-		return gavelv1.TransactionService_RollbackTransaction_FullMethodName, c.Rollback
-	case *gavelv1.SessionCall_Get:
-		return gavelv1.TransactionService_GetTransaction_FullMethodName, c.Get
-	case *gavelv1.SessionCall_AwaitCommits:
-		return gavelv1.TransactionService_AwaitCommits_FullMethodName, c.AwaitCommits
-	case *gavelv1.SessionCall_OpenSnapshots:
-		return gavelv1.TransactionService_OpenSnapshots_FullMethodName, c.OpenSnapshots
-	case *gavelv1.SessionCall_ReleaseSnapshots:
-		return gavelv1.TransactionService_ReleaseSnapshots_FullMethodName, c.ReleaseSnapshots
-	case *gavelv1.SessionCall_ValidateBranch:
-		return gavelv1.TransactionService_ValidateBranch_FullMethodName, c.ValidateBranch
-	}
-	return gavelv1.TransactionService_Session_FullMethodName, nil
+// canAnswerWith reports whether a response has the method's type. An interceptor can return any
+// value, which must not cause a panic outside the interceptor's recovery.
+func (m sessionMethod) canAnswerWith(response protoreflect.Message) bool {
+	return m.answerField != nil && response.IsValid() &&
+		response.Descriptor() == m.answerField.Message()
 }
 
-// dispatchRequest runs the method that a request belongs to.
-func (s *Server) dispatchRequest(ctx context.Context, request any) (any, error) {
-	switch r := request.(type) {
-	case *gavelv1.BeginTransactionRequest:
-		return s.BeginTransaction(ctx, r)
-	case *gavelv1.EnlistBranchRequest:
-		return s.EnlistBranch(ctx, r)
-	case *gavelv1.CommitTransactionRequest:
-		return s.CommitTransaction(ctx, r)
-	case *gavelv1.RollbackTransactionRequest:
-		return s.RollbackTransaction(ctx, r)
-	case *gavelv1.GetTransactionRequest:
-		return s.GetTransaction(ctx, r)
-	case *gavelv1.AwaitCommitsRequest:
-		return s.AwaitCommits(ctx, r)
-	case *gavelv1.OpenSnapshotsRequest:
-		return s.OpenSnapshots(ctx, r)
-	case *gavelv1.ReleaseSnapshotsRequest:
-		return s.ReleaseSnapshots(ctx, r)
-	case *gavelv1.ValidateBranchRequest:
-		return s.ValidateBranch(ctx, r)
+// unpackCall returns the method and the request of a call. The request is nil for an unknown
+// method.
+func (s *Server) unpackCall(call *gavelv1.SessionCall) (sessionMethod, any) {
+	m := call.ProtoReflect()
+	if field := m.WhichOneof(callOneof); field != nil {
+		return s.sessionMethods[field.Number()], m.Get(field).Message().Interface()
 	}
+	return sessionMethod{name: gavelv1.TransactionService_Session_FullMethodName,
+		run: rejectUnknownMethod}, nil
+}
+
+func rejectUnknownMethod(context.Context, any) (any, error) {
 	return nil, status.Error(codes.Unimplemented, "this coordinator does not know the method of "+
 		"the call; it may be older than the client")
 }

@@ -7,22 +7,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// deadlockDetector is a Coordinator that finds deadlocks across databases.
-type deadlockDetector interface {
-	// AwaitDeadlock returns the deadlock in which the transaction is the victim, or nil.
-	AwaitDeadlock(context.Context, txn.LockWait) (*txn.Deadlock, error)
-}
-
 // AwaitDeadlock implements the service.
 func (s *Server) AwaitDeadlock(
 	ctx context.Context, r *gavelv1.AwaitDeadlockRequest,
 ) (*gavelv1.AwaitDeadlockResponse, error) {
-	c, ok := s.coordinator.(deadlockDetector)
+	c, ok := s.coordinator.(capability.DeadlockDetector)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "this coordinator finds no deadlocks")
 	}

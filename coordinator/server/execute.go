@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	sessions "github.com/gavel-tx/gavel/participant/session"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
@@ -48,7 +49,7 @@ func (s *Server) ExecuteTransaction(
 	}
 	x.begun, x.attached = begun, map[string]sessions.Branch{}
 	x.firstUsed = map[string]time.Time{}
-	x.detector, _ = s.coordinator.(deadlockDetector)
+	x.detector, _ = s.coordinator.(capability.DeadlockDetector)
 	defer x.close()
 	bounded, cancel := context.WithTimeout(ctx, begun.Timeout)
 	defer cancel()
@@ -131,7 +132,7 @@ type execution struct {
 	// firstUsed is when each resource got its first statement.
 	firstUsed map[string]time.Time
 	// detector, if not nil, finds deadlocks across databases.
-	detector deadlockDetector
+	detector capability.DeadlockDetector
 	results  []*gavelv1.StatementResult
 	// overloaded is the refusal from a participant that has no free session.
 	overloaded *txn.Refusal

@@ -7,22 +7,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// failureCounter is a Coordinator that counts the failures that clients report.
-type failureCounter interface {
-	// ReportFailures counts a report. Nothing is durable.
-	ReportFailures(context.Context, txn.FailureReport) error
-}
-
 // ReportFailures implements the service.
 func (s *Server) ReportFailures(
 	ctx context.Context, r *gavelv1.ReportFailuresRequest,
 ) (*gavelv1.ReportFailuresResponse, error) {
-	c, ok := s.coordinator.(failureCounter)
+	c, ok := s.coordinator.(capability.FailureCounter)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "this coordinator counts no failures")
 	}

@@ -6,26 +6,17 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// isolator is a Coordinator that exports snapshots and validates serializable branches.
-type isolator interface {
-	// OpenSnapshots returns a lease on consistent snapshots.
-	OpenSnapshots(context.Context, txn.SnapshotRequest) (txn.SnapshotLease, error)
-	// ReleaseSnapshots ends a lease.
-	ReleaseSnapshots(ctx context.Context, lease string)
-	// ValidateBranch validates a branch that is not prepared.
-	ValidateBranch(ctx context.Context, resource, mark string) error
-}
-
-func (s *Server) requireIsolator(resources ...string) (isolator, error) {
+func (s *Server) requireIsolator(resources ...string) (capability.Isolator, error) {
 	if err := checkResources(resources); err != nil {
 		return nil, wire.Status(err)
 	}
-	if c, ok := s.coordinator.(isolator); ok {
+	if c, ok := s.coordinator.(capability.Isolator); ok {
 		return c, nil
 	}
 	return nil, status.Error(codes.Unimplemented, "this coordinator has no snapshots or marks")

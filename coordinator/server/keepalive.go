@@ -9,16 +9,11 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-// clientTracker is a Coordinator that detects dead clients.
-type clientTracker interface {
-	// TrackClient records the start of a KeepAlive call. The result records its end.
-	TrackClient(client string) (end func(isBroken bool), err error)
-}
 
 const (
 	// maxClientLen limits the id of a client, in bytes.
@@ -30,7 +25,7 @@ const (
 func (s *Server) KeepAlive(
 	ctx context.Context, r *gavelv1.KeepAliveRequest,
 ) (*gavelv1.KeepAliveResponse, error) {
-	c, ok := s.coordinator.(clientTracker)
+	c, ok := s.coordinator.(capability.ClientTracker)
 	if !ok {
 		return nil, status.Error(codes.Unimplemented, "this coordinator tracks no clients")
 	}

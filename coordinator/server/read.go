@@ -6,21 +6,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// readChecker is a Coordinator that checks whether snapshots of several databases are consistent.
-type readChecker interface {
-	// StartRead returns the token of a read.
-	StartRead(context.Context, txn.ReadStart) (token string, err error)
-	// CheckRead returns the resources whose snapshots have to be opened again.
-	CheckRead(context.Context, txn.ReadCheck) (behind []string, err error)
-}
-
-func (s *Server) requireReadChecker() (readChecker, error) {
-	if c, ok := s.coordinator.(readChecker); ok {
+func (s *Server) requireReadChecker() (capability.ReadChecker, error) {
+	if c, ok := s.coordinator.(capability.ReadChecker); ok {
 		return c, nil
 	}
 	return nil, status.Error(codes.Unimplemented, "this coordinator compares no snapshots")

@@ -37,6 +37,13 @@
 //	g.GracefulStop()
 //
 // The server holds no transaction state, so a client that reconnects loses no transaction.
+//
+// # Adding a call
+//
+// Declare the call in its proto file, and implement the method here. gRPC, the JSON API and
+// replicas then serve it. So do sessions, if SessionCall and SessionAnswer have fields for it. A
+// new method of the coordinator belongs in internal/base/capability. If the request names
+// resources, package access must check them.
 package server
 
 import (
@@ -47,9 +54,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	sessions "github.com/gavel-tx/gavel/participant/session"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
@@ -119,6 +128,8 @@ type Server struct {
 
 	coordinator Coordinator
 	options     Options
+	// sessionMethods has the method for each field of a SessionCall that holds a request.
+	sessionMethods map[protoreflect.FieldNumber]sessionMethod
 	// listings is a semaphore that limits concurrent list requests.
 	listings chan struct{}
 	// watchers is a semaphore that limits WatchTransactions streams.
@@ -140,12 +151,13 @@ func New(c Coordinator, o Options) *Server {
 		listings: make(chan struct{}, maxListings), watchers: make(chan struct{}, maxWatchers),
 	}
 	s.current.end = make(chan struct{})
+	s.sessionMethods = s.findSessionMethods()
 	return s
 }
 
 // currentEpoch returns the coordinator's epoch, or 0 if it is unknown.
 func (s *Server) currentEpoch() txn.Epoch {
-	if c, ok := s.coordinator.(interface{ Epoch() txn.Epoch }); ok && s.options.Epoch == 0 {
+	if c, ok := s.coordinator.(capability.EpochProvider); ok && s.options.Epoch == 0 {
 		return c.Epoch()
 	}
 	return s.options.Epoch
@@ -205,7 +217,7 @@ func (s *Server) BeginTransaction(
 		Ask:           begun.Ask,
 		Validates:     begun.Validates,
 	}
-	_, answer.Ahead = s.coordinator.(prefetcher)
+	_, answer.Ahead = s.coordinator.(capability.Prefetcher)
 	if begun.Existing != nil {
 		answer.Existing = wire.EncodeResult(*begun.Existing)
 	}
@@ -265,7 +277,7 @@ func (s *Server) RollbackTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if c, ok := s.coordinator.(prefetcher); ok && r.GetUnused() {
+	if c, ok := s.coordinator.(capability.Prefetcher); ok && r.GetUnused() {
 		result, err := c.Unused(ctx, id)
 		if err != nil {
 			return nil, wire.Status(err)
@@ -303,7 +315,7 @@ func (s *Server) GetTransaction(
 		return nil, wire.Status(err)
 	}
 	var known txn.Details
-	if c, ok := s.coordinator.(detailsProvider); ok && r.GetDetails() {
+	if c, ok := s.coordinator.(capability.DetailsProvider); ok && r.GetDetails() {
 		known, err = c.Details(ctx, id)
 	} else {
 		known.Result, err = s.coordinator.Outcome(ctx, id)
@@ -312,18 +324,6 @@ func (s *Server) GetTransaction(
 		return nil, wire.Status(err)
 	}
 	return diagnosis.Encode(known), nil
-}
-
-// prefetcher is a Coordinator that supports txn.BeginRequest.Ahead.
-type prefetcher interface {
-	// Unused discards a prefetched transaction that the client did not use.
-	Unused(context.Context, txn.ID) (txn.Result, error)
-}
-
-// detailsProvider is a Coordinator that has diagnostic details about transactions.
-type detailsProvider interface {
-	// Details returns the current state of a transaction, with diagnostics for operators.
-	Details(context.Context, txn.ID) (txn.Details, error)
 }
 
 // ListTransactions implements the service.
@@ -344,7 +344,8 @@ func (s *Server) ListTransactions(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if n, ok := s.coordinator.(noticeProvider); ok && coordinator.CallerOf(ctx).ReadsAll() {
+	n, ok := s.coordinator.(capability.NoticeProvider)
+	if ok && coordinator.CallerOf(ctx).ReadsAll() {
 		if answer.Notices, err = n.Notices(ctx); err != nil {
 			return nil, wire.Status(err)
 		}
@@ -355,11 +356,6 @@ func (s *Server) ListTransactions(
 // maxListings limits concurrent list requests; further requests wait. This bounds the memory for
 // pages, and keeps a flood of requests from delaying commits.
 const maxListings = 4
-
-// noticeProvider is a Coordinator that reports other conditions that need an operator.
-type noticeProvider interface {
-	Notices(context.Context) ([]string, error)
-}
 
 // listPage fills a page up to its limit in transactions or bytes. The page token is the id of the
 // last transaction. If the list ends exactly at the limit, the next page is empty; that costs one

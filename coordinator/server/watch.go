@@ -2,24 +2,17 @@ package server
 
 import (
 	"context"
-	"iter"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/base/capability"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-// eventSource is a Coordinator whose transactions can be watched.
-type eventSource interface {
-	// Watch yields events until ctx is done. A slow reader does not block the coordinator. An error
-	// ends the sequence.
-	Watch(ctx context.Context, r txn.ListRequest, token string) iter.Seq2[txn.Events, error]
-}
 
 // maxWatchers bounds the streams of WatchTransactions.
 const maxWatchers = 32
@@ -30,7 +23,7 @@ func (s *Server) WatchTransactions(
 	r *gavelv1.WatchTransactionsRequest,
 	stream grpc.ServerStreamingServer[gavelv1.WatchTransactionsResponse],
 ) error {
-	c, ok := s.coordinator.(eventSource)
+	c, ok := s.coordinator.(capability.EventSource)
 	if !ok {
 		return status.Error(codes.Unimplemented, "this coordinator cannot be watched")
 	}

@@ -16,8 +16,10 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
@@ -250,5 +252,31 @@ func TestKeepAliveNeedNotBeListed(t *testing.T) {
 	_, err := g.Admit(from(t, "10.0.0.9:5000"), keepAlive, nil)
 	if txn.ReasonOf(err) != txn.ReasonUnauthenticated {
 		t.Errorf("without credentials: %v", err)
+	}
+}
+
+// A new method is served without further code, so its resources could otherwise go unchecked.
+func TestEachRequestWithResourcesIsChecked(t *testing.T) {
+	g := guard(t, access.Rule{Name: access.Local, Role: access.Client, Resources: []string{"a"}})
+	service, checked := gavelv1.TransactionService_ServiceDesc, 0
+	for _, m := range service.Methods {
+		if m.MethodName == "ListTransactions" { // Its resource only filters the caller's own list.
+			continue
+		}
+		name := "/" + service.ServiceName + "/" + m.MethodName
+		for _, text := range []string{`{"resource": "vault"}`, `{"resources": ["vault"]}`} {
+			request := rpctable.RequestType(name).New().Interface()
+			if protojson.Unmarshal([]byte(text), request) != nil {
+				continue
+			}
+			checked++
+			_, err := g.Admit(t.Context(), name, request)
+			if txn.ReasonOf(err) != txn.ReasonDenied {
+				t.Errorf("%s with %s: %v", name, text, err)
+			}
+		}
+	}
+	if checked == 0 {
+		t.Error("no request has a resource")
 	}
 }

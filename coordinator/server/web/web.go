@@ -83,42 +83,8 @@ func Handler(s *server.Server, o Options) http.Handler {
 	if o.Interceptor == nil {
 		o.Interceptor = transport.Recovery(nil)
 	}
-	mux, calls := http.NewServeMux(), &runningCalls{counts: map[string]int{}}
-	mountMethod(mux, o, Path+"BeginTransaction", nameClient(s.BeginTransaction))
-	mountMethod(mux, o, Path+"EnlistBranch", s.EnlistBranch)
-	mountIntercepted(mux, o, Path+"CommitTransaction", commitWithNextBegin(s, o))
-	mountMethod(mux, o, Path+"RollbackTransaction", s.RollbackTransaction)
-	mountMethod(mux, o, Path+"GetTransaction", s.GetTransaction)
-	mountMethod(mux, o, Path+"ListTransactions", s.ListTransactions)
-	mountMethod(mux, o, Path+"ExecuteTransaction", s.ExecuteTransaction)
-	mountMethod(mux, o, Path+"AwaitDeadlock", s.AwaitDeadlock)
-	mountMethod(mux, o, Path+"AwaitCommits", s.AwaitCommits)
-	mountMethod(mux, o, Path+"StartRead", s.StartRead)
-	mountMethod(mux, o, Path+"CheckRead", s.CheckRead)
-	mountMethod(mux, o, Path+"OpenSnapshots", s.OpenSnapshots)
-	mountMethod(mux, o, Path+"ReleaseSnapshots", s.ReleaseSnapshots)
-	mountMethod(mux, o, Path+"ValidateBranch", s.ValidateBranch)
-	mountMethod(mux, o, Path+"ReportFailures", s.ReportFailures)
-	mountMethod(mux, o, Path+"KeepAlive", calls.reportAbsent(s.KeepAlive))
-	if a := s.Admin(); a != nil {
-		mountMethod(mux, o, AdminPath+"ForgetTransaction", a.ForgetTransaction)
-		mountMethod(mux, o, AdminPath+"RetryTransaction", a.RetryTransaction)
-		mountMethod(mux, o, AdminPath+"ResolveTransaction", a.ResolveTransaction)
-		mountMethod(mux, o, AdminPath+"ListResources", a.ListResources)
-		mountMethod(mux, o, AdminPath+"SetResourceMode", a.SetResourceMode)
-		mountMethod(mux, o, AdminPath+"AddResource", a.AddResource)
-		mountMethod(mux, o, AdminPath+"RemoveResource", a.RemoveResource)
-		mountMethod(mux, o, AdminPath+"AcknowledgeLoss", a.AcknowledgeLoss)
-		mountMethod(mux, o, AdminPath+"RecordMessageChange", a.RecordMessageChange)
-		mountMethod(mux, o, AdminPath+"ListAuditEntries", a.ListAuditEntries)
-	}
-	if l := s.Locks(); l != nil {
-		mountMethod(mux, o, LockPath+"AcquireLock", l.AcquireLock)
-		mountMethod(mux, o, LockPath+"RenewLock", l.RenewLock)
-		mountMethod(mux, o, LockPath+"ReleaseLock", l.ReleaseLock)
-		mountMethod(mux, o, LockPath+"ListLocks", l.ListLocks)
-	}
-	filter := &requestFilter{next: explainRefusals(mux), o: o}
+	calls := &runningCalls{counts: map[string]int{}}
+	filter := &requestFilter{next: explainRefusals(newMethodMux(s, o, calls)), o: o}
 	return http.NewCrossOriginProtection().Handler(calls.track(filter))
 }
 
@@ -128,41 +94,6 @@ func Handler(s *server.Server, o Options) http.Handler {
 func Pages(next http.Handler, o Options) http.Handler {
 	o.MaxMessage = cmp.Or(o.MaxMessage, 64<<10)
 	return http.NewCrossOriginProtection().Handler(&requestFilter{next: next, o: o, pages: true})
-}
-
-// method is a unary method of the API.
-type method[Req, Res any] = func(context.Context, *Req) (*Res, error)
-
-// mountMethod registers a unary method with the same responses and errors as over gRPC.
-func mountMethod[Req, Res any](mux *http.ServeMux, o Options, name string, call method[Req, Res]) {
-	mountIntercepted(mux, o, name, intercept(o, name, call))
-}
-
-// intercept wraps a method with the interceptor, and converts its errors to Connect errors.
-func intercept[Req, Res any](o Options, name string, call method[Req, Res]) method[Req, Res] {
-	info := &grpc.UnaryServerInfo{FullMethod: name}
-	run := func(ctx context.Context, r any) (any, error) { return call(ctx, r.(*Req)) }
-	return func(ctx context.Context, r *Req) (*Res, error) {
-		answer, err := o.Interceptor(ctx, r, info, run)
-		if err != nil {
-			return nil, toConnectError(err)
-		}
-		return answer.(*Res), nil
-	}
-}
-
-// minCompressedSize is the size of the smallest response that is worth compressing, in bytes. Many
-// HTTP libraries accept gzip by default.
-const minCompressedSize = 4 << 10
-
-// mountIntercepted accepts only POST, because browsers send no Origin header with a GET.
-func mountIntercepted[Req, Res any](
-	mux *http.ServeMux, o Options, name string, call method[Req, Res],
-) {
-	mux.Handle(name, connect.NewUnaryHandlerSimple(name, call,
-		connect.WithReadMaxBytes(o.MaxMessage), connect.WithCompressMinBytes(minCompressedSize),
-		connect.WithCodec(strictCodec{"json"}),
-		connect.WithCodec(strictCodec{"json; charset=utf-8"})))
 }
 
 // strictCodec is a JSON codec that rejects unknown fields, so a misspelled field, such as the

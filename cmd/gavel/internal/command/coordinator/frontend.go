@@ -30,6 +30,8 @@ type frontend struct {
 	logChecks func(context.Context, *node.Owner) []serve.Check
 }
 
+var _ node.Backend = (*frontend)(nil)
+
 // describeOwner returns the address of the owner elsewhere, for messages.
 func (f *frontend) describeOwner() string {
 	if addr := f.ownerAddr.Load(); addr != nil {
