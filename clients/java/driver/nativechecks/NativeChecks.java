@@ -1,4 +1,5 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -8,6 +9,7 @@ import io.github.gaveltx.Part;
 import io.github.gaveltx.ServiceCall;
 import io.github.gaveltx.Transaction;
 import io.github.gaveltx.jta.GavelJta;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
@@ -22,6 +24,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
@@ -33,9 +36,9 @@ final class NativeChecks {
   private static final int PROGRAMS = 300;
 
   private final List<DataSource> pools =
-      Stream.of("JDBC_A", "JDBC_B").map(NativeChecks::newPool).toList();
+      Stream.of("JDBC_A", "JDBC_B").<DataSource>map(NativeChecks::newPool).toList();
 
-  private static DataSource newPool(String variable) {
+  private static HikariDataSource newPool(String variable) {
     HikariDataSource pool = new HikariDataSource();
     pool.setJdbcUrl(System.getenv(variable));
     pool.setMaximumPoolSize(1);
@@ -75,7 +78,7 @@ final class NativeChecks {
   @Test
   void serviceKeepsItsOwnConnectionAfterASlowCaller() throws Exception {
     try (Connection own = DriverManager.getConnection(System.getenv("JDBC_A"))) {
-      callService(own, "slow", () -> Thread.sleep(1100));
+      callService(newClient(), tx -> tx.join("bank_a", own), "slow", () -> Thread.sleep(1100));
       assertEquals("[slow]", run(own, "SELECT * FROM ledger WHERE transfer = 'slow'"));
     }
   }
@@ -83,20 +86,59 @@ final class NativeChecks {
   @Test
   void serviceMayCloseItsConnectionAfterTheResponse() throws Exception {
     Connection own = DriverManager.getConnection(System.getenv("JDBC_A"));
-    callService(own, "closed", own);
+    callService(newClient(), tx -> tx.join("bank_a", own), "closed", own);
     assertEquals("[closed]", runAtEach("SELECT * FROM ledger WHERE transfer = 'closed'").get(0));
   }
 
+  /** A migration that waits for the service's branch stalls the pool in the same way. */
+  @Test
+  void poolOfUnknownSizeDetachesOnlyIfNoBranchWorks() throws Exception {
+    for (int size : List.of(1, 2)) {
+      Gavel gavel = newClient();
+      try (HikariDataSource hikari = newPool("JDBC_A");
+          Transaction working = gavel.begin(Options.over())) {
+        hikari.setMaximumPoolSize(size);
+        DataSource pool = (DataSource) Proxy.newProxyInstance(getClass().getClassLoader(),
+            new Class<?>[] {DataSource.class}, (self, method, args) ->
+                method.getName().equals("isWrapperFor") ? false : method.invoke(hikari, args));
+        FutureTask<String> waiter = new FutureTask<>(() -> {
+          try (Transaction tx = gavel.begin(Options.over())) {
+            return run(tx.join("bank_a", pool), "SELECT 1");
+          }
+        });
+        if (size == 2) {
+          run(working.join("bank_a", pool), "SELECT 1");
+        }
+        callService(gavel, tx -> tx.join("bank_a", pool), "stalled " + size, () -> {
+          new Thread(waiter).start();
+          if (size == 2 && hikari.getJdbcUrl().startsWith("jdbc:mariadb")) {
+            assertThrows(TimeoutException.class, () -> waiter.get(3, TimeUnit.SECONDS));
+          } else {
+            waiter.get();
+          }
+        });
+        assertEquals("[1]", waiter.get());
+      }
+    }
+  }
+
+  private interface Joiner {
+    Connection join(Transaction service) throws SQLException;
+  }
+
+  private static Gavel newClient() {
+    return Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build();
+  }
+
   /** Commits an entry of the ledger in a called service, without the option. */
-  private static void callService(Connection own, String entry, AutoCloseable afterResponse)
-      throws Exception {
-    Gavel gavel = Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build();
+  private static void callService(
+      Gavel gavel, Joiner joiner, String entry, AutoCloseable afterResponse) throws Exception {
     try (Transaction caller = gavel.begin(Options.over())) {
       ServiceCall call = caller.beginCall("service");
       CompletableFuture<String> votes = new CompletableFuture<>();
       Transaction service =
           gavel.begin(Options.over(), new Part(List.of(caller.id()), List.of(), votes::complete));
-      run(service.join("bank_a", own), "INSERT INTO ledger VALUES ('" + entry + "')");
+      run(joiner.join(service), "INSERT INTO ledger VALUES ('" + entry + "')");
       FutureTask<Void> commit = new FutureTask<>(() -> {
         service.commit();
         return null;

@@ -57,6 +57,8 @@ final class AttachedBranches {
     } catch (CallFailure failure) {
       if (failure.isRollback()) {
         background.mapAll(held, branch -> end(branch, Branch.End.ROLLBACK));
+      } else {
+        held.forEach(branch -> branch.warn("is closed, because no decision has arrived", failure));
       }
       throw failure;
     } finally {

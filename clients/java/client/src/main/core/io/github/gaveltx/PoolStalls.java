@@ -4,9 +4,11 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import javax.sql.DataSource;
 
 /**
@@ -27,11 +29,13 @@ final class PoolStalls {
     /** The ids of the waiting transactions. */
     final List<String> waiters = new ArrayList<>();
     final List<Branch> held = new ArrayList<>();
+    /** The branches with a connection of the pool, if its size is unknown. */
+    final Set<Branch> borrowers = new HashSet<>();
     int stalledChecks;
   }
 
   private final Background background;
-  /** Only the pools with waiters or held branches. The monitor also guards their usage. */
+  /** Only the pools with waiters or branches. The monitor also guards their usage. */
   private final Map<Object, Usage> pools = new IdentityHashMap<>();
 
   PoolStalls(Background background) {
@@ -55,6 +59,23 @@ final class PoolStalls {
     }
   }
 
+  /** Records that a branch has borrowed or returned a connection. */
+  void setBorrower(Branch branch, boolean hasConnection) {
+    PoolLimit limit = branch.pool;
+    if (limit == null || limit.size() > 0) {
+      return;
+    }
+    synchronized (this) {
+      Usage usage = pools.computeIfAbsent(limit.pool(), pool -> new Usage());
+      if (hasConnection) {
+        usage.borrowers.add(branch);
+      } else {
+        usage.borrowers.remove(branch);
+        removeIfIdle(limit, usage);
+      }
+    }
+  }
+
   /** Watches the pool of an attached branch until the branch has ended. */
   synchronized void watch(Branch branch) {
     PoolLimit limit = branch.pool;
@@ -72,7 +93,8 @@ final class PoolStalls {
     usage.held.removeIf(branch -> !branch.isAttached);
     boolean isStalled = !usage.held.isEmpty() && limit.isExhausted(!usage.waiters.isEmpty());
     usage.stalledChecks = isStalled ? usage.stalledChecks + 1 : 0;
-    boolean holdAll = usage.stalledChecks >= OTHER_CHECKS && usage.held.size() >= limit.size();
+    int size = Math.max(limit.size(), usage.borrowers.size());
+    boolean holdAll = usage.stalledChecks >= OTHER_CHECKS && usage.held.size() >= size;
     for (Branch branch : usage.held) {
       if (holdAll
           || usage.stalledChecks >= OWN_CHECKS && usage.waiters.contains(branch.transaction.id())) {
@@ -92,7 +114,7 @@ final class PoolStalls {
   }
 
   private void removeIfIdle(PoolLimit limit, Usage usage) {
-    if (usage.waiters.isEmpty() && usage.held.isEmpty()) {
+    if (usage.waiters.isEmpty() && usage.held.isEmpty() && usage.borrowers.isEmpty()) {
       pools.remove(limit.pool());
     }
   }

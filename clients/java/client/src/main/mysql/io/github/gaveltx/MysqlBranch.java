@@ -36,6 +36,7 @@ abstract class MysqlBranch extends Branch {
   volatile boolean isClean;
 
   private final Eviction eviction;
+  private final PoolStalls poolStalls;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
 
@@ -64,6 +65,7 @@ abstract class MysqlBranch extends Branch {
     this.session = new MysqlSession(wrapped);
     this.isNative = gavel.nativeMysql;
     this.eviction = new Eviction(source, connection);
+    this.poolStalls = gavel.poolStalls;
   }
 
   /** Rolls back the open transaction, and sets {@link #unproven} if it was not the branch. */
@@ -94,6 +96,7 @@ abstract class MysqlBranch extends Branch {
           + "MariaDB cannot prepare: join before the first statement, and use one connection for "
           + "each resource").causedBy(e);
     }
+    poolStalls.setBorrower(this, true);
     if (!canKeepAutoCommit()) {
       setAutoCommit(false);
     }
@@ -231,6 +234,7 @@ abstract class MysqlBranch extends Branch {
 
   @Override
   void giveBack() throws SQLException {
+    poolStalls.setBorrower(this, false);
     if (isClean && !wasCancelled && !connection.isClosed()) {
       super.giveBack();
     } else {
