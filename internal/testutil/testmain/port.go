@@ -38,6 +38,9 @@ func (s *Shared) ReservedPort() (int, error) {
 	return port, err
 }
 
+// ReservePort is [ReservedPort] for a caller that releases the port itself.
+func ReservePort() (port int, release func() error, err error) { return holdPort(true) }
+
 func holdPortForTest(t testing.TB, isShared bool) int {
 	t.Helper()
 	port, release, err := holdPort(isShared)
