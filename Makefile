@@ -103,7 +103,7 @@ test-console: ## the console, also in Chromium
 	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)
 
 test-brokers: ## the relay, also with Kafka, NATS and nginx
-	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries/brokers)
+	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries)
 
 test-deployment: ## packages, the image, Compose files and the chart; needs root
 	@$(call test_area,kubernetes etcd mariadb-11.8,./integration/deploy/...)

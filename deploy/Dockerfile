@@ -13,7 +13,7 @@ RUN CGO_ENABLED=0 go build -trimpath -ldflags="-s -w -X $VERSION_AT=$VERSION" -o
 
 FROM alpine:3.22
 # The folder is made here, with its owner, so that a named volume mounted on it starts with that owner.
-# Not every BusyBox has adduser and install; integration/deploy/image runs this step with one that lacks them.
+# Not every BusyBox has adduser and install; integration/deploy runs this step with one that lacks them.
 RUN echo gavel:x:65532: >>/etc/group \
  && echo gavel:x:65532:65532::/home/gavel:/sbin/nologin >>/etc/passwd \
  && mkdir -m 0700 /var/lib/gavel \

@@ -54,7 +54,7 @@ func TestShellAndSQL(t *testing.T) {
 }
 
 // TestRelay starts with a Kafka that is down, and then delivers to HTTP. The package
-// integration/libraries/brokers has the real brokers.
+// integration/libraries has the real brokers.
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	var received sync.Map

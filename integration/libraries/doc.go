@@ -4,5 +4,8 @@
 //
 //	go test -tags integration . -rewrite
 //
+// The relay's tests send messages to NATS and nginx, and in the soak to Kafka. Watermill's
+// subscribers receive them.
+//
 // The package is a separate module, so that users of gavel do not inherit the dependencies.
 package libraries

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), banktest.MariaServer(),
+	testmain.Run(m, append(slices.Concat(banktest.Servers(), brokerNeeds), banktest.MariaServer(),
 		// gorm's cache of prepared statements has no end.
 		testmain.IgnoreLeak("gorm.io/gorm/internal/lru.NewLRU[...].func1"))...)
 }

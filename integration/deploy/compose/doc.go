@@ -10,5 +10,5 @@
 // reason.
 //
 // No container engine runs here. With the tag integration, the services of docker-compose.yml run
-// as processes in Linux namespaces, which needs root. Package image runs the image.
+// as processes in Linux namespaces, which needs root. Package deploy runs the image.
 package compose

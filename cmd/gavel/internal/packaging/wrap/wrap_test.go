@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { testmain.Run(m) }
 
-// integration/deploy/install installs the packages, but only for the platform that it runs on.
+// integration/deploy installs the packages, but only for the platform that it runs on.
 func TestManualSelectsTheFilesOfEachPlatform(t *testing.T) {
 	manual, err := os.ReadFile("../../../../../docs/operations/without-go.md")
 	must(t, err)

@@ -1,0 +1,11 @@
+//go:build soak
+
+package deploy
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+)
+
+func TestMain(m *testing.M) { testmain.Run(m) }
