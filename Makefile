@@ -69,7 +69,7 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
-SLOW    := $(addprefix ./integration/,clients mutants guides crash cluster) ./examples
+SLOW    := $(addprefix ./integration/,clients mutants guides crash cluster)
 
 GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \

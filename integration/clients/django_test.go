@@ -79,9 +79,7 @@ func TestDjangoEngine(t *testing.T) {
 
 func (w *world) runDjangoEngine(t *testing.T, driver, programs string) {
 	t.Helper()
-	// Without a cache, each process would compile Django again.
-	test := []string{driver, programs, "PYTHONDONTWRITEBYTECODE=",
-		"PYTHONPYCACHEPREFIX=" + t.TempDir(), languages.PythonEnvironment(t, root),
+	test := []string{driver, programs, languages.PythonEnvironment(t, root),
 		"-m", "django", "test", "--settings=project.engine.settings"}
 	w.runDjango(t, slices.Concat(test, []string{"--testrunner=project.runner.Runner",
 		"project.engine.live", "project.engine.differential"})...)

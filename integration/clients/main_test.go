@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -60,7 +61,7 @@ func TestMain(m *testing.M) {
 	if flag.Parse(); flag.Lookup("test.run").Value.String() == "TestFeatureTable" {
 		os.Exit(m.Run())
 	}
-	testmain.Run(m,
+	testmain.Run(m, languages.Bytecode(),
 		testdb.Postgres(&server, pghost.Config{Name: "clients", Settings: map[string]string{
 			"max_connections": "900", "max_prepared_transactions": "900"}}, roles),
 		testdb.Databases(&server, databases, schema,

@@ -136,3 +136,14 @@ func TestPlainPsycopg2(t *testing.T) {
 		})
 	}
 }
+
+// TestPythonMisuse runs the client's tests of ordinary mistakes, which need real servers.
+func TestPythonMisuse(t *testing.T) {
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
+	languages.Output(t, "env", pythonPath(dir),
+		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
+		"POOLED_A="+dsn(pooler, bankA),
+		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+		languages.PythonEnvironment(t, root), "-m", "unittest", "discover", "--verbose",
+		"--start-directory", filepath.Join(dir, "tests", "misuse"))
+}

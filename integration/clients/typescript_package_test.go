@@ -1,4 +1,4 @@
-//go:build integration || soak
+//go:build soak
 
 package clients
 
@@ -91,40 +91,6 @@ func checkNodePackage(t *testing.T, w *world, installed string) {
 	if _, err := os.Stat(filepath.Join(installed, "driver")); err == nil {
 		t.Error("the package has the driver")
 	}
-}
-
-// TestTypeScriptMistakes runs the client's tests of ordinary mistakes, which need real servers.
-func TestTypeScriptMistakes(t *testing.T) {
-	w, dir, certs := newWorld(t), copyClient(t, t.TempDir(), typeScript), t.TempDir()
-	languages.LinkNodeLibraries(t, root, dir)
-	languages.Output(t, w.gavel, "certs", "dev", certs)
-	t.Log(languages.Output(t, "env", "CERTS="+certs, "POOLED_A="+dsn(pooler, bankA),
-		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
-		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
-		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
-}
-
-// TestTypeScriptApplications runs the client's tests of registered libraries and of services.
-func TestTypeScriptApplications(t *testing.T) { runNodeTests(t, "applications.test.js") }
-
-// TestTypeScriptSeams removes each private name of a library in turn, and checks the patches.
-func TestTypeScriptSeams(t *testing.T) { runNodeTests(t, "seams.test.js") }
-
-// runNodeTests runs a test file in the driver's folder, with real servers.
-func runNodeTests(t *testing.T, file string) {
-	t.Helper()
-	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
-	t.Log(languages.Output(t, append(w.nodeTestCommand(t, dir), dir+"/driver/"+file)...))
-}
-
-// nodeTestCommand prepares a copy of the client, and returns the start of a command for its tests.
-func (w *world) nodeTestCommand(t *testing.T, dir string) []string {
-	t.Helper()
-	languages.LinkNodeLibraries(t, root, dir)
-	return []string{"env", "BANK_A=" + dsn(direct(), bankA), "BANK_B=" + dsn(direct(), bankB),
-		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
-		"EXPRESS=" + languages.NodeModules(t, root, "stock") + "/express",
-		"node", "--test-reporter=spec"}
 }
 
 // TestTypeScriptRunners runs an application's tests in two workers of Jest and of Vitest, and the

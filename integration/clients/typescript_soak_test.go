@@ -27,3 +27,15 @@ func TestKyselyCancellation(t *testing.T) {
 	t.Setenv("SOAK_MODULES", languages.NodeModules(t, root, "soak"))
 	runNodeTests(t, "soak/kysely.test.js")
 }
+
+// TestTypeScriptORMs compares the hooks and propagations of two libraries with and without gavel.
+func TestTypeScriptORMs(t *testing.T) {
+	t.Setenv("ORM_MODULES", languages.NodeModules(t, root, "orms"))
+	t.Run("mikro-orm", func(t *testing.T) { runNodeTests(t, "orms/mikro-orm.test.js") })
+	for _, storage := range []string{"ASYNC_LOCAL_STORAGE", "CLS_HOOKED"} {
+		t.Run(storage, func(t *testing.T) {
+			t.Setenv("STORAGE_DRIVER", storage)
+			runNodeTests(t, "orms/typeorm-transactional.test.js")
+		})
+	}
+}

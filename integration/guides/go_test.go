@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -56,6 +57,8 @@ func TestGoExamples(t *testing.T) {
 	r.expectChanges("")
 	r.runTranscript("$CLONE", "{{groups.md: $ go run}}")
 	r.expectChanges("alice -100; bob +100")
+	r.exec(r.banks[0], "UPDATE acct SET bal = 0")
+	r.expect(`! go run -C "$CLONE" ./examples/group`, "alice -970", pgxtx.ErrRows.Error())
 
 	r.expectExcerpts("examples/unittest/transfer_test.go",
 		"{{testing-your-application.md: func transfer}}",

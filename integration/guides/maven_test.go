@@ -3,7 +3,6 @@
 package guides
 
 import (
-	"os"
 	"regexp"
 	"testing"
 
@@ -15,7 +14,7 @@ import (
 func TestJavaExamples(t *testing.T) {
 	t.Parallel()
 	rows := regexp.MustCompile(`(?m)^\| \[(\w+)\].*`+"`(java .*)`").FindAllStringSubmatch(
-		readFile(t, os.DirFS(root), "examples/java/README.md"), -1)
+		readSource(t, "examples/java/README.md"), -1)
 	if len(rows) != 2 {
 		t.Fatalf("the README must have 2 commands (got %q)", rows)
 	}

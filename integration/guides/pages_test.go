@@ -138,3 +138,9 @@ func TestParserFindsEveryKindOfCode(t *testing.T) {
 		t.Errorf("got the blocks %q and the spans %q", blocks, spans)
 	}
 }
+
+// readSource reads a file of the repository.
+func readSource(t *testing.T, name string) string {
+	t.Helper()
+	return readFile(t, os.DirFS(root), name)
+}

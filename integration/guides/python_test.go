@@ -16,8 +16,6 @@ func TestPython(t *testing.T) {
 	r, python := startDev(t), languages.PythonEnvironment(t, root)
 	r.env["PATH"] = filepath.Dir(python) + ":" + r.env["PATH"]
 	r.env["PYTHONPATH"] = t.TempDir()
-	// The libraries are installed without bytecode, which every step would compile again.
-	r.env["PYTHONDONTWRITEBYTECODE"], r.env["PYTHONPYCACHEPREFIX"] = "", t.TempDir()
 	// pip inverts PIP_NO_BUILD_ISOLATION, so 0 selects the build tools of the environment.
 	r.run(`cd "$CLONE"; export PIP_TARGET=$PYTHONPATH PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
 		{{python.md: pip install}}`)

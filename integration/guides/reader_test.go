@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -22,7 +23,7 @@ import (
 // gavel is the path of the program.
 var gavel string
 
-func TestMain(m *testing.M) { testmain.Run(m, testdb.SharedGavel(&gavel)) }
+func TestMain(m *testing.M) { testmain.Run(m, testdb.SharedGavel(&gavel), languages.Bytecode()) }
 
 // reader follows guides in a terminal, in an empty directory.
 type reader struct {
@@ -97,12 +98,16 @@ func (r *reader) copyProgram(folder string) {
 
 func (r *reader) newCommand(script string) *exec.Cmd {
 	r.Helper()
-	cmd := testproc.Command(nil, "bash", "-euo", "pipefail", "-c", r.expand(script))
+	cmd := testproc.Command(r.listEnv(), "bash", "-euo", "pipefail", "-c", r.expand(script))
 	cmd.Dir = r.dir
-	for name, value := range r.env {
-		cmd.Env = append(cmd.Env, name+"="+value)
-	}
 	return cmd
+}
+
+func (r *reader) listEnv() (env []string) {
+	for name, value := range r.env {
+		env = append(env, name+"="+value)
+	}
+	return env
 }
 
 // run returns the output of a script, which must succeed and print all the texts.
@@ -145,7 +150,7 @@ func (r *reader) runTranscript(dir, block string) {
 // expectExcerpts checks that the blocks are parts of an example that the test runs.
 func (r *reader) expectExcerpts(file string, blocks ...string) {
 	r.Helper()
-	source := collapseSpaces(readFile(r.T, os.DirFS(root), file))
+	source := collapseSpaces(readSource(r.T, file))
 	for _, block := range blocks {
 		if !strings.Contains(source, collapseSpaces(r.expand(block))) {
 			r.Errorf("%s is not a part of %s", block, file)

@@ -16,8 +16,8 @@ import (
 func TestReplicasSurviveKillsInTurn(t *testing.T) {
 	t.Parallel()
 	r := newReader(t)
-	r.env["LOG_ADMIN"] = r.startPostgres("A").TCPDSN("gavel")
-	r.startPostgres("B")
+	r.env["LOG_ADMIN"] = r.startPostgres("A", nil).TCPDSN("gavel")
+	r.startPostgres("B", nil)
 	r.run("{{replicas.md: gavel init}} --timeout 1m" + listenFlags)
 	// The replicas publish their addresses in the log.
 	delete(r.env, "GAVEL_ADDR")

@@ -63,21 +63,22 @@ func (r *reader) parseURL(variable string) *url.URL {
 }
 
 // startPostgres starts a server without gavel's set-up, and sets ADMIN_letter and BANK_letter.
-func (r *reader) startPostgres(letter string) *pghost.Server {
+func (r *reader) startPostgres(letter string, settings map[string]string) *pghost.Server {
 	r.Helper()
-	s := testdb.StartPostgres(r, pghost.Config{}, "CREATE ROLE app LOGIN PASSWORD 'secret'")
+	s := testdb.StartPostgres(r, pghost.Config{Settings: settings},
+		"CREATE ROLE app LOGIN PASSWORD 'secret'")
 	r.env["ADMIN_"+letter], r.env["BANK_"+letter] = s.TCPDSN("postgres"), formatAppURL(s)
 	return s
 }
 
 func formatAppURL(s *pghost.Server) string {
-	return fmt.Sprintf("postgres://app:secret@127.0.0.1:%d/postgres", s.Port())
+	return fmt.Sprintf("postgres://app:secret@127.0.0.1:%d/postgres?sslmode=disable", s.Port())
 }
 
 // initBank starts the server of bank_a, and runs gavel init with additional flags.
 func (r *reader) initBank(flags string) *pghost.Server {
 	r.Helper()
-	s := r.startPostgres("A")
+	s := r.startPostgres("A", nil)
 	r.run("gavel init --resource bank_a=env:ADMIN_A --application app --apply --timeout 1m " +
 		flags + listenFlags)
 	r.addBank(s.DSN("postgres"), testdb.Accounts+"INSERT INTO acct VALUES ('alice', 970)")

@@ -5,9 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -17,16 +20,27 @@ const modules = "google.protobuf, grpc, psycopg, psycopg2, sqlalchemy"
 // Pythons are where a Python may be. Debian's may not be the first one.
 var Pythons = []string{"python3", "/usr/bin/python3"}
 
+var findPython = sync.OnceValue(func() int {
+	return slices.IndexFunc(Pythons, func(python string) bool {
+		return exec.Command(python, "-c", "import "+modules).Run() == nil
+	})
+})
+
 // Python returns the first of them that has what the examples import.
 func Python(t testing.TB) string {
 	t.Helper()
-	for _, python := range Pythons {
-		if exec.CommandContext(t.Context(), python, "-c", "import "+modules).Run() == nil {
-			return python
-		}
+	if findPython() < 0 {
+		t.Fatal("no python3 has the examples' packages; as root, .ci/run --install installs them")
 	}
-	t.Fatal("no python3 has the packages of the examples; as root, .ci/run --install installs them")
-	return ""
+	return Pythons[findPython()]
+}
+
+// Bytecode lets Python cache compiled modules. Many container images turn that off, and then each
+// process compiles the client again.
+func Bytecode() testmain.Need {
+	return testmain.Setup(func(*testmain.Shared) error {
+		return os.Unsetenv("PYTHONDONTWRITEBYTECODE")
+	})
 }
 
 // PythonClient copies the client for Python, compiles it with that interpreter, and returns the

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import ast
 import asyncio
-import atexit
 import faulthandler
 import importlib
-import os
 import pkgutil
 import re
 import subprocess
 import sys
-import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,9 +24,6 @@ from gavel._libraries.asyncpg import _PROTOCOL
 from gavel._libraries.compatibility import PrivateNames
 from gavel._libraries.sqlalchemy.adapters import list_binds
 
-# Without a cache, each process would compile its library again.
-BYTECODE = tempfile.TemporaryDirectory()
-atexit.register(BYTECODE.cleanup)
 NODES = [node for file in Path(gavel.__file__).parent.rglob("*.py") for node in ast.walk(ast.parse(file.read_bytes()))]
 
 
@@ -41,8 +35,7 @@ def list_declarations() -> set[PrivateNames]:
 
 def use_without(case: tuple[str, str]) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(Path(__file__).with_name("changed_library.py")), case[0].lower(), case[1]]
-    environment = {"PYTHONPYCACHEPREFIX": BYTECODE.name, **os.environ, "PYTHONDONTWRITEBYTECODE": ""}
-    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=180)
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=180)
 
 
 def describe_refusal(library: str, name: str) -> str:

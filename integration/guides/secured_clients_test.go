@@ -1,6 +1,6 @@
 //go:build soak
 
-package examples
+package guides
 
 import (
 	"crypto/sha256"
@@ -11,13 +11,13 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // TestSecuredClients: the clients prove their names by a certificate or a token, and are refused
 // without either.
 func TestSecuredClients(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	const token = "a token of the test"
@@ -27,7 +27,6 @@ func TestSecuredClients(t *testing.T) {
 	if err := os.WriteFile(in("access.yaml"), []byte(policy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	gavel := testdb.Gavel(t)
 	must(t, nil, gavel, "certs", "dev", in("certs"))
 	must(t, nil, gavel, "log", "init", in("log"))
 	url := "https://" + testproc.Serve(t, testproc.Command(
@@ -64,7 +63,7 @@ func securedPrograms(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	java := languages.JavaClient(t, root)
-	java = append(java, languages.Javac(t, root, java, "testdata/Secured.java"))
+	java = append(java, languages.Javac(t, root, java, "testdata/examples/Secured.java"))
 	return map[string][]string{
 		"java": append(languages.JVM(java...), "Secured"),
 		"python": {"env", "PYTHONPATH=" + languages.PythonClient(t, root, python), python, "-c",

@@ -1,17 +1,13 @@
-package examples
+package guides
 
 import (
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
-
-// root is the root of the repository.
-const root = ".."
 
 // sample is a block of code of a document, and the file that it claims to be a part of.
 type sample struct{ file, text string }
@@ -52,13 +48,13 @@ func TestSamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, page := range append(pages, "README.md", "docs/when-to-use.md") {
-		text := readFile(t, page)
+		text := readSource(t, page)
 		all := samples(text)
 		if fences := strings.Count(text, "```"); 2*len(all) != fences {
 			t.Fatalf("%s has %d fences, and the test sees %d blocks", page, fences, len(all))
 		}
 		for _, s := range all {
-			if s.file != "" && !s.partOf(readFile(t, s.file)) {
+			if s.file != "" && !s.partOf(readSource(t, s.file)) {
 				t.Errorf("%s: not a part of %s:\n%s", page, s.file, s.text)
 			}
 		}
@@ -71,23 +67,13 @@ func TestGoSamplesComeFromTestedFiles(t *testing.T) {
 		"docs/guides/groups.md", "docs/guides/locks.md", "docs/guides/reads.md",
 		"docs/guides/replicas.md", "docs/guides/services.md",
 		"docs/guides/testing-your-application.md"} {
-		// integration/guides runs the complete programs directly from the page.
-		text := strings.ReplaceAll(readFile(t, page), "```go\npackage main\n", "")
+		// TestFirstProgramsAreComplete runs the complete programs directly from the page.
+		text := strings.ReplaceAll(readSource(t, page), "```go\npackage main\n", "")
 		got, want := len(named.FindAllString(text, -1)), strings.Count(text, "```go\n")
 		if got != want || got == 0 {
 			t.Errorf("%s: %d of %d Go blocks name their file in a comment", page, got, want)
 		}
 	}
-}
-
-// readFile reads a file of the repository.
-func readFile(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 func TestSamplesAreCompared(t *testing.T) {

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"net/url"
@@ -39,29 +39,11 @@ func (w *world) java() []string {
 	return env
 }
 
-// buildJDBCExample returns the command of java/jdbc. TestJavaExamples in integration/guides builds
+// buildJDBCExample returns the command of java/jdbc. TestJavaExamples builds
 // both Java projects with Maven.
 func buildJDBCExample(t *testing.T) []string {
 	t.Helper()
 	path := languages.JavaClient(t, root)
-	path = append(path, languages.Javac(t, root, path, "java/jdbc/src"))
+	path = append(path, languages.Javac(t, root, path, examples+"java/jdbc/src"))
 	return append(languages.JVM(path...), "example.TransferJdbc")
-}
-
-// TestClients runs the clients' own tests, with the packages as users have them.
-func TestClients(t *testing.T) {
-	clients := filepath.Join(root, "clients")
-	t.Run("python", func(t *testing.T) {
-		python := languages.Python(t)
-		env := []string{"PYTHONDONTWRITEBYTECODE=1",
-			"PYTHONPATH=" + languages.PythonClient(t, root, python)}
-		for _, file := range []string{"test_gavel.py", "test_keepalive.py", "test_leads.py"} {
-			must(t, env, python, filepath.Join(clients, "python", "tests", file))
-		}
-	})
-	t.Run("typescript", func(t *testing.T) {
-		tests := filepath.Join(languages.TypeScriptClient(t, root), "test")
-		must(t, nil, "node", "--test", filepath.Join(tests, "client.test.mjs"),
-			filepath.Join(tests, "leads.test.mjs"))
-	})
 }

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 // TestLeader: the leader is paused, and another one goes on. When the first one wakes up it changes
 // nothing, and leads again once the second one is killed.
 func TestLeader(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	b := w.banks[0]
 	b.exec(t, `CREATE TABLE tick (n bigint PRIMARY KEY, leader text NOT NULL)`)

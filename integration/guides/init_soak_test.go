@@ -1,6 +1,6 @@
 //go:build soak
 
-package examples
+package guides
 
 import (
 	"strings"
@@ -13,6 +13,7 @@ import (
 )
 
 func TestSetUpPageWithTLS(t *testing.T) {
+	t.Parallel()
 	r := newSetupReader(t, "--host localhost")
 	r.addPostgres("A")
 	r.addPostgres("B")
@@ -25,6 +26,7 @@ func TestSetUpPageWithTLS(t *testing.T) {
 }
 
 func TestSetUpPageWithMariaDB(t *testing.T) {
+	t.Parallel()
 	r := newSetupReader(t, "")
 	r.addPostgres("A")
 	maria := testdb.StartMariaDB(t, mariahost.Config{})
@@ -36,8 +38,8 @@ func TestSetUpPageWithMariaDB(t *testing.T) {
 		t.Fatal(err)
 	}
 	app, _ := mysql.ParseDSN(maria.DSN("app", "bank"))
-	r.env = append(r.env, "ADMIN_B=mysql://root@localhost/bank?socket="+app.Addr,
-		"BANK_B="+app.FormatDSN())
+	r.env["ADMIN_B"] = "mysql://root@localhost/bank?socket=" + app.Addr
+	r.env["BANK_B"] = app.FormatDSN()
 	program := r.pasteGo(r.applyAndRestart(), true)
 	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
 	table, _, _ := strings.Cut(r.transfer, `psql "$ADMIN_B"`)

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"html"
@@ -32,8 +32,7 @@ func newHTTPReader(t *testing.T) *httpReader {
 		&r.rollback, &r.grpcBegin, &r.grpcCommit, &r.list, &r.ask} {
 		*command = blocks[i]
 	}
-	r.env = append(r.env,
-		r.shell(`printf PATH=%s "$PATH"`, 0, "")+":"+testmain.Tool(t, "grpcurl")+"/bin")
+	r.env["PATH"] += ":" + testmain.Tool(t, "grpcurl") + "/bin"
 	r.addPostgres("A")
 	r.addPostgres("B")
 	r.applyAndRestart()
@@ -47,7 +46,7 @@ func newHTTPReader(t *testing.T) *httpReader {
 	if err := r.coordinator.AwaitBanner(); err != nil {
 		t.Fatal(err)
 	}
-	r.env = append(r.env, "GAVEL_ADDR="+r.coordinator.GRPC, "GAVEL_URL="+r.coordinator.URL())
+	r.env["GAVEL_ADDR"], r.env["GAVEL_URL"] = r.coordinator.GRPC, r.coordinator.URL()
 	return r
 }
 
@@ -62,7 +61,7 @@ func (r *httpReader) wantSettled(alice, bob string) {
 // readIndented returns the indented block of the page that starts with a text, without the indent.
 func (r *httpReader) readIndented(start string) string {
 	r.Helper()
-	for _, b := range shown.FindAllString(readFile(r.T, "docs/guides/http.md"), -1) {
+	for _, b := range shown.FindAllString(readSource(r.T, "docs/guides/http.md"), -1) {
 		if b = strings.TrimSpace(b); strings.HasPrefix(b, start) {
 			return strings.ReplaceAll(b, "\n    ", "\n")
 		}
@@ -72,6 +71,7 @@ func (r *httpReader) readIndented(start string) string {
 }
 
 func TestHTTPGuideCommits(t *testing.T) {
+	t.Parallel()
 	const committed = "OUTCOME_COMMITTED"
 	r := newHTTPReader(t)
 	r.shell(r.begin+r.prepare+r.commit+r.grpcBegin+r.grpcCommit, 0, `"outcome": "`+committed)
@@ -125,6 +125,7 @@ func (r *httpReader) awaitAdvice(what string, n int, read func() string) (script
 }
 
 func TestOmittedOwnerRoleIsExplained(t *testing.T) {
+	t.Parallel()
 	const config = " --config gavel-data/coordinator.yaml"
 	r := newHTTPReader(t)
 	awaitPrinted := func(script string, n int) string {

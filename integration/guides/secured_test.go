@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"strings"
@@ -13,6 +13,7 @@ import (
 // TestSecured follows the security guide. Before access is revoked, it switches to sidecars as
 // their guide describes.
 func TestSecured(t *testing.T) {
+	t.Parallel()
 	r := newSetupReader(t, "")
 	r.addPostgres("A")
 	r.addPostgres("B")
@@ -23,7 +24,10 @@ func TestSecured(t *testing.T) {
 	r.applyAndRestart()
 	r.shell(r.tables, 0, "")
 	variables := r.shell(grant+configure+"echo CONFIG=$CONFIG CERTS=$CERTS", 0, "")
-	r.env = append(r.env, strings.Fields(variables)...)
+	for variable := range strings.FieldsSeq(variables) {
+		name, value, _ := strings.Cut(variable, "=")
+		r.env[name] = value
+	}
 
 	coordinator := r.startCoordinator(start)
 	r.shell(transfer, 0, "COMMITTED")

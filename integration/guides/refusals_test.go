@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"net/http"
@@ -31,6 +31,7 @@ func (s *answers) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // TestRefusals: a refusal of gavel settles a first call, and says nothing about a call that was
 // made before. A refusal by anybody else settles nothing.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	foreign := answer{http.StatusForbidden, "<h1>Forbidden</h1>"}
 	refused := answer{http.StatusBadRequest, `{"code":"failed_precondition","message":"no"}`}
 	aborted := answer{http.StatusConflict, `{"code":"aborted","message":"rolled back"}`}
@@ -46,7 +47,8 @@ func TestRefusals(t *testing.T) {
 
 // TestUsage: what is no amount is not sent to anybody.
 func TestUsage(t *testing.T) {
-	for _, script := range []string{"curl/execute.sh", "curl/transfer.sh"} {
+	t.Parallel()
+	for _, script := range []string{examples + "curl/execute.sh", examples + "curl/transfer.sh"} {
 		for _, args := range [][]string{
 			{}, {"alice", "bob"}, {"alice", "bob", "1", "2"}, {"alice", "bob", ""},
 			{"alice", "bob", "0"}, {"alice", "bob", "01"}, {"alice", "bob", "-1"},
@@ -63,9 +65,9 @@ func TestUsage(t *testing.T) {
 func executing(t *testing.T) map[string][]string {
 	t.Helper()
 	return map[string][]string{
-		"curl":   {"curl/execute.sh"},
-		"python": {languages.Python(t), "python/transfer.py"},
-		"node":   {"node", "node/transfer.mjs"},
+		"curl":   {examples + "curl/execute.sh"},
+		"python": {languages.Python(t), examples + "python/transfer.py"},
+		"node":   {"node", examples + "node/transfer.mjs"},
 	}
 }
 

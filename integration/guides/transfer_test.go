@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"fmt"
@@ -16,6 +16,9 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
+
+// examples is the folder of the programs that users copy.
+const examples = root + "/examples/"
 
 // transfer is of money, from an account at bank_a to one at bank_b.
 type transfer struct{ from, to, amount string }
@@ -49,15 +52,15 @@ func (w *world) all() []example {
 		{name: "pgx", move: program(sdk, w.program("pgx"))},
 		{name: "sqlc", move: program(sdk, w.program("sqlc"))},
 		{name: "services", move: w.services(sdk)},
-		{name: "curl and psql", move: program(web, "curl/transfer.sh"),
+		{name: "curl and psql", move: program(web, examples+"curl/transfer.sh"),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "curl", move: program(web, "curl/execute.sh"),
+		{name: "curl", move: program(web, examples+"curl/execute.sh"),
 			losing: w.losingHTTP("ExecuteTransaction")},
-		{name: "python", move: program(web, python, "python/transfer.py"),
+		{name: "python", move: program(web, python, examples+"python/transfer.py"),
 			losing: w.losingHTTP("ExecuteTransaction")},
-		{name: "psycopg", move: program(client, withLibraries, "python/transfer_psycopg.py"),
+		{name: "psycopg", move: program(client, withLibraries, examples+"python/transfer_psycopg.py"),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "SQLAlchemy", move: program(client, withLibraries, "python/transfer_sqlalchemy.py"),
+		{name: "SQLAlchemy", move: program(client, withLibraries, examples+"python/transfer_sqlalchemy.py"),
 			losing: w.losingHTTP("CommitTransaction")},
 		{name: "pg", move: program(web, "node", node+"/transfer-pg.mjs"),
 			losing: w.losingHTTP("CommitTransaction")},
@@ -67,9 +70,9 @@ func (w *world) all() []example {
 			losing: w.losingHTTP("CommitTransaction")},
 		{name: "frozen Spring", move: program(java, "java", languages.QuickJVM, "TransferSpring"),
 			losing: w.losingHTTP("CommitTransaction")},
-		{name: "node", move: program(web, "node", "node/transfer.mjs"),
+		{name: "node", move: program(web, "node", examples+"node/transfer.mjs"),
 			losing: w.losingHTTP("ExecuteTransaction")},
-		{name: "python over gRPC", move: program(sql, python, "python/transfer_grpc.py"),
+		{name: "python over gRPC", move: program(sql, python, examples+"python/transfer_grpc.py"),
 			losing: w.losingGRPC, sessions: true},
 		{name: "node over gRPC", move: program(sql, "node", node+"/transfer-grpc.mjs"),
 			losing: w.losingGRPC, sessions: true},
@@ -82,6 +85,7 @@ func (w *world) all() []example {
 // one of them down, and must roll back. The databases say what became of it, and nothing stays
 // prepared. What README says about the databases is tried at them as well.
 func TestTransfers(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	t.Run("README", w.checkSetUp)
 	t.Run("killed client", w.expectKilled)
@@ -182,7 +186,7 @@ func (w *world) expectKilled(t *testing.T) {
 func (w *world) expectPropagation(t *testing.T) {
 	w.fill()
 	env, dir := w.java(), t.TempDir()
-	must(t, env, "javac", "-J"+languages.QuickJVM, "-d", dir, "testdata/Propagation.java")
+	must(t, env, "javac", "-J"+languages.QuickJVM, "-d", dir, "testdata/examples/Propagation.java")
 	_, path, _ := strings.Cut(env[1], "=")
 	s := run(t, env, "java", languages.QuickJVM, "-cp", dir+string(os.PathListSeparator)+path,
 		"Propagation")

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"fmt"
@@ -111,7 +111,7 @@ class Main {
   }
   static javax.sql.DataSource open(String port) {
     var source = new org.postgresql.ds.PGSimpleDataSource();
-    source.setUrl("jdbc:postgresql://127.0.0.1:" + port + "/postgres?user=app&password=pw");
+    source.setUrl("jdbc:postgresql://127.0.0.1:" + port + "/postgres?user=app&password=secret");
     return source;
   }
   public static void main(String[] ports) throws Exception {

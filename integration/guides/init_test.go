@@ -1,13 +1,11 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
-	"net/url"
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -15,7 +13,7 @@ import (
 
 // setupReader follows the set-up guide, with free ports in place of the default ports.
 type setupReader struct {
-	*terminal
+	*reader
 	servers []*pghost.Server
 	// ports are the replacements that put the free ports into a page.
 	ports []string
@@ -26,7 +24,7 @@ type setupReader struct {
 func newSetupReader(t *testing.T, flags string) *setupReader {
 	t.Helper()
 	grpc := testmain.ReservedAddr(t)
-	r := &setupReader{terminal: newTerminal(t), ports: []string{"127.0.0.1:7440", grpc,
+	r := &setupReader{reader: newTutorialReader(t), ports: []string{"127.0.0.1:7440", grpc,
 		"--application app --apply", "--application app --apply --timeout 1m --grpc " + grpc +
 			" --http " + testmain.ReservedAddr(t) + " " + flags}}
 	blocks := r.readBlocks("operations/setup.md", 5, r.ports...)
@@ -39,18 +37,8 @@ func newSetupReader(t *testing.T, flags string) *setupReader {
 // addPostgres starts a server with PostgreSQL's default for prepared transactions.
 func (r *setupReader) addPostgres(letter string) {
 	r.Helper()
-	s := testdb.StartPostgres(r, pghost.Config{
-		Settings: map[string]string{"max_prepared_transactions": "0"}})
-	if err := s.Exec(r.Context(), "postgres", "CREATE ROLE app LOGIN PASSWORD 'pw'"); err != nil {
-		r.Fatal(err)
-	}
-	app, err := url.Parse(s.TCPDSN("postgres"))
-	if err != nil {
-		r.Fatal(err)
-	}
-	app.User = url.UserPassword("app", "pw")
-	r.servers = append(r.servers, s)
-	r.env = append(r.env, "ADMIN_"+letter+"="+s.TCPDSN("postgres"), "BANK_"+letter+"="+app.String())
+	r.servers = append(r.servers,
+		r.startPostgres(letter, map[string]string{"max_prepared_transactions": "0"}))
 }
 
 // startCoordinator returns when the coordinator is healthy.
@@ -68,7 +56,7 @@ func (r *setupReader) startCoordinator(command string) *testproc.Process {
 func (r *setupReader) exportSetting(variable, key string) {
 	r.Helper()
 	line := r.shell("grep '^ *"+key+": ' gavel-data/coordinator.yaml", 0, `"`)
-	r.env = append(r.env, variable+"="+strings.Split(line, `"`)[1])
+	r.env[variable] = strings.Split(line, `"`)[1]
 }
 
 func (r *setupReader) wantBalances(alice, bob string) {
@@ -97,6 +85,7 @@ func (r *setupReader) applyAndRestart() string {
 
 // The second run of the command is optional, so this test makes it last.
 func TestSetUpPage(t *testing.T) {
+	t.Parallel()
 	r := newSetupReader(t, "")
 	r.addPostgres("A")
 	r.addPostgres("B")

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"context"
@@ -40,6 +40,7 @@ type installation struct {
 }
 
 func TestWholeLifeLeavesNoTrace(t *testing.T) {
+	t.Parallel()
 	l := &installation{setupReader: newSetupReader(t, "")}
 	l.startDatabases()
 	before := testdb.DumpSchemas(t, l.servers[0]) + testdb.DumpSchemas(t, l.servers[1])
@@ -77,17 +78,10 @@ func TestWholeLifeLeavesNoTrace(t *testing.T) {
 	}
 }
 
-func (l *installation) must(err error) {
-	l.Helper()
-	if err != nil {
-		l.Fatal(err)
-	}
-}
-
 // readCommand returns the indented line of a page that starts with a text.
 func (l *installation) readCommand(page, start string) string {
 	l.Helper()
-	_, rest, ok := strings.Cut(readFile(l.T, "docs/"+page), "\n    "+start)
+	_, rest, ok := strings.Cut(readSource(l.T, "docs/"+page), "\n    "+start)
 	if !ok {
 		l.Fatalf("%s has no command %q", page, start)
 	}
@@ -103,10 +97,10 @@ func (l *installation) startDatabases() {
 	port := fmt.Sprintf(":%d", l.servers[1].Port())
 	bothHosts := fmt.Sprintf("%s,127.0.0.1:%d/postgres?target_session_attrs=read-write&", port,
 		l.standby.Port())
-	for i := range l.env {
-		l.env[i] = strings.Replace(l.env[i], port+"/postgres?", bothHosts, 1)
+	for name, value := range l.env {
+		l.env[name] = strings.Replace(value, port+"/postgres?", bothHosts, 1)
 	}
-	l.env = append(l.env, "ADMIN_C="+l.servers[0].TCPDSN("third"))
+	l.env["ADMIN_C"] = l.servers[0].TCPDSN("third")
 	l.shell(l.tables+`psql "$ADMIN_A" -c 'CREATE DATABASE third'`, 0, "")
 }
 
@@ -128,8 +122,7 @@ func (l *installation) startLoad() (stop func()) {
 	l.must(err)
 	l.Cleanup(func() { l.must(conn.Close()) })
 	open := func(name string) *pgxtx.DB {
-		url := l.runScript(`printf %s "$` + strings.ToUpper(name) + `"`).text
-		pool, err := pgxpool.New(l.Context(), url)
+		pool, err := pgxpool.New(l.Context(), l.env[strings.ToUpper(name)])
 		l.must(err)
 		l.Cleanup(pool.Close)
 		return pgxtx.New(name, pool)

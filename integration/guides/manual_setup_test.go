@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"fmt"
@@ -19,7 +19,7 @@ var shown = regexp.MustCompile(`(?m)(?:^ {4,}\S.*\n)+`)
 func block(t *testing.T, word string) string {
 	t.Helper()
 	var found []string
-	for _, b := range shown.FindAllString(readFile(t, "docs/reference/manual-setup.md"), -1) {
+	for _, b := range shown.FindAllString(readSource(t, "docs/reference/manual-setup.md"), -1) {
 		if strings.Contains(b, word) {
 			found = append(found, b)
 		}

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package examples
+package guides
 
 import (
 	"os"
@@ -18,7 +18,8 @@ import (
 // TestStarted follows the first tutorial: everything is killed during transfers, and no money is
 // lost. It also sends the request of the HTTP guide twice, which must have one effect.
 func TestStarted(t *testing.T) {
-	term := newTerminal(t)
+	t.Parallel()
+	term := newTutorialReader(t)
 	// PostgreSQL does not run as root, and its user must reach the data.
 	if err := os.Chmod(filepath.Dir(term.dir), 0o755); err != nil {
 		t.Fatal(err)
@@ -37,7 +38,7 @@ func TestStarted(t *testing.T) {
 	term.shell(exports+balance, 0, "910")
 
 	// Job control gives the loop a process group, so SIGTERM can also end its running command.
-	transfers := testproc.Start(t, testproc.Command(term.env, "bash", "-mc",
+	transfers := testproc.Start(t, testproc.Command(term.listEnv(), "bash", "-mc",
 		exports+"trap 'kill -9 %1; exit 0' TERM\n{\n"+loop+"} &\nwait"))
 	term.awaitPrinted(transfers, "COMMITTED", 2)
 	term.shell(strings.Replace(kill, "PID", strconv.Itoa(dev.PID()), 1), 0, "")
@@ -49,14 +50,14 @@ func TestStarted(t *testing.T) {
 }
 
 // startDev starts gavel dev on free ports, and returns the lines that the reader pastes.
-func (t *terminal) startDev(command string) (dev *testproc.Process, exports string) {
-	t.Helper()
-	dev = t.startCommand(strings.TrimSpace(command) +
-		" --grpc " + testmain.ReservedAddr(t.T) + " --http " + testmain.ReservedAddr(t.T))
-	t.awaitPrinted(dev, "ready in", 1)
+func (r *reader) startDev(command string) (dev *testproc.Process, exports string) {
+	r.Helper()
+	dev = r.startCommand(strings.TrimSpace(command) +
+		" --grpc " + testmain.ReservedAddr(r.T) + " --http " + testmain.ReservedAddr(r.T))
+	r.awaitPrinted(dev, "ready in", 1)
 	lines := regexp.MustCompile(`(?m)^ *export .*\n`).FindAllString(dev.Output(), -1)
 	if exports = strings.Join(lines, ""); !strings.Contains(exports, "GAVEL_ADDR") {
-		t.Fatalf("gavel dev has printed no address:\n%s", dev.Output())
+		r.Fatalf("gavel dev has printed no address:\n%s", dev.Output())
 	}
 	return dev, exports
 }
