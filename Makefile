@@ -53,18 +53,22 @@ JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # Where the events of a test run are kept, as `go doc test2json` describes them. Until the run ends, the
 # name has its process id appended, so two runs do not count each other's tests.
 EVENTS ?= build/$@.json
+# A run skips the tests of the tiers before this tier.
+FIRST_TIER := quick
 # $(call run_tests,FLAGS,PACKAGES)
 run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --format pkgname --jsonfile $(EVENTS).$$$$ \
 	--post-run-command integration/report/report.sh --raw-command -- \
-	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=60m $(1) $(TESTFLAGS)
+	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=60m \
+	-exec="'$(CURDIR)/scripts/run-test-binary' $(FIRST_TIER)" $(1) $(TESTFLAGS)
 # $(call packages_with,REGEXP) lists the packages in which a test file matches.
-packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go'))))
+packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go' ':!*/testdata/*'))))
 
 # The nested modules, whose dependencies users of gavel do not inherit.
 MODULES := integration/libraries integration/deploy benchmarks/plot
 QUICK   := ./... ./integration/deploy/compose ./benchmarks/plot
-TAGGED   = $(call packages_with,^//go:build integration|testmain\.Quick)
-# The gate runs these packages under the race detector. % matches the packages below a folder.
+TAGGED   = $(call packages_with,^//go:build integration)
+SOAKED   = $(call packages_with,^//go:build soak)
+# test-race runs these packages under the race detector. % matches the packages below a folder.
 RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./internal/relay \
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
@@ -75,19 +79,26 @@ GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mariadb-
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
 	$(addprefix postgresql-,14 15 16 17)
 
-.PHONY: test tools test-gate test-race
+.PHONY: test tools test-gate test-race test-release
 test: ## the quick tests, on real PostgreSQL; needs no root
 	@$(call run_tests,,$(QUICK))
 
 tools: ## install the pinned tools of the gate; each target below installs what it needs
 	@scripts/install-tools $(GATE_TOOLS)
 
-test-gate: tools ## the tests with the tag integration, of all areas, except the packages of test-race
-	@$(call run_tests,-tags=integration,$(SLOW) $(filter-out $(SLOW) $(RACED),$(TAGGED)))
+test-gate: FIRST_TIER := integration
+test-gate: tools ## the tests with the tag integration, of all areas, without those of make test
+	@$(call run_tests,-tags=integration,$(SLOW) $(filter-out $(SLOW),$(TAGGED)))
 
 test-race: ## the SDK, replicas and their log, the servers and the relay under the race detector
 	@scripts/install-tools etcd mariadb-11.8
 	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,./txlog/pglog $(RACED))
+
+test-release: FIRST_TIER := soak
+test-release: ## what a release needs in addition to the gate: cross builds, test-race and the soak tier
+	$(MAKE) cross test-race
+	@scripts/install-tools $(SOAK_TOOLS)
+	@$(call run_tests,-tags=soak -timeout=4h,$(SOAKED))
 
 # $(call test_area,TOOLS,PACKAGES)
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=integration,$(2))
@@ -121,7 +132,7 @@ soak soak-%: export GAVEL_SEED := $(SEED)
 .PHONY: soak soak-long soak-race
 soak: ## the packages with tests of the tag soak, with a fresh seed
 	@echo SEED=$(SEED) && scripts/install-tools $(SOAK_TOOLS)
-	@$(call run_tests,-tags=soak -timeout=4h,$(call packages_with,^//go:build soak))
+	@$(call run_tests,-tags=soak -timeout=4h,$(SOAKED))
 
 soak-long: ## the explorer, the simulations and the crash tests at their largest size
 	@echo SEED=$(SEED) && scripts/install-tools etcd mariadb-11.8
@@ -232,7 +243,7 @@ bench-overload: bench-workers ## count failed transactions on an overloaded mach
 	$(RUN_PEERS) -overload $(OVERLOAD) -journals $(BENCH) -out $(BENCH)/overload.md
 
 .PHONY: check
-check: lint cross modules clients scripts workflows generated ## linters, type checkers, other systems, generated code
+check: lint modules clients scripts workflows generated ## linters, type checkers, generated code
 	@echo "check: good"
 
 .PHONY: lint
@@ -242,14 +253,14 @@ lint: ## golangci-lint; PKG=./txlog/... for some packages
 # Nothing is kept, so the compiler need not optimize.
 CROSS = $(GO) build -gcflags='all=-N -l -dwarf=false'
 .PHONY: cross
-cross:
+cross: ## compile for Windows and macOS
 	GOOS=windows GOARCH=amd64 $(CROSS) ./client/... ./coordinator/... ./participant/... ./proto/... ./txlog/... ./txn/... \
 		./docs ./outbox ./cmd/gavel/outbox ./examples/...
 	GOOS=darwin GOARCH=arm64 $(CROSS) ./...
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
+	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,run-test-binary,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
 		$(PEERS)/workers/{*.sh,run}
 
 .PHONY: workflows

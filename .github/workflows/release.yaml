@@ -1,4 +1,4 @@
-# A tag vX.Y.Z becomes a release with the files of `make package` and the image, if the gate passes.
+# A tag vX.Y.Z becomes a release with the files of `make package` and the image, if all tests pass.
 name: release
 
 on:
@@ -68,9 +68,15 @@ jobs:
     needs: package
     uses: ./.github/workflows/gate.yaml
 
+  test-release:
+    needs: package
+    uses: ./.github/workflows/soak.yaml
+    with:
+      targets: '["test-release"]'
+
   # The only job that may write runs no code of the repository.
   publish:
-    needs: [package, image, gate]
+    needs: [package, image, gate, test-release]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

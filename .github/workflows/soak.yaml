@@ -5,6 +5,12 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
+    inputs:
+      targets:
+        description: The make targets, as a JSON list.
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -16,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [soak, soak-long, soak-race]
+        target: ${{ fromJSON(inputs.targets || '["cross", "test-race", "soak", "soak-long", "soak-race"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -51,6 +57,7 @@ jobs:
             **/testdata/rapid
 
   vulncheck:
+    if: ${{ !inputs.targets }}
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:

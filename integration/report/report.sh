@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# The last lines of `make test`, for which gotestsum runs this: what the layers of tests say that they
-# did, and the counts, subtests included. It fails, and make with it, if a test was skipped or none has
-# passed: such a run has shown nothing.
+# The last lines of `make test`, for which gotestsum runs this: the expensive packages, what the layers of tests
+# say that they did, and the counts, subtests included. It fails, and make with it,
+# if a test was skipped or none has passed: such a run has shown nothing.
 set -euo pipefail
+sed -nE 's/.*"Package":"([^"]+)".*"Output":"CPU time: ([0-9]+) s user, ([0-9]+) s system.*/\2 \3 \1/p' "$GOTESTSUM_JSONFILE" |
+  awk '$1 + $2 >= 20 { printf "%4d s of CPU time: %s\n", $1 + $2, $3 }' | sort -rn
 layer='(explore|sim|log|crash|mutants): .*'
 sed -nE 's/.*"Output":"( +[^ ]+\.go:[0-9]+: )?('"$layer"')\\n"\}$/\2/p' "$GOTESTSUM_JSONFILE" | sort
 passed=$(grep -cE '"Action":"pass".*"Test":' "$GOTESTSUM_JSONFILE" || true)

@@ -46,3 +46,15 @@ func TestMakeTestTellsTheOutcome(t *testing.T) {
 		})
 	}
 }
+
+func TestEachTierSkipsEarlierTiers(t *testing.T) {
+	for _, tier := range []string{"quick", "integration", "soak"} {
+		out, err := exec.CommandContext(t.Context(), "make", "-C", "../..", "test",
+			"PKG=./integration/report/testdata/tiers", "FIRST_TIER="+tier, "TESTFLAGS=-tags="+tier,
+			"EVENTS="+filepath.Join(t.TempDir(), "events")).CombinedOutput()
+		want := "\nsim: " + tier + "\ntests: 1 passed, 0 failed\n"
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("make: %v; the output lacks %q:\n%s", err, want, out)
+		}
+	}
+}

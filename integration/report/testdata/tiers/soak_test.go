@@ -1,0 +1,7 @@
+//go:build soak
+
+package tiers
+
+import "testing"
+
+func TestTierOfSoak(t *testing.T) { t.Log("sim: soak") }
