@@ -27,7 +27,7 @@ type appConfig struct {
 
 func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 	for _, b := range cfg.Banks {
-		if err := host.AddDatabase(ctx, b.Name, b.DSN); err != nil {
+		if err := host.AddDatabase(ctx, b.Name, b.DSN, b.DSN); err != nil {
 			return err
 		}
 	}

@@ -43,8 +43,8 @@ type app struct {
 
 func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 	slog.SetDefault(slog.New(slog.NewTextHandler(os.Stderr, nil)))
-	err := errors.Join(host.AddDatabase(ctx, crash.ResourceA, cfg.BankA),
-		host.AddDatabase(ctx, crash.ResourceB, cfg.BankB))
+	err := errors.Join(host.AddDatabase(ctx, crash.ResourceA, cfg.BankA, cfg.BankA),
+		host.AddDatabase(ctx, crash.ResourceB, cfg.BankB, cfg.BankB))
 	if err != nil {
 		return err
 	}

@@ -54,12 +54,12 @@ func RunIfChild[Config any](setup func(context.Context, *App, Config) error) {
 }
 
 // AddDatabase adds a PostgreSQL database, for the coordinator and for transactions.
-func (a *App) AddDatabase(ctx context.Context, name, dsn string) error {
-	manager, err := postgres.New(postgres.Config{Name: name, DSN: dsn})
+func (a *App) AddDatabase(ctx context.Context, name, appDSN, resourceURL string) error {
+	manager, err := postgres.New(postgres.Config{Name: name, DSN: resourceURL})
 	if err != nil {
 		return err
 	}
-	config, err := pgxpool.ParseConfig(dsn)
+	config, err := pgxpool.ParseConfig(appDSN)
 	if err != nil {
 		return err
 	}

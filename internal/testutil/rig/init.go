@@ -50,7 +50,8 @@ func (r *Rig) runInit(ctx context.Context) error {
 	cmd.Env = append(cmd.Env, "GAVEL_MUTANT=")
 	fresh, unlock := r.lockFreshServers()
 	defer unlock()
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	if r.InitOutput = string(out); err != nil {
 		return fmt.Errorf("gavel init: %w\n%s", err, out)
 	}
 	for _, d := range fresh {

@@ -20,7 +20,9 @@ type Rig struct {
 	Gavel, Dir string
 	// SettingsFile is the file that gavel init wrote. Its URLs bypass proxies and sidecars.
 	SettingsFile string
-	Databases    []*Database
+	// InitOutput is the text that gavel init printed.
+	InitOutput string
+	Databases  []*Database
 
 	// Log is the value for --data. gavel init has used its first epoch for a trial commit.
 	Log string
