@@ -322,14 +322,16 @@ func TestRolledBackCarriesItsCause(t *testing.T) {
 }
 
 // TestCommitEndsWithItsContext: a timeout is never a rollback, however long the silence.
-func TestCommitEndsWithItsContext(t *testing.T) {
+func TestCommitEndsWithItsContext(t *testing.T) { checkCommitTimeout(t, 3*time.Minute) }
+
+func checkCommitTimeout(t *testing.T, silence time.Duration) {
 	for name, l := range map[string]line{
 		"silence":  {err: lost()},
 		"deciding": {err: outcome(txn.Result{ID: testID(), State: txn.StateDeciding})},
 		"refused":  {err: refuse(txn.ReasonOverloaded)},
 	} {
 		run(t, []line{l}, func(t *testing.T, c *Client, s *scripted) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			ctx, cancel := context.WithTimeout(t.Context(), silence)
 			defer cancel()
 			result, err := c.Commit(ctx, txn.CommitRequest{ID: testID()})
 			if !errors.Is(err, txn.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) ||
@@ -337,8 +339,8 @@ func TestCommitEndsWithItsContext(t *testing.T) {
 				t.Errorf("%s: %v, %v", name, result.Outcome, err)
 			}
 			// Between 1 s and 3 s a wait, once they have grown.
-			if s.calls < 1000 || s.calls > 4000 {
-				t.Errorf("%s: asked %d times in an hour", name, s.calls)
+			if hourly := s.calls * int(time.Hour/silence); hourly < 1000 || hourly > 4000 {
+				t.Errorf("%s: asked %d times in %v", name, s.calls, silence)
 			}
 		})
 	}

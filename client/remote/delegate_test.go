@@ -132,7 +132,7 @@ func TestCommitOfTheDelegateIsNotSent(t *testing.T) {
 				s.calls != 0 {
 				t.Errorf("%d calls: %v", s.calls, err)
 			}
-			ctx, cancel = context.WithTimeout(t.Context(), time.Hour)
+			ctx, cancel = context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
 			_, err = c.Commit(ctx, r)
 			if !errors.Is(err, txn.ErrUnknown) || !errors.Is(err, context.DeadlineExceeded) {

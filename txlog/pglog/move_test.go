@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -167,14 +168,18 @@ func setUp(t *testing.T, n *node, name string) *pglog.Client {
 }
 
 func TestMoveMayBeInterrupted(t *testing.T) {
-	n := newDatabase(t, "moves")
+	t.Parallel()
 	member := testdb.Etcd(t, etcdhost.Config{}).Members[0]
 	etcd, err := etcdkv.Dial(clientv3.Config{Endpoints: []string{"http://" + member.Address},
 		Logger: zap.NewNop()}, nil)
 	noError(t, err)
 	defer etcd.Client.Close()
+	// The steps wait for leases to expire, so the directions run at once, whatever -parallel is.
+	var directions sync.WaitGroup
+	defer directions.Wait()
 	for _, way := range []string{"from-directory", "to-directory", "from-etcd", "to-etcd"} {
-		t.Run(way, func(t *testing.T) {
+		n := newDatabase(t, strings.ReplaceAll(way, "-", "_"))
+		move := func(t *testing.T) {
 			eachKill(t, func(ctx context.Context, t *testing.T, name string, k *killer) {
 				from, to := newDirectory(), placeOf(setUp(t, n, way+name))
 				if strings.HasSuffix(way, "etcd") {
@@ -188,7 +193,8 @@ func TestMoveMayBeInterrupted(t *testing.T) {
 				}
 				checkMove(ctx, t, from, to, k)
 			})
-		})
+		}
+		directions.Go(func() { t.Run(way, move) })
 	}
 }
 

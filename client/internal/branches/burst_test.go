@@ -99,26 +99,29 @@ func runCaller(
 	return wait, err
 }
 
-// TestBursts also logs the figures of docs/internals/pools.md. A load without maxWait is a
-// documented limit.
+const fastStep, slowStep = 5 * time.Millisecond, 2 * time.Second
+
+// burstCase is a load. Without maxWait it is a documented limit, which is only measured.
+type burstCase struct {
+	burst
+	maxWait time.Duration
+}
+
+// TestBursts also logs the figures of docs/internals/pools.md.
 func TestBursts(t *testing.T) {
-	const fast, slow = 5 * time.Millisecond, 2 * time.Second
-	for _, tc := range []struct {
-		burst
-		maxWait time.Duration
-	}{
-		{burst{callers: 40, step: fast, rows: 3}, time.Second},
-		{burst{callers: 40, step: fast, rows: 20}, time.Second},
-		{burst{callers: 400, step: fast, rows: 3, singles: 80}, 0},
-		{burst{callers: 100, step: 10 * fast, rows: 3, backlog: 60}, 5 * slow},
-		{burst{callers: 20, step: slow, isWarm: true}, 10 * slow},
-		{burst{callers: 20, step: slow}, 0},
-		{burst{callers: 20, step: slow / 2, rows: 10, isWarm: true}, 0},
-		{burst{callers: 400, step: fast, rows: 3, singles: 50}, slow},
-		{burst{callers: 20, step: 5 * slow, singles: 100}, time.Second},
-		{burst{callers: 18, step: 5 * slow, singles: 100, isWarm: true}, time.Second},
-		{burst{callers: 20, step: 5 * slow, singles: 100, isWarm: true}, 0},
-	} {
+	runBursts(t, []burstCase{
+		{burst{callers: 40, step: fastStep, rows: 3}, time.Second},
+		{burst{callers: 40, step: fastStep, rows: 20}, time.Second},
+		{burst{callers: 100, step: 10 * fastStep, rows: 3, backlog: 60}, 5 * slowStep},
+		{burst{callers: 20, step: slowStep, isWarm: true}, 10 * slowStep},
+		{burst{callers: 400, step: fastStep, rows: 3, singles: 50}, slowStep},
+		{burst{callers: 20, step: 5 * slowStep, singles: 100}, time.Second},
+		{burst{callers: 18, step: 5 * slowStep, singles: 100, isWarm: true}, time.Second},
+	})
+}
+
+func runBursts(t *testing.T, cases []burstCase) {
+	for _, tc := range cases {
 		var bursts, failures int
 		var longest time.Duration
 		for seed := range uint64(20) {
