@@ -74,7 +74,7 @@ func TestGoFilesFollowTheRules(t *testing.T) {
 		if !slices.ContainsFunc(files, hasPackageComment) {
 			t.Errorf(`%s has no comment that starts with "Package NAME" or "Command"`, dir)
 		}
-		if slices.ContainsFunc(files, startsGoroutines) && !slices.ContainsFunc(files, findsLeaks) {
+		if slices.ContainsFunc(files, startsGoroutines) && !hasLeakCheck(packages, dir) {
 			t.Errorf("%s starts goroutines, but its TestMain does not call testmain.Run", dir)
 		}
 	}
@@ -138,6 +138,18 @@ func startsGoroutines(f goFile) bool {
 		}
 	}
 	return false
+}
+
+// hasLeakCheck reports whether the tests of a package look for leaked goroutines. The tests of
+// parent/name may be in the files parent/name_*test.go.
+func hasLeakCheck(packages map[string][]goFile, dir string) bool {
+	isTest := func(f goFile) bool { return f.isTest }
+	isTestInParent := func(f goFile) bool { return f.isTest && strings.HasPrefix(f.path, dir+"_") }
+	files, parent := packages[dir], packages[path.Dir(dir)]
+	if !slices.ContainsFunc(files, isTest) && slices.ContainsFunc(parent, isTestInParent) {
+		files = parent
+	}
+	return slices.ContainsFunc(files, findsLeaks)
 }
 
 func findsLeaks(f goFile) bool {

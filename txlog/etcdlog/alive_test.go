@@ -45,13 +45,13 @@ func (s *turn) waits() bool {
 }
 
 // await starts a standby.
-func (b *bank) await() *turn {
+func (p *place) await() *turn {
 	s := &turn{came: make(chan struct{}), owners: make(chan string, 10),
 		end: make(chan struct{})}
-	begin, from := time.Now(), b.store()
+	begin, from := time.Now(), p.store()
 	go func() {
 		defer close(s.came)
-		s.store, s.err = from.Await(b.t.Context(), s.watch)
+		s.store, s.err = from.Await(p.t.Context(), s.watch)
 		s.after = time.Since(begin)
 	}()
 	return s
@@ -61,7 +61,7 @@ func (b *bank) await() *turn {
 // for the new owner.
 func TestStandbyWaitsForTheOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		first := b.open()
 		wire := b.wires[len(b.wires)-1]
 		next, third := b.await(), b.await()
@@ -104,7 +104,7 @@ func TestStandbyWaitsForTheOwner(t *testing.T) {
 // TestClosedLogIsFreeAtOnce: the standby does not wait for the end of the lease.
 func TestClosedLogIsFreeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		next := b.await()
 		time.Sleep(time.Minute)
@@ -123,7 +123,7 @@ func TestClosedLogIsFreeAtOnce(t *testing.T) {
 // ended. If that is a mistake, the owner is deposed, as by any other takeover.
 func TestBrokenConnectionEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		next := b.await()
 		time.Sleep(time.Minute)
@@ -148,7 +148,7 @@ func TestBrokenConnectionEndsTheWait(t *testing.T) {
 // standbys that it works.
 func TestLostLeaseIsNoLostLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		for range 3 {
 			b.etcd.EndLeases()
@@ -176,7 +176,7 @@ func TestLostLeaseIsNoLostLog(t *testing.T) {
 // notice, and would not become a standby.
 func TestLostLeaseShowsAnOwnerThatItIsDeposed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		b.open()
 		b.open()
 		b.etcd.EndLeases()

@@ -14,22 +14,22 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
 
-func cut(_ *bank, w *etcdtest.Conn)     { w.Sever() }
-func silence(_ *bank, w *etcdtest.Conn) { w.Cut(true, true) }
+func cut(_ *place, w *etcdtest.Conn)     { w.Sever() }
+func silence(_ *place, w *etcdtest.Conn) { w.Cut(true, true) }
 
-func refusing(err error) func(*bank, *etcdtest.Conn) {
-	return func(_ *bank, w *etcdtest.Conn) { w.Refuse(err) }
+func refusing(err error) func(*place, *etcdtest.Conn) {
+	return func(_ *place, w *etcdtest.Conn) { w.Refuse(err) }
 }
 
-func running(version string) func(*bank, *etcdtest.Conn) {
-	return func(b *bank, _ *etcdtest.Conn) { b.etcd.SetVersion(version) }
+func running(version string) func(*place, *etcdtest.Conn) {
+	return func(b *place, _ *etcdtest.Conn) { b.etcd.SetVersion(version) }
 }
 
 // TestCausesAreNamed: if a log cannot be opened, awaited or made, the error says why, and comes at
 // once if waiting does not help. Nothing is changed.
 func TestCausesAreNamed(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil func(*bank, *etcdtest.Conn)
+		spoil func(*place, *etcdtest.Conn)
 		want  error
 		// wait says that etcd may still answer.
 		wait bool
@@ -44,7 +44,7 @@ func TestCausesAreNamed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBank(t)
+				b := createLog(t)
 				before := b.etcd.Keys()
 				s := b.store()
 				c.spoil(b, b.wires[len(b.wires)-1])
@@ -74,7 +74,7 @@ func TestCausesAreNamed(t *testing.T) {
 // TestSupportedVersions are old and new ones.
 func TestSupportedVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		for _, version := range []string{"3.5.14", "3.6.0-rc.1", "3.10.2", "4.0.0"} {
 			b.etcd.SetVersion(version)
 			if _, err := b.store().Await(t.Context(), nil); err != nil {
@@ -87,7 +87,7 @@ func TestSupportedVersions(t *testing.T) {
 // TestQuotaKeepsTheOwner: a process that cannot write does not depose one that works.
 func TestQuotaKeepsTheOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		b.open()
 		before := b.etcd.Keys()
 		b.Fill(true)
@@ -104,7 +104,7 @@ func TestQuotaKeepsTheOwner(t *testing.T) {
 // TestRightsMayComeBack: an open log waits for them. What it was given is not lost.
 func TestRightsMayComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		for _, refusal := range []error{etcdlog.ErrDenied, etcdlog.ErrDamaged} {
@@ -126,7 +126,7 @@ func TestRightsMayComeBack(t *testing.T) {
 // the rest of one is.
 func TestLogsDoNotMix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		b.put(b.open(), "one")
 		before := b.etcd.Keys()
 		create := func(prefix string) error {

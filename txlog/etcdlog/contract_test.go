@@ -1,6 +1,7 @@
 package etcdlog_test
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +18,11 @@ type place struct {
 	wires []*etcdtest.Conn
 	// seed draws the faults of the connections; 0 means none.
 	seed uint64
+
+	mu sync.Mutex
+	// failed is the last failure of an owner, and rounds were confirmed.
+	failed error
+	rounds []uint64
 }
 
 func (p *place) store() etcdlog.Store {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,17 +16,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// bank is a log in its own cluster, and what its owners report.
-type bank struct {
-	*place
-	mu sync.Mutex
-	// failed is the last failure, and rounds were confirmed.
-	failed error
-	rounds []uint64
-}
-
-func newBank(t *testing.T) *bank {
-	b := &bank{place: &place{t: t, etcd: etcdtest.New()}}
+func createLog(t *testing.T) *place {
+	b := &place{t: t, etcd: etcdtest.New()}
 	if err := b.store().Create(t.Context(), 0xabc, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -35,50 +25,50 @@ func newBank(t *testing.T) *bank {
 }
 
 // open starts an owner. It ends with the test.
-func (b *bank) open() *etcdlog.Log {
-	b.t.Helper()
-	log, err := b.store().Open(b.t.Context(), txlog.Events{
+func (p *place) open() *etcdlog.Log {
+	p.t.Helper()
+	log, err := p.store().Open(p.t.Context(), txlog.Events{
 		Failed: func(err error) {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			b.failed = err
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.failed = err
 		},
 		Confirmed: func(round uint64) {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			b.rounds = append(b.rounds, round)
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.rounds = append(p.rounds, round)
 		},
 	})
 	if err != nil {
-		b.t.Fatal(err)
+		p.t.Fatal(err)
 	}
-	b.t.Cleanup(func() { _ = log.Close() })
+	p.t.Cleanup(func() { _ = log.Close() })
 	return log
 }
 
 // put appends a record and gives it all the time that it needs.
-func (b *bank) put(log *etcdlog.Log, text string) {
-	b.t.Helper()
+func (p *place) put(log *etcdlog.Log, text string) {
+	p.t.Helper()
 	if _, err := log.Append([]txlog.Record{{Type: 1, Data: []byte(text)}}, true); err != nil {
-		b.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	time.Sleep(time.Minute)
 	synctest.Wait()
 }
 
 // read is what a reader without ownership finds.
-func (b *bank) read() (texts []string, info txlog.Info, err error) {
-	info, err = b.store().Read(b.t.Context(), func(e txlog.Entry) error {
+func (p *place) read() (texts []string, info txlog.Info, err error) {
+	info, err = p.store().Read(p.t.Context(), func(e txlog.Entry) error {
 		texts = append(texts, string(e.Data))
 		return nil
 	})
 	return texts, info, err
 }
 
-func (b *bank) said() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.failed
+func (p *place) said() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.failed
 }
 
 // TestRestoreUnderTheOwnerIsNoticed restores etcd to a backup, in which the owner is the same or an
@@ -86,7 +76,7 @@ func (b *bank) said() error {
 func TestRestoreUnderTheOwnerIsNoticed(t *testing.T) {
 	for _, earlier := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBank(t)
+			b := createLog(t)
 			log := b.open()
 			b.put(log, "one")
 			old := b.etcd.Keys()
@@ -119,7 +109,7 @@ func TestRestoreUnderTheOwnerIsNoticed(t *testing.T) {
 // knows, and it is asked before anything is changed.
 func TestRestoreWithoutAnOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		b.put(log, "one")
 		old := b.etcd.Keys()
@@ -153,7 +143,7 @@ func TestRestoreWithoutAnOwner(t *testing.T) {
 // TestDeposedOwnerAppendsNothing: it has not noticed yet, and the new owner has appended nothing.
 func TestDeposedOwnerAppendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		first := b.open()
 		b.put(first, "one")
 		second := b.open()
@@ -171,7 +161,7 @@ func TestDeposedOwnerAppendsNothing(t *testing.T) {
 // TestAppendDuringSnapshot: an append on its way names the last frame, which the snapshot replaces.
 func TestAppendDuringSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		b.put(log, "one")
@@ -194,7 +184,7 @@ func TestAppendDuringSnapshot(t *testing.T) {
 // no space. The owner must not take that snapshot for a sign of a restore.
 func TestFullEtcdLeavesNoSnapshotInDoubt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		state := slices.Values([]txlog.Record{{Type: 2, Data: []byte("state")}})
@@ -222,7 +212,7 @@ func TestFullEtcdLeavesNoSnapshotInDoubt(t *testing.T) {
 // TestCloseEndsASnapshotThatWaitsForSpace: an etcd that stays full does not hold up Close.
 func TestCloseEndsASnapshotThatWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		b.put(log, "one")
@@ -242,7 +232,7 @@ func TestCloseEndsASnapshotThatWaitsForSpace(t *testing.T) {
 // TestOneOfTwoTakesTheLog: both have read the same owner.
 func TestOneOfTwoTakesTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		var logs []*etcdlog.Log
 		other := false
 		first, err := b.store().Open(t.Context(), txlog.Events{Admit: func(txn.Fence) error {
@@ -266,7 +256,7 @@ func TestOneOfTwoTakesTheLog(t *testing.T) {
 // snapshot, it stays the owner.
 func TestOwnerWorksWhileItsLogIsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		first := b.open()
 		b.put(first, "one")
 		var texts []string
@@ -311,7 +301,7 @@ func TestOwnerWorksWhileItsLogIsRead(t *testing.T) {
 // TestLateRequestsChangeNothing repeats every transaction that there ever was, in both orders.
 func TestLateRequestsChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		var want []string
 		check := func() {
 			t.Helper()
@@ -358,7 +348,7 @@ func TestLateRequestsChangeNothing(t *testing.T) {
 // TestOwnershipIsReadAfterTheQuestion: a takeover before the question is always seen.
 func TestOwnershipIsReadAfterTheQuestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		log.Confirm(1)
 		time.Sleep(time.Minute)
@@ -379,7 +369,7 @@ func TestOwnershipIsReadAfterTheQuestion(t *testing.T) {
 // late, does not confirm what was asked after the takeover.
 func TestFrameProvesNothingLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		if _, err := log.Append([]txlog.Record{{Type: 1, Data: []byte("one")}}, true); err != nil {
@@ -405,7 +395,7 @@ func TestFrameProvesNothingLater(t *testing.T) {
 // owner relies on no history.
 func TestCompactionIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		for i := range 200 { // More than the first two pages, of which one is read ahead.
 			b.put(log, fmt.Sprint(i))
@@ -429,7 +419,7 @@ func TestCompactionIsNamed(t *testing.T) {
 // TestSilenceEndsNothing: without etcd nothing is decided, and nothing fails. New work is refused.
 func TestSilenceEndsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		w := b.wires[len(b.wires)-1]
 		w.Sever()
@@ -487,7 +477,7 @@ func TestDamageIsNamed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBank(t)
+				b := createLog(t)
 				log := b.open()
 				for i := range 6 {
 					b.put(log, fmt.Sprint("record ", i, " of some length"))
@@ -523,7 +513,7 @@ func TestDamageIsNamed(t *testing.T) {
 // TestOtherClusterIsNotBelieved: the list of endpoints mixes two clusters.
 func TestOtherClusterIsNotBelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		b.put(log, "one")
 		b.etcd.Restore(b.etcd.Keys(), true)
@@ -536,7 +526,7 @@ func TestOtherClusterIsNotBelieved(t *testing.T) {
 
 func TestCreateKeepsALog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		b.put(b.open(), "one")
 		err := b.store().Create(t.Context(), 0xdef, time.Now())
 		if texts, info, _ := b.read(); !errors.Is(err, txlog.ErrExists) || len(texts) != 1 ||
@@ -549,7 +539,7 @@ func TestCreateKeepsALog(t *testing.T) {
 // TestDeposedOwnerCannotDisown: the log belongs to a later epoch, which goes on.
 func TestDeposedOwnerCannotDisown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		first, second := b.open(), b.open()
 		if err := first.Disown(); !errors.Is(err, etcdlog.ErrDeposed) {
 			t.Errorf("a deposed owner disowns the log: %v", err)

@@ -12,7 +12,7 @@ import (
 // TestToolsLeaveTheLogToItsOwner while that one works, or if another process comes in between.
 func TestToolsLeaveTheLogToItsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		locked := func(err error) bool {
 			l, ok := errors.AsType[*txlog.LockedError](err)
 			return ok && l.Host == "here"

@@ -30,7 +30,7 @@ func (c *counted) Range(ctx context.Context, r etcdlog.Range) (etcdlog.Page, err
 // trip.
 func TestSmallFramesShareAPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		const frames = 500
 		for range frames {
@@ -52,7 +52,7 @@ func TestSmallFramesShareAPage(t *testing.T) {
 // TestTipReadsNoWholeLog, however long the log is: each standby asks for it every few seconds.
 func TestTipReadsNoWholeLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		for i := range 200 {
 			s := b.store()

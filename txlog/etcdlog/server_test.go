@@ -33,8 +33,8 @@ func (s *server) Txn(ctx context.Context, t etcdlog.Txn) (etcdlog.Result, error)
 	return s.Conn.Txn(ctx, t)
 }
 
-func (b *bank) serverStore() (etcdlog.Store, *server) {
-	s := b.store()
+func (p *place) serverStore() (etcdlog.Store, *server) {
+	s := p.store()
 	kv := &server{Conn: s.KV.(*etcdtest.Conn), stalled: make(chan struct{})}
 	s.KV = kv
 	return s, kv
@@ -42,7 +42,7 @@ func (b *bank) serverStore() (etcdlog.Store, *server) {
 
 func TestServerWhoseCommitsWaitIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, kv := newBank(t).serverStore()
+		s, kv := createLog(t).serverStore()
 		log, err := s.Open(t.Context(), txlog.Events{})
 		if err != nil {
 			t.Fatal(err)
@@ -66,7 +66,7 @@ func TestServerWhoseCommitsWaitIsUnreachable(t *testing.T) {
 // TestOwnerKeepsLogOverOutageOfServer: the lease has run out, and the standby is back first.
 func TestOwnerKeepsLogOverOutageOfServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		s, owner := b.serverStore()
 		log, err := s.Open(t.Context(), txlog.Events{})
 		if err != nil {
@@ -139,7 +139,7 @@ func TestFailedLogDoesNotRetryItsSnapshot(t *testing.T) {
 // checkNoLateWrite starts a write at a stopped server, which returns after the log has failed.
 func checkNoLateWrite(t *testing.T, write func(*testing.T, *etcdlog.Log, []txlog.Record)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		s, conn := b.serverStore()
 		kv := &stoppedServer{server: conn}
 		s.KV = kv

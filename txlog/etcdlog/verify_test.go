@@ -14,7 +14,7 @@ import (
 // TestVerifyNamesDamagedKeys: each place that is not as it was written, and no other.
 func TestVerifyNamesDamagedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBank(t)
+		b := createLog(t)
 		log := b.open()
 		b.put(log, "one")
 		one := slices.Values([]txlog.Record{{Data: []byte("1")}})

@@ -45,14 +45,10 @@ const schema = `CREATE TABLE effects (key text PRIMARY KEY);
 
 func dsn(role string) string { return srv.DSN("postgres") + "&user=" + role }
 
-// site is a database with its adapter and sessions.
-type site struct {
-	*session.Keeper
-	inner *postgres.Resource
-}
-
-// open makes one, with changes to how sessions are opened.
-func open(ctx context.Context, change func(*pgsession.Config, *session.Config)) (*site, error) {
+// open creates an adapter with sessions. change may edit their configuration.
+func open(
+	ctx context.Context, change func(*pgsession.Config, *session.Config),
+) (*session.Keeper, error) {
 	inner, err := postgres.Open(ctx, postgres.Config{Name: "bank_a", DSN: dsn("gavel"),
 		OwnerRole: "gavel_owner"})
 	if err != nil {
@@ -71,12 +67,11 @@ func open(ctx context.Context, change func(*pgsession.Config, *session.Config)) 
 		return nil, errors.Join(err, inner.Close())
 	}
 	k.Database = sessions
-	keeper, err := session.New(k)
-	return &site{keeper, inner}, err
+	return session.New(k)
 }
 
 // start is open for one test.
-func start(t *testing.T, change func(*pgsession.Config, *session.Config)) *site {
+func start(t *testing.T, change func(*pgsession.Config, *session.Config)) *session.Keeper {
 	t.Helper()
 	s, err := open(t.Context(), change)
 	if err != nil {
@@ -90,7 +85,7 @@ func start(t *testing.T, change func(*pgsession.Config, *session.Config)) *site 
 	return s
 }
 
-// sidecar is a site in a process of its own, and the client by which it is reached.
+// sidecar is a keeper in a process of its own, and the client by which it is reached.
 type sidecar struct {
 	*remote.Client
 	close func() error
@@ -98,13 +93,13 @@ type sidecar struct {
 
 func (s *sidecar) Close() error { return s.close() }
 
-// startSidecar serves a site whose fences are remembered in dir.
+// startSidecar serves a keeper whose fences are remembered in dir.
 func startSidecar(ctx context.Context, dir string) (*sidecar, error) {
 	s, err := open(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
-	server, err := remote.NewServer(remote.Config{Name: "bank_a", Resource: s.Keeper, SQL: s.Keeper,
+	server, err := remote.NewServer(remote.Config{Name: "bank_a", Resource: s, SQL: s,
 		FenceFile: filepath.Join(dir, "fences")})
 	if err != nil {
 		return nil, errors.Join(err, s.Close())

@@ -21,7 +21,7 @@ import (
 )
 
 // finish ends a prepared branch, as its coordinator does.
-func finish(t *testing.T, s *site, n txn.Name, v participant.Vote, commit bool) {
+func finish(t *testing.T, s *session.Keeper, n txn.Name, v participant.Vote, commit bool) {
 	t.Helper()
 	call := s.Rollback
 	if commit {

@@ -1,14 +1,12 @@
-package testproc
+package testutil_test
 
 import (
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestBannerComesFromCompleteLinesOfThisRun(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
@@ -16,7 +14,7 @@ func TestBannerComesFromCompleteLinesOfThisRun(t *testing.T) {
 		{"  gRPC  a:1\n  HTTP  http://b:2/  console\n", "a:1 b:2"},
 		{"  gRPC  a:3\n  HTTP  http://b:", "has ended: exit status 0\n  gRPC  a:3"},
 	} {
-		p, err := Launch(Command(nil, "printf", c.prints), log)
+		p, err := testproc.Launch(testproc.Command(nil, "printf", c.prints), log)
 		if err != nil {
 			t.Fatal(err)
 		}

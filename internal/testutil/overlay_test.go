@@ -1,4 +1,4 @@
-package overlay
+package testutil_test
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/overlay"
 )
 
 const source = "// Comment.\npackage a\n\nfunc f(x int) bool {\n\treturn x > 0 && x < 9\n}\n"
@@ -26,9 +28,9 @@ func tree(t *testing.T) string {
 
 func TestWrite(t *testing.T) {
 	root, dir := tree(t), t.TempDir()
-	list, err := Write(root, dir,
-		Edits{"a/a.go": {{"x < 9", "(x < 9 || mutant.On(mutant.NoLimit))"}}},
-		Edits{"a/a.go": {{"x > 0", "x > 1"}}})
+	list, err := overlay.Write(root, dir,
+		overlay.Edits{"a/a.go": {{"x < 9", "(x < 9 || mutant.On(mutant.NoLimit))"}}},
+		overlay.Edits{"a/a.go": {{"x > 0", "x > 1"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,21 +53,22 @@ func TestWrite(t *testing.T) {
 func TestCheckNamesWhatMustMove(t *testing.T) {
 	root := tree(t)
 	for name, c := range map[string]struct {
-		edits []Edit
+		edits []overlay.Edit
 		says  string
 	}{
-		"gone": {[]Edit{{"x < 8", "mutant.On(mutant.NoLimit)"}},
+		"gone": {[]overlay.Edit{{"x < 8", "mutant.On(mutant.NoLimit)"}},
 			"a/a.go: mutant.NoLimit: the text that it replaces stands there 0 times"},
-		"twice":    {[]Edit{{"x ", "y "}}, "stands there 3 times"},
-		"empty":    {[]Edit{{"", "y"}}, "must stand there once"},
-		"the same": {[]Edit{{"x > 0", "a"}, {"0 &&", "b"}}, "the same text"},
+		"twice":    {[]overlay.Edit{{"x ", "y "}}, "stands there 3 times"},
+		"empty":    {[]overlay.Edit{{"", "y"}}, "must stand there once"},
+		"the same": {[]overlay.Edit{{"x > 0", "a"}, {"0 &&", "b"}}, "the same text"},
 	} {
-		err := Check(root, Edits{"a/a.go": c.edits})
+		err := overlay.Check(root, overlay.Edits{"a/a.go": c.edits})
 		if err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
 		}
 	}
-	if err := Check(root, Edits{"a/b.go": {{"x", "y"}}}); !errors.Is(err, fs.ErrNotExist) {
+	err := overlay.Check(root, overlay.Edits{"a/b.go": {{"x", "y"}}})
+	if !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}
 }

@@ -1,21 +1,23 @@
-package pause
+package base_test
 
 import (
 	"context"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/base/pause"
 )
 
 func TestForEndsWithTimeOrContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		if !For(t.Context(), time.Minute) || time.Since(began) != time.Minute {
+		if !pause.For(t.Context(), time.Minute) || time.Since(began) != time.Minute {
 			t.Errorf("returned after %v", time.Since(began))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if For(ctx, time.Minute) {
+		if pause.For(ctx, time.Minute) {
 			t.Error("the context had ended")
 		}
 	})
@@ -27,7 +29,7 @@ func TestWithRunsBothUntilTheFirstEnds(t *testing.T) {
 			time.Second: 0, time.Minute: 50 * time.Second,
 		} {
 			var lasted time.Duration
-			With(t.Context(), 10*time.Second, func(ctx context.Context) {
+			pause.With(t.Context(), 10*time.Second, func(ctx context.Context) {
 				began := time.Now()
 				<-ctx.Done()
 				lasted = time.Since(began)

@@ -1,4 +1,4 @@
-package snapshotset
+package base_test
 
 import (
 	"context"
@@ -6,11 +6,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/base/snapshotset"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 // alwaysBehind never accepts the snapshot of b.
 type alwaysBehind struct{ holds []bool }
@@ -27,16 +25,17 @@ func (*alwaysBehind) CheckRead(context.Context, txn.ReadCheck) ([]string, error)
 func TestOpenReopensStaleSnapshotsAndGivesUp(t *testing.T) {
 	t.Parallel()
 	checker, opened := &alwaysBehind{}, [2]int{}
-	s := Set{Checker: checker, AttemptsBeforeHold: 2}
+	s := snapshotset.Set{Checker: checker, AttemptsBeforeHold: 2}
 	for i, name := range []string{"a", "b"} {
 		open := func(context.Context) (txn.Snapshot, error) {
 			opened[i]++
 			return txn.Snapshot{}, nil
 		}
-		s.Members = append(s.Members, &Member{Resource: name, Open: open})
+		s.Members = append(s.Members, &snapshotset.Member{Resource: name, Open: open})
 	}
 	err := s.Open(t.Context())
-	if e, ok := errors.AsType[*StaleError](err); !ok || !slices.Equal(e.Stale, []string{"b"}) {
+	e, ok := errors.AsType[*snapshotset.StaleError](err)
+	if !ok || !slices.Equal(e.Stale, []string{"b"}) {
 		t.Errorf("error %v, want a stale snapshot of b", err)
 	}
 	wantHolds := []bool{false, true, true, true, true}

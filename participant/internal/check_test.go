@@ -1,4 +1,5 @@
-package check
+// Package internal tests the exported parts of the small packages below it, in one binary.
+package internal_test
 
 import (
 	"crypto/tls"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/internal/check"
 )
 
 // TestClock: a server that was slow to answer has no wrong clock.
@@ -20,13 +22,13 @@ func TestClock(t *testing.T) {
 		asked.Add(-999 * time.Millisecond): "agree", asked.Add(-time.Minute): "1m0s behind",
 		answered.Add(time.Hour): "1h0m0s ahead of",
 	} {
-		c, err := Clock(asked, answered, strconv.FormatInt(at.UnixMicro(), 10))
+		c, err := check.Clock(asked, answered, strconv.FormatInt(at.UnixMicro(), 10))
 		if err != nil || !strings.Contains(c.What, says) ||
 			(c.Level == participant.LevelOK) != (says == "agree") {
 			t.Errorf("%s: %+v, %v", at.Sub(asked), c, err)
 		}
 	}
-	if _, err := Clock(asked, answered, "noon"); err == nil {
+	if _, err := check.Clock(asked, answered, "noon"); err == nil {
 		t.Error("a clock without numbers is accepted")
 	}
 }
@@ -52,7 +54,7 @@ func TestWire(t *testing.T) {
 		{tls.Client(far, &tls.Config{}), true, ""},
 		{far, true, "the password"}, {far, false, "the data"},
 	} {
-		got := Wire(c.conn, c.password, "encrypt")
+		got := check.Wire(c.conn, c.password, "encrypt")
 		if c.says == "" != (got.Level == participant.LevelOK) ||
 			!strings.Contains(got.What, c.says) {
 			t.Errorf("%v: %+v", c.conn.RemoteAddr(), got)

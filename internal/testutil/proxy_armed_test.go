@@ -1,4 +1,4 @@
-package proxy_test
+package testutil_test
 
 import (
 	"testing"

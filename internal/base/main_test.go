@@ -1,4 +1,5 @@
-package pause
+// Package base tests the exported parts of the small packages below it, in one binary.
+package base_test
 
 import (
 	"testing"

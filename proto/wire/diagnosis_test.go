@@ -1,16 +1,13 @@
-package diagnosis_test
+package wire_test
 
 import (
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestACommittedTransactionNeedsNoDiagnosis(t *testing.T) {
 	r := txn.Result{State: txn.StateCommitted, Outcome: txn.OutcomeCommitted}

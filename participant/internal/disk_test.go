@@ -1,10 +1,12 @@
-package disk
+package internal_test
 
 import (
 	"fmt"
 	"io/fs"
 	"syscall"
 	"testing"
+
+	"github.com/gavel-tx/gavel/participant/internal/disk"
 )
 
 func TestFull(t *testing.T) {
@@ -21,7 +23,7 @@ func TestFull(t *testing.T) {
 		{&fs.PathError{Op: "sync", Path: "kv.db", Err: syscall.ENOSPC}, false},
 		{nil, false},
 	} {
-		if Full(c.err) != c.want {
+		if disk.Full(c.err) != c.want {
 			t.Errorf("%v: %v", c.err, !c.want)
 		}
 	}

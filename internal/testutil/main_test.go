@@ -1,4 +1,5 @@
-package proxy_test
+// Package testutil tests the exported parts of the test utilities below it, in one binary.
+package testutil_test
 
 import (
 	"testing"

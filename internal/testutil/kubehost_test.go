@@ -1,6 +1,6 @@
 //go:build soak
 
-package kubehost_test
+package testutil_test
 
 import (
 	"encoding/json"
@@ -8,10 +8,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/kubehost"
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestServerIssuesTokensUnderItsAddress(t *testing.T) {
 	c := kubehost.Start(t)

@@ -1,4 +1,4 @@
-package subprocess_test
+package base_test
 
 import (
 	"context"
@@ -14,8 +14,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 // start starts a shell script in dir.
 func start(t *testing.T, dir, script string) *subprocess.Process {

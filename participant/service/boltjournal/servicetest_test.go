@@ -1,4 +1,4 @@
-package servicetest_test
+package boltjournal_test
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/service"
 	"github.com/gavel-tx/gavel/participant/service/boltjournal"
@@ -20,8 +19,6 @@ import (
 
 // faultEnv names the fault with which TestKeptDuties runs the suite.
 const faultEnv = "SERVICETEST_FAULT"
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 // store is what a shop has on its disk. It outlives the shop.
 type store struct {

@@ -1,20 +1,18 @@
-package kvtest
+package testutil_test
 
 import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/kvtest"
 	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
-
-func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestEtcdInMemory(t *testing.T) {
 	for name, prepare := range map[string]func(*etcdtest.Etcd){
 		"as etcd": func(*etcdtest.Etcd) {}, "as PostgreSQL": (*etcdtest.Etcd).KeepNoOldValues,
 	} {
-		for _, c := range Cases() {
+		for _, c := range kvtest.Cases() {
 			t.Run(name+"/"+c.Name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					e := etcdtest.New()
