@@ -59,7 +59,7 @@ var edgeMutants = []mutant{{
 			"the original has acknowledged"},
 		{"S9", "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/delegate",
 			"the original has acknowledged"},
-		{"S9", "TestPausedProcessAndItsSnapshot/classic", "was acknowledged, and is missing"},
+		{"S9", "TestPausedProcessAndItsSnapshot/classic", "a false answer: committed"},
 		{"S9", "TestPausedProcessAndItsSnapshot/delegate", "nothing is prepared"},
 		{"S9", "TestSidecarRefusesTheOriginal", "the original has acknowledged"},
 		{"S9", "TestRollbackAfterAnIntentNeedsAConfirmation", "the reply without a confirmation"},

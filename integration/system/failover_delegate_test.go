@@ -1,14 +1,14 @@
 //go:build integration || soak
 
-package edges
+package system
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
@@ -17,17 +17,16 @@ import (
 
 // failOverUndecided prepares a branch at b for the delegate a. Then the coordinator dies, and the
 // delegate fails over without loss. It returns the next coordinator, and the result that it finds.
-func (p *pair) failOverUndecided(t *testing.T, n *node) (*node, txn.Result) {
+func failOverUndecided(t *testing.T, n *node, start func(...configEdit) *node) (*node, txn.Result) {
+	a, b := n.rig.Databases[0], n.rig.Databases[1]
 	begun, err := n.Begin(t.Context(),
 		txn.BeginRequest{Resources: []string{"a", "b"}, Delegate: "a", Timeout: time.Hour})
 	must(t, err)
-	_, err = p.b.conn(t).Exec(t.Context(), fmt.Sprintf(
-		"BEGIN; UPDATE acct SET bal = bal + 1; PREPARE TRANSACTION '%s'", begun.Branches[1].Name))
-	must(t, err)
+	prepareBranch(t, b.AppURL(), rig.OwnerRole, begun.Branches[1].Name, creditOneSQL)
 	n.kill()
-	p.replicate(t)
-	p.failOver(t)
-	n = p.start(t)
+	awaitReplication(t, a)
+	failOver(t, a)
+	n = start()
 	var result txn.Result
 	testmain.Await(t, "the delegate has answered", func() bool {
 		result, err = n.Outcome(t.Context(), begun.ID)
@@ -38,11 +37,12 @@ func (p *pair) failOverUndecided(t *testing.T, n *node) (*node, txn.Result) {
 }
 
 func TestFailoverOfAnUndeclaredDelegateNeedsAnOperator(t *testing.T) {
-	p := newPair(t)
-	n, got := p.failOverUndecided(t, p.start(t))
-	if got.Outcome != txn.OutcomeHeuristicHazard || p.b.prepared(t) != 1 {
+	t.Parallel()
+	_, _, b, start := newBanksWithStandby(t)
+	n, got := failOverUndecided(t, start(), start)
+	if got.Outcome != txn.OutcomeHeuristicHazard || countPrepared(t, b) != 1 {
 		t.Fatalf("without a declaration, the outcome is %v with %d prepared branches", got.Outcome,
-			p.b.prepared(t))
+			countPrepared(t, b))
 	}
 	abort := txn.ResolveRequest{ID: got.ID, DryRun: true}
 	plan, err := n.Resolve(t.Context(), abort)
@@ -50,25 +50,26 @@ func TestFailoverOfAnUndeclaredDelegateNeedsAnOperator(t *testing.T) {
 	abort.DryRun, abort.ETag, abort.Reason = false, plan.ETag, "the delegate has no changes"
 	_, err = n.Resolve(t.Context(), abort)
 	must(t, err)
-	testmain.Await(t, "the branch is rolled back", func() bool { return p.b.prepared(t) == 0 })
+	testmain.Await(t, "the branch is rolled back", func() bool { return countPrepared(t, b) == 0 })
 }
 
 // TestFailoverOfALosslessDelegateRaisesNoAlarm declares a registered server as the manual says.
 func TestFailoverOfALosslessDelegateRaisesNoAlarm(t *testing.T) {
-	p := newPair(t)
-	n := p.start(t)
-	p.transfers(t, n, client.Delegate("a"))
+	t.Parallel()
+	r, a, b, start := newBanksWithStandby(t)
+	n := start()
+	n.runTransfers(t, client.Delegate("a"))
 	n.kill()
-	must(t, p.primary.Configure(t.Context(), map[string]string{"synchronous_standby_names": "*"}))
+	must(t, a.Server().Configure(t.Context(), map[string]string{"synchronous_standby_names": "*"}))
 	testmain.Await(t, "the standby is synchronous", func() bool {
-		return p.a.number(t,
+		return rig.Value[int](t, a,
 			"SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'") == 1
 	})
-	testdb.Exec(t, p.primary, "postgres", testdb.DocumentedSQL(t,
+	testdb.Exec(t, a.Server(), "postgres", testdb.DocumentedSQL(t,
 		"../../docs/operations/managed-servers.md", "CREATE ROLE gavel_lossless"))
-	p.a.connect(t, p.primary)
-	n = p.start(t, func(c *coordinator.Config) { c.Resources[0].AcceptIdentity = true })
-	p.transfers(t, n, client.Delegate("a"))
+	a.Pool.Reset()
+	n = start(func(c *coordinator.Config) { c.Resources[0].AcceptIdentity = true })
+	n.runTransfers(t, client.Delegate("a"))
 	all, err := n.Resources(t.Context())
 	must(t, err)
 	for _, check := range all[0].Description.Checks {
@@ -77,11 +78,10 @@ func TestFailoverOfALosslessDelegateRaisesNoAlarm(t *testing.T) {
 		}
 	}
 
-	if _, got := p.failOverUndecided(t, n); got.Outcome != txn.OutcomeRolledBack {
+	n, got := failOverUndecided(t, n, start)
+	if got.Outcome != txn.OutcomeRolledBack {
 		t.Fatalf("with the declaration, the outcome is %v", got.Outcome)
 	}
-	testmain.Await(t, "the branch is rolled back", func() bool { return p.b.prepared(t) == 0 })
-	if a, b := p.a.balance(t), p.b.balance(t); a != 960 || b != 1040 {
-		t.Errorf("after 40 transfers the balances are %d and %d", a, b)
-	}
+	testmain.Await(t, "the branch is rolled back", func() bool { return countPrepared(t, b) == 0 })
+	must(t, r.Audit(t.Context(), n))
 }

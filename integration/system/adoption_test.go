@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package edges
+package system
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/base/adoption"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -27,14 +28,13 @@ func (v volume) adoptCopy(t *testing.T) volume {
 }
 
 // dieInPhaseTwo leaves a transfer committed at a, and prepared at b.
-func (n *node) dieInPhaseTwo(t *testing.T, a, b *bank) txn.ID {
+func (n *node) dieInPhaseTwo(t *testing.T, a, b *rig.Database) txn.ID {
 	t.Helper()
 	begun := n.prepareByHand(t, a, b)
 	n.kill()
-	_, err := a.conn(t).Exec(t.Context(), "UPDATE acct SET bal = bal - 1")
+	_, err := connect(t, a.AppURL()).Exec(t.Context(), debitOneSQL)
 	must(t, err)
-	a.awaitGone(t, begun.ID.Log())
-	b.awaitGone(t, begun.ID.Log())
+	awaitSessionsEnded(t, begun.ID.Log(), a, b)
 	return begun.ID
 }
 
@@ -50,48 +50,48 @@ func (n *node) orderCommit(t *testing.T, id txn.ID) {
 
 func TestUndecidedBranchOfAdoptedLogRefusesReads(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both)
+	r, a, b := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)
 	id := original.dieInPhaseTwo(t, a, b)
 
-	n := start(t, adopted, both)
-	wantOtherLog(t, n.audit(t, a, b), v.log)
-	wantOtherLog(t, n.audit(t, a, b, client.Strict), v.log)
+	n := startNode(t, r, adopted.mount)
+	wantOtherLog(t, n.checkTotal(t), v.log)
+	wantOtherLog(t, n.checkTotal(t, client.Strict), v.log)
 
 	// The coordinator has such a session while it finishes another branch of the old log.
-	session := b.conn(t)
+	session := connect(t, b.AppURL())
 	_, err := session.Exec(t.Context(), fmt.Sprintf("SET application_name = 'gavel/%s/1/x'", v.log))
 	must(t, err)
-	wantOtherLog(t, n.audit(t, a, b), v.log)
+	wantOtherLog(t, n.checkTotal(t), v.log)
 	must(t, session.Close(t.Context()))
 
 	n.orderCommit(t, id)
-	testmain.Await(t, "a read succeeds", func() bool { return n.audit(t, a, b) == nil })
+	testmain.Await(t, "a read succeeds", func() bool { return n.checkTotal(t) == nil })
 }
 
 func TestRunningOriginalOfAdoptedLogRefusesReads(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both)
-	n := start(t, v.adoptCopy(t), both)
-	wantOtherLog(t, n.audit(t, a, b), v.log)
+	r, _, _ := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount)
+	n := startNode(t, r, v.adoptCopy(t).mount)
+	wantOtherLog(t, n.checkTotal(t), v.log)
 	n.awaitOthers(t, v.log)
 
 	original.kill()
 	n.awaitOthers(t)
-	must(t, n.audit(t, a, b))
+	must(t, n.checkTotal(t))
 }
 
 func TestAdoptionFencesTheOriginalDirectory(t *testing.T) {
 	t.Parallel()
-	_, _, both := twoBanks(t)
-	v, file := newVolume(t), witness.In(t.TempDir())
+	r, _, _ := newBanks(t)
+	v, file := newVolume(t, r), witness.In(t.TempDir())
 	withWitness := func(cfg *coordinator.Config) { cfg.Witness = file }
-	start(t, v, both, withWitness).kill()
-	start(t, v.adoptCopy(t), both, withWitness).kill()
+	startNode(t, r, v.mount, withWitness).kill()
+	startNode(t, r, v.adoptCopy(t).mount, withWitness).kill()
 
 	original, err := coordinator.Open(t.Context(),
 		coordinator.Config{Dir: logDir, FS: v.Mem, Witness: file})
@@ -105,16 +105,16 @@ func TestAdoptionFencesTheOriginalDirectory(t *testing.T) {
 
 func TestHolderFromBeforeAdoptionHasLostItsLock(t *testing.T) {
 	t.Parallel()
-	a, _, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both)
+	r, a, _ := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)
 	holder, err := original.app.Lock(t.Context(), "report")
 	must(t, err)
 	holder.Unlock()
 	original.kill()
 
-	n := start(t, adopted, both)
+	n := startNode(t, r, adopted.mount)
 	must(t, n.writeLocked(t, "report", a))
 	stale := client.WithLockToken(client.WithLockLog(t.Context(), v.log),
 		txn.LockToken{Name: "report", Token: holder.Token()})
@@ -122,22 +122,20 @@ func TestHolderFromBeforeAdoptionHasLostItsLock(t *testing.T) {
 	if !errors.Is(err, client.ErrLockLost) || pgbranch.SQLState(err) != txn.LockTakenState {
 		t.Errorf("the old holder's write ended with %v, want ErrLockLost and LOCKO", err)
 	}
-	if got := a.balance(t); got != 1001 {
-		t.Errorf("the balance is %d after one write", got)
-	}
+	wantChanges(t, r, 1)
 }
 
 // The session that finishes a branch of the old log must not keep that log's lock names in use.
 func TestLockNameIsFreeAfterAdoptedBranchesHaveEnded(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both)
+	r, a, b := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)
 	must(t, original.writeLocked(t, "report", b))
 	id := original.dieInPhaseTwo(t, a, b)
 
-	n := start(t, adopted, both)
+	n := startNode(t, r, adopted.mount)
 	n.orderCommit(t, id)
 	testmain.Await(t, "the new log can use the lock", func() bool {
 		return n.writeLocked(t, "report", b) == nil

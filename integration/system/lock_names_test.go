@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package edges
+package system
 
 import (
 	"context"
@@ -9,19 +9,20 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func (n *node) write(ctx context.Context, at *bank) error {
+func (n *node) write(ctx context.Context, at *rig.Database) error {
 	return n.app.InTx(ctx, func(ctx context.Context) error {
-		_, err := at.Exec(ctx, "UPDATE acct SET bal = bal + 1")
+		_, err := at.Tx.Exec(ctx, creditOneSQL)
 		return err
 	})
 }
 
 // writeLocked writes under a new grant of a lock.
-func (n *node) writeLocked(t *testing.T, name string, at *bank) error {
+func (n *node) writeLocked(t *testing.T, name string, at *rig.Database) error {
 	lock, err := n.app.Lock(t.Context(), name)
 	must(t, err)
 	defer lock.Unlock()
@@ -29,9 +30,10 @@ func (n *node) writeLocked(t *testing.T, name string, at *bank) error {
 }
 
 func TestLockNameBelongsToOneLogAtATime(t *testing.T) {
-	a, _, both := twoBanks(t)
-	v1, v2 := newVolume(t), newVolume(t)
-	first, second := start(t, v1, both), start(t, v2, both)
+	t.Parallel()
+	r, a, _ := newBanks(t)
+	v1, v2 := newVolume(t, r), newVolume(t, r)
+	first, second := startNode(t, r, v1.mount), startNode(t, r, v2.mount)
 	wantTaken := func(err error, log txn.LogID) {
 		t.Helper()
 		if pgbranch.SQLState(err) != txn.LockTakenState ||
@@ -48,7 +50,7 @@ func TestLockNameBelongsToOneLogAtATime(t *testing.T) {
 		if _, err := second.app.Lock(ctx, "report"); err != nil {
 			return err
 		}
-		_, err := a.Exec(ctx, "UPDATE acct SET bal = 0")
+		_, err := a.Tx.Exec(ctx, creditOneSQL)
 		return err
 	}), v1.log)
 	must(t, first.write(holder.Context(), a))
@@ -56,27 +58,26 @@ func TestLockNameBelongsToOneLogAtATime(t *testing.T) {
 	must(t, second.writeLocked(t, "export", a))
 	wantTaken(first.writeLocked(t, "export", a), v2.log)
 	second.kill()
-	a.awaitGone(t, v2.log)
+	awaitSessionsEnded(t, v2.log, a)
 	must(t, first.writeLocked(t, "export", a))
-	if got := a.balance(t); got != 1004 {
-		t.Errorf("the balance is %d after four writes", got)
-	}
+	wantChanges(t, r, 4)
 }
 
 // TestPrunedFenceStillRefusesOldHolders: a lock for each order leaves a row for each.
 func TestPrunedFenceStillRefusesOldHolders(t *testing.T) {
-	a, _, both := twoBanks(t)
-	n := start(t, newVolume(t), both)
+	t.Parallel()
+	r, a, _ := newBanks(t)
+	n := startNode(t, r)
 	paused, err := n.app.Lock(t.Context(), "order 1")
 	must(t, err)
 	paused.Unlock()
 	must(t, n.writeLocked(t, "order 1", a))
 	must(t, n.writeLocked(t, "order 2", a))
-	if deleted := a.number(t, "SELECT gavel.prune_fence('7 days')"); deleted != 0 {
+	if deleted := rig.Value[int](t, a, "SELECT gavel.prune_fence('7 days')"); deleted != 0 {
 		t.Errorf("%d new rows were deleted", deleted)
 	}
 	// A negative age leaves room for a server whose clock is slow.
-	if deleted := a.number(t, "SELECT gavel.prune_fence('-1 minute')"); deleted != 2 {
+	if deleted := rig.Value[int](t, a, "SELECT gavel.prune_fence('-1 minute')"); deleted != 2 {
 		t.Errorf("%d rows were deleted, want 2", deleted)
 	}
 	stale := client.WithLockToken(t.Context(),

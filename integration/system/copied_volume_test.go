@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package edges
+package system
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -56,26 +57,24 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b, both := twoBanks(t)
-			v := newVolume(t)
-			original := start(t, v, both, paused)
-			must(t, original.transfer(t.Context(), a, b))
-			copied := start(t, v.snapshot(), both)
+			r, a, b := newBanks(t)
+			v := newVolume(t, r)
+			original := startNode(t, r, v.mount, paused)
+			must(t, original.transfer(t.Context()))
+			copied := startNode(t, r, v.snapshot().mount)
 
 			// The original never answers.
-			err := original.transfer(t.Context(), a, b, append(opts, client.AskFor(time.Second))...)
+			err := original.transfer(t.Context(), append(opts, client.AskFor(time.Second))...)
 			if err == nil {
 				t.Error("the original has acknowledged a transfer")
 			}
 			if !errors.Is(original.Err(), participant.ErrFenced) {
 				t.Errorf("the original goes on, with %v", original.Err())
 			}
-			testmain.Await(t, "nothing is prepared", func() bool {
-				return a.prepared(t)+b.prepared(t) == 0
-			})
-			must(t, copied.transfer(t.Context(), a, b))
-			if x, y := a.balance(t), b.balance(t); x != 998 || y != 1002 {
-				t.Errorf("the balances are %d and %d after two transfers", x, y)
+			must(t, r.AwaitNothingPrepared(t.Context()))
+			must(t, copied.transfer(t.Context()))
+			if x, y := countTransfers(t, a), countTransfers(t, b); x != 2 || y != 2 {
+				t.Errorf("the ledgers have %d and %d rows after two transfers", x, y)
 			}
 		})
 	}
@@ -83,17 +82,18 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 
 // TestSidecarRefusesTheOriginal, also one of a version that lacks ConfirmEpoch.
 func TestSidecarRefusesTheOriginal(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]grpc.ServerOption{
 		"current": nil,
 		"older":   {lacking(gavelv1.ParticipantService_ConfirmEpoch_FullMethodName)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b, both := twoBanks(t)
-			v, atA, atB := newVolume(t), sidecar(t, a, opts...), sidecar(t, b, opts...)
-			original := start(t, v, both, paused, atA, atB)
-			must(t, original.transfer(t.Context(), a, b))
-			start(t, v.snapshot(), both, atA, atB)
-			if original.transfer(t.Context(), a, b, client.Delegate("a"),
+			r, a, b := newBanks(t)
+			v, atA, atB := newVolume(t, r), serveSidecar(t, a, opts...), serveSidecar(t, b, opts...)
+			original := startNode(t, r, v.mount, paused, atA, atB)
+			must(t, original.transfer(t.Context()))
+			startNode(t, r, v.snapshot().mount, atA, atB)
+			if original.transfer(t.Context(), client.Delegate("a"),
 				client.Ack(txn.AckDecided)) == nil {
 				t.Error("the original has acknowledged a transfer")
 			}
@@ -137,11 +137,11 @@ func cutOffAll(cfg *coordinator.Config) {
 // TestOriginalWithoutDatabasesAcknowledgesNothing: it cannot know that its copy runs.
 func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both, paused, cutOffAll)
-	start(t, v.snapshot(), both, paused)
-	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided),
+	r, _, _ := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount, paused, cutOffAll)
+	startNode(t, r, v.snapshot().mount, paused)
+	err := original.transfer(t.Context(), client.Ack(txn.AckDecided),
 		client.AskFor(time.Second))
 	if !errors.Is(err, client.ErrInDoubt) {
 		t.Fatalf("the original has acknowledged a transfer, or refused it: %v", err)
@@ -153,28 +153,30 @@ func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
 }
 
 func TestWitnessConfirmsForDatabasesThatAreDown(t *testing.T) {
-	a, b, both := twoBanks(t)
+	t.Parallel()
+	r, _, _ := newBanks(t)
 	file := witness.In(t.TempDir())
 	w := &countedWitness{File: file}
-	n := start(t, newVolume(t), both, cutOffAll, func(cfg *coordinator.Config) { cfg.Witness = w })
+	n := startNode(t, r, cutOffAll, func(cfg *coordinator.Config) { cfg.Witness = w })
 	calls := w.calls.Load()
 	testmain.Await(t, "the witness has a later position than that of the start", func() bool {
 		return w.calls.Load() > calls+1
 	})
 	n.app = client.New(n.Coordinator)
-	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided)))
+	must(t, n.transfer(t.Context(), client.Ack(txn.AckDecided)))
 }
 
 func TestWitnessConfirmsForDatabasesThatArePaused(t *testing.T) {
-	a, b, both := twoBanks(t)
-	n := start(t, newVolume(t), both,
+	t.Parallel()
+	r, _, _ := newBanks(t)
+	n := startNode(t, r,
 		func(cfg *coordinator.Config) { cfg.Witness = witness.In(t.TempDir()) })
 	n.app = client.New(beforeCommit{n.Coordinator, func() {
-		for _, at := range both {
-			must(t, n.SetResourceMode(t.Context(), at.name, txn.ResourcePaused))
+		for _, at := range r.Databases {
+			must(t, n.SetResourceMode(t.Context(), at.Name, txn.ResourcePaused))
 		}
 	}})
-	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided), client.Plan(txn.PlanClassic)))
+	must(t, n.transfer(t.Context(), client.Ack(txn.AckDecided), client.Plan(txn.PlanClassic)))
 }
 
 // beforeCommit calls a function when the branches are prepared. The votes arrive however long that
@@ -204,39 +206,37 @@ func (w *stalledWitness) Hello(context.Context, txn.Fence) error {
 
 func TestStalledWitnessDoesNotStopCommits(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
+	r, _, _ := newBanks(t)
 	w := &stalledWitness{resumed: make(chan struct{})}
 	defer close(w.resumed)
-	n := start(t, newVolume(t), both, func(cfg *coordinator.Config) {
+	n := startNode(t, r, func(cfg *coordinator.Config) {
 		cfg.Witness, cfg.CallTimeout = w, 10*time.Second
 	})
 	w.isStalled.Store(true)
 	n.app = client.New(n.Coordinator)
-	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided)))
+	must(t, n.transfer(t.Context(), client.Ack(txn.AckDecided)))
 }
 
 // TestRestartedOriginalAcknowledgesNothing: it was killed with a decision that its copy lacks, and
 // comes back with the copy's epoch.
 func TestRestartedOriginalAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both, paused, cutOffAll)
+	r, _, _ := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount, paused, cutOffAll)
 	original.app = client.New(beforeCommit{original.Coordinator, sync.OnceFunc(func() {
-		start(t, v.snapshot(), both)
-		testmain.Await(t, "the copy has rolled back", func() bool {
-			return a.prepared(t)+b.prepared(t) == 0
-		})
+		startNode(t, r, v.snapshot().mount)
+		must(t, r.AwaitNothingPrepared(t.Context()))
 	})}, client.Timeout(time.Minute), client.AskFor(time.Second))
-	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided),
+	err := original.transfer(t.Context(), client.Ack(txn.AckDecided),
 		client.Plan(txn.PlanClassic))
 	if !errors.Is(err, client.ErrInDoubt) {
 		t.Fatalf("the original has acknowledged a transfer, or refused it: %v", err)
 	}
 	original.kill()
-	r, err := open(t, v, both).Outcome(t.Context(), client.IDOf(err))
+	got, err := openNode(t, r, v.mount).Outcome(t.Context(), client.IDOf(err))
 	if !errors.Is(err, txn.ErrUnknown) {
-		t.Errorf("the original has acknowledged %s after its restart: %v", r.Outcome, err)
+		t.Errorf("the original has acknowledged %s after its restart: %v", got.Outcome, err)
 	}
 }
 
@@ -252,15 +252,15 @@ func (w *countedWitness) Hello(ctx context.Context, f txn.Fence) error {
 
 // TestWitnessRemembersASuccessorThatHasEnded: the databases do not.
 func TestWitnessRemembersASuccessorThatHasEnded(t *testing.T) {
-	a, b, both := twoBanks(t)
-	v, file := newVolume(t), witness.In(t.TempDir())
-	original := start(t, v, both, paused, func(cfg *coordinator.Config) {
+	t.Parallel()
+	r, a, b := newBanks(t)
+	v, file := newVolume(t, r), witness.In(t.TempDir())
+	original := startNode(t, r, v.mount, paused, func(cfg *coordinator.Config) {
 		cfg.Witness = &pausedWitness{File: file}
 	})
-	start(t, v.snapshot(), both, func(cfg *coordinator.Config) { cfg.Witness = file }).kill()
-	a.awaitGone(t, v.log)
-	b.awaitGone(t, v.log)
-	if original.transfer(t.Context(), a, b, client.Delegate("a")) == nil {
+	startNode(t, r, v.snapshot().mount, func(cfg *coordinator.Config) { cfg.Witness = file }).kill()
+	awaitSessionsEnded(t, v.log, a, b)
+	if original.transfer(t.Context(), client.Delegate("a")) == nil {
 		t.Error("the original has acknowledged a transfer")
 	}
 	if !errors.Is(original.Err(), participant.ErrFenced) {
@@ -283,10 +283,11 @@ func (w *pausedWitness) Hello(ctx context.Context, f txn.Fence) error {
 
 // TestDeposedOriginalDoesNotStartAgain: two starts would give it a higher epoch than its copy's.
 func TestDeposedOriginalDoesNotStartAgain(t *testing.T) {
-	_, _, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both)
-	start(t, v.snapshot(), both)
+	t.Parallel()
+	r, _, _ := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount)
+	startNode(t, r, v.snapshot().mount)
 	testmain.Await(t, "the original has stopped", func() bool {
 		return errors.Is(original.Err(), participant.ErrFenced)
 	})
@@ -302,34 +303,35 @@ func TestDeposedOriginalDoesNotStartAgain(t *testing.T) {
 
 // TestMarkerStopsARollback: the original commits at its delegate, and the copy has no record.
 func TestMarkerStopsARollback(t *testing.T) {
-	a, b, both := twoBanks(t)
-	v := newVolume(t)
-	original := start(t, v, both, paused, unconfirmed)
-	must(t, original.transfer(t.Context(), a, b))
+	t.Parallel()
+	r, a, b := newBanks(t)
+	v := newVolume(t, r)
+	original := startNode(t, r, v.mount, paused, unconfirmed)
+	must(t, original.transfer(t.Context()))
 	snapshot := v.snapshot()
 	// This one lists only when it starts.
-	successor := start(t, snapshot, both, paused)
+	successor := startNode(t, r, snapshot.mount, paused)
 	// The original may learn that it is deposed before it answers.
-	_ = original.transfer(t.Context(), a, b, client.Delegate("a"), client.Ack(txn.AckDecided))
+	_ = original.transfer(t.Context(), client.Delegate("a"), client.Ack(txn.AckDecided))
 	testmain.Await(t, "the original has stopped", func() bool { return original.Err() != nil })
 	original.kill()
-	if x, prepared := a.balance(t), b.prepared(t); x != 998 || prepared != 1 {
-		t.Fatalf("a has %d and b %d prepared branches, want a committed delegate", x, prepared)
+	if x, prepared := countTransfers(t, a), countPrepared(t, b); x != 2 || prepared != 1 {
+		t.Fatalf("a has %d rows and b %d branches, want a committed delegate", x, prepared)
 	}
 	successor.kill()
-	wantLeftByRecover(t, snapshot, both)
+	wantLeftByRecover(t, snapshot, r.Databases)
 
-	copied := start(t, snapshot, both)
+	copied := startNode(t, r, snapshot.mount)
 	testmain.Await(t, "the branch is judged", func() bool {
-		return b.prepared(t) == 0 || strings.Contains(copied.lines.String(), "log never issued")
+		return countPrepared(t, b) == 0 ||
+			strings.Contains(copied.Output.String(), "log never issued")
 	})
-	if b.prepared(t) == 0 {
-		t.Fatalf("the transfer is split: %d and %d", a.balance(t), b.balance(t))
+	if countPrepared(t, b) == 0 {
+		t.Fatalf("the transfer is split: %d and %d", countTransfers(t, a), countTransfers(t, b))
 	}
-	var gid string
-	must(t, b.pool.QueryRow(t.Context(), `SELECT gid FROM pg_prepared_xacts
-		WHERE database = $1 AND gid LIKE 'gavel1.%'`, b.database).Scan(&gid))
-	name, err := txn.ParseName(gid)
+	names, err := b.ListPrepared(t.Context())
+	must(t, err)
+	name, err := txn.ParseName(names[0])
 	must(t, err)
 	if r, err := copied.Outcome(t.Context(), name.ID()); txn.ReasonOf(err) != txn.ReasonRegression {
 		t.Errorf("the outcome is %v, %v", r.Outcome, err)
@@ -341,11 +343,11 @@ func TestMarkerStopsARollback(t *testing.T) {
 	order.DryRun, order.ETag, order.Reason = false, plan.ETag, "its marker says so"
 	_, err = copied.Resolve(t.Context(), order)
 	must(t, err)
-	testmain.Await(t, "the transfer is whole", func() bool { return b.balance(t) == 1002 })
+	testmain.Await(t, "the transfer is whole", func() bool { return countTransfers(t, b) == 2 })
 }
 
 // wantLeftByRecover checks that the plan of gavel recover leaves the one prepared branch alone.
-func wantLeftByRecover(t *testing.T, v volume, banks []*bank) {
+func wantLeftByRecover(t *testing.T, v volume, banks []*rig.Database) {
 	t.Helper()
 	state, info, err := coordinator.ReadState(v.Mem, logDir)
 	must(t, err)
@@ -353,11 +355,8 @@ func wantLeftByRecover(t *testing.T, v volume, banks []*bank) {
 		Fence: txn.Fence{Log: info.ID, Epoch: info.Epoch, LSN: info.Tail}}
 	// The branch is listed before the marker.
 	for _, b := range slices.Backward(banks) {
-		r, err := postgres.New(postgres.Config{Name: b.name, DSN: b.dsn})
-		must(t, err)
-		defer r.Close()
 		request.Resources = append(request.Resources,
-			coordinator.Resource{Name: b.name, Manager: r})
+			coordinator.Resource{Name: b.Name, Manager: newAdapter(t, b.Name, b.ResourceURL())})
 	}
 	rows, err := coordinator.Plan(t.Context(), request)
 	must(t, err)
