@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -44,11 +46,11 @@ func exemptTests() map[string][]string {
 }
 
 // TestReleasedPrograms runs examples and tests of each release, unchanged, with the libraries and
-// the coordinator of this tree. integration/released/sample.sh chooses them.
+// the coordinator of this tree.
 func TestReleasedPrograms(t *testing.T) {
 	forEachSample(t, func(t *testing.T, s sample) {
 		t.Run("go", s.checkGo)
-		if s.release == "0.1.0" { // It had no other library.
+		if s.release.Version == "0.1.0" { // It had no other library.
 			return
 		}
 		t.Run("python", s.checkPython)
@@ -57,50 +59,39 @@ func TestReleasedPrograms(t *testing.T) {
 	})
 }
 
-// sample is a folder with some files of a release, at their released paths.
+// sample runs the programs of one release.
 type sample struct {
-	w            *world
-	release, dir string
+	w       *world
+	release releases.Release
+	// firstRun maps the content hashes of a program to the release under which it has run.
+	firstRun map[string]string
 }
 
 func forEachSample(t *testing.T, check func(*testing.T, sample)) {
-	w, testdata := newWorld(t), filepath.Join(root, "integration/released/testdata")
-	entries, err := os.ReadDir(testdata)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range entries {
-		if e.IsDir() {
-			t.Run(e.Name(), func(t *testing.T) {
-				dir := unpackSample(t, filepath.Join(testdata, e.Name(), "programs.txt"))
-				check(t, sample{w: w, release: e.Name(), dir: dir})
-			})
-		}
+	w, firstRun := newWorld(t), map[string]string{}
+	for _, r := range releases.All() {
+		t.Run(r.Version, func(t *testing.T) { check(t, sample{w, r, firstRun}) })
 	}
 }
 
-func unpackSample(t *testing.T, file string) string {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
+// extractProgram returns a directory with only these paths of the release. It reports false if an
+// older release had identical files, which have already run.
+func (s sample) extractProgram(t *testing.T, paths ...string) (dir string, isNew bool) {
+	t.Helper()
+	hashes := fmt.Sprint(paths, s.release.List(t, paths...))
+	if version, ok := s.firstRun[hashes]; ok {
+		t.Logf("unchanged since %s: %s", version, paths)
+		return "", false
 	}
-	dir, heading := t.TempDir(), regexp.MustCompile(`(?m)^-- (\S+) --\n`)
-	bodies := heading.Split(string(text), -1)[1:]
-	for i, match := range heading.FindAllStringSubmatch(string(text), -1) {
-		name := filepath.Join(dir, match[1])
-		if err = os.MkdirAll(filepath.Dir(name), 0o755); err == nil {
-			err = os.WriteFile(name, []byte(bodies[i]), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
+	s.firstRun[hashes] = s.release.Version
+	return s.release.Extract(t, paths...), true
 }
 
 // hasDatabaseTests reports whether the release tested its other clients with real servers. The
 // Maven artifacts came with those tests.
-func (s sample) hasDatabaseTests() bool { return s.release != "0.1.0" && s.release != "0.2.0" }
+func (s sample) hasDatabaseTests() bool {
+	return s.release.Version != "0.1.0" && s.release.Version != "0.2.0"
+}
 
 func (s sample) expectTransfer(t *testing.T, command ...string) {
 	t.Helper()
@@ -128,7 +119,7 @@ func (s sample) expectTests(t *testing.T, language string, lines testOutput, com
 		failed = append(failed, match[1])
 	}
 	slices.Sort(failed)
-	exempt := slices.Sorted(slices.Values(exemptTests()[s.release+"/"+language]))
+	exempt := slices.Sorted(slices.Values(exemptTests()[s.release.Version+"/"+language]))
 	if !slices.Equal(slices.Compact(failed), exempt) || (code == 0) != (len(exempt) == 0) ||
 		!regexp.MustCompile("(?m)"+lines.ran).MatchString(out) {
 		t.Errorf("exit code %d, and %q have failed; want only %q:\n%s", code, failed, exempt, out)
@@ -145,66 +136,99 @@ func (s sample) checkGo(t *testing.T) {
 	if address == "" {
 		t.Fatal("the coordinator has printed no gRPC address")
 	}
-	// The variable has had both names.
-	s.expectTransfer(t, "env", "GAVEL="+address, "GAVEL_ADDR="+address,
-		"go", "run", s.dir+"/examples/pgx/main.go")
-	s.expectTests(t, "go", testOutput{ran: `^--- PASS`, failed: `^--- FAIL: (\w+)`},
-		"sh", "-c", `go test -v -vet=off "$0"/client/*_test.go`, s.dir)
+	const example = "examples/pgx/main.go"
+	if dir, isNew := s.extractProgram(t, example); isNew {
+		// The variable has had both names.
+		s.expectTransfer(t, "env", "GAVEL="+address, "GAVEL_ADDR="+address,
+			"go", "run", filepath.Join(dir, example))
+	}
+	if dir, isNew := s.extractProgram(t, "client/fakes_test.go", "client/commit_test.go",
+		"client/doubt_test.go"); isNew {
+		s.expectTests(t, "go", testOutput{ran: `^--- PASS`, failed: `^--- FAIL: (\w+)`},
+			"sh", "-c", `go test -v -vet=off "$0"/client/*_test.go`, dir)
+	}
 }
 
 func (s sample) checkPython(t *testing.T) {
 	python := languages.PythonEnvironment(t, root)
 	path := "PYTHONPATH=" + languages.PythonClient(t, root, python)
-	for _, example := range []string{"transfer_psycopg.py", "transfer_sqlalchemy.py"} {
-		s.expectTransfer(t, "env", path, python, s.dir+"/examples/python/"+example)
+	for _, library := range []string{"psycopg", "sqlalchemy"} {
+		example := "examples/python/transfer_" + library + ".py"
+		if dir, isNew := s.extractProgram(t, example); isNew {
+			s.expectTransfer(t, "env", path, python, filepath.Join(dir, example))
+		}
 	}
-	tests := s.dir + "/clients/python/tests"
+	tests := "clients/python/tests"
+	files := []string{tests}
 	if s.hasDatabaseTests() {
 		tests += "/misuse"
+		files = []string{tests + "/banks.py", tests + "/test_blocking.py"}
+	}
+	dir, isNew := s.extractProgram(t, files...)
+	if !isNew {
+		return
+	}
+	if s.hasDatabaseTests() {
 		// The tests import two private names, and expect all private modules in one package.
 		languages.Output(t, "sed", "-i", "-e", "s/^from gavel._commit /from gavel._core.commit /",
 			"-e", "s/^from gavel._branch /from gavel._legacy /",
 			"-e", `s/get("__package__") == "gavel"/get("__name__", "").startswith("gavel")/`,
-			tests+"/test_blocking.py")
+			filepath.Join(dir, tests, "test_blocking.py"))
 	}
 	s.expectTests(t, "python", testOutput{ran: `^Ran [1-9]`, failed: `^(?:FAIL|ERROR): (\w+)`},
-		path, python, "-m", "unittest", "discover", "--start-directory", tests)
+		path, python, "-m", "unittest", "discover", "--start-directory", filepath.Join(dir, tests))
 }
 
 func (s sample) checkTypeScript(t *testing.T) {
-	libraries := languages.NodeModules(t, root, "driver")
-	languages.Output(t, "sh", "-ec", `cd "$0"; echo '{"type": "module"}' >package.json
-		mkdir -p node_modules/@gavel-tx clients/typescript/driver
-		ln -s "$1" node_modules/@gavel-tx/client
-		ln -s "$2" examples/node; ln -s "$2" clients/typescript/driver`,
-		s.dir, copyClient(t, t.TempDir(), typeScript), libraries)
-	s.expectTransfer(t, "node", s.dir+"/examples/node/transfer-pg.mjs")
-	tests, names := "test/client.test.js", "."
+	const example, home = "examples/node/transfer-pg.mjs", "clients/typescript/"
+	if dir, isNew := s.extractProgram(t, example); isNew {
+		linkCurrentNodeModules(t, dir)
+		s.expectTransfer(t, "node", filepath.Join(dir, example))
+	}
+	tests, names, files := home+"test/client.test.js", ".", []string{home + "test"}
 	if s.hasDatabaseTests() {
 		// Some other tests depend on when the client sends a statement, and can wait indefinitely.
-		tests, names = "driver/mistakes.test.js", "join|query|await|SET |ROLLBACK|heuristic"
+		tests, names = home+"driver/mistakes.test.js", "join|query|await|SET |ROLLBACK|heuristic"
+		files = []string{tests, home + "driver/package.json", home + "driver/libraries"}
 	}
-	s.expectTests(t, "typescript", testOutput{ran: `^# pass [1-9]`, failed: `^not ok \d+ - (.*)`},
-		"node", "--test-reporter=tap", "--test-name-pattern="+names,
-		s.dir+"/clients/typescript/"+tests)
+	if dir, isNew := s.extractProgram(t, files...); isNew {
+		linkCurrentNodeModules(t, dir)
+		s.expectTests(t, "typescript",
+			testOutput{ran: `^# pass [1-9]`, failed: `^not ok \d+ - (.*)`},
+			"node", "--test-reporter=tap", "--test-name-pattern="+names, filepath.Join(dir, tests))
+	}
+}
+
+// linkCurrentNodeModules lets the released files in dir import this tree's client and libraries.
+func linkCurrentNodeModules(t *testing.T, dir string) {
+	libraries := languages.NodeModules(t, root, "driver")
+	languages.Output(t, "sh", "-ec", `cd "$0"; echo '{"type": "module"}' >package.json
+		mkdir -p node_modules/@gavel-tx examples/node clients/typescript/driver
+		ln -s "$1" node_modules/@gavel-tx/client
+		ln -s "$2" examples/node; ln -s "$2" clients/typescript/driver`,
+		dir, copyClient(t, t.TempDir(), typeScript), libraries)
 }
 
 func (s sample) checkJava(t *testing.T) {
-	if s.hasDatabaseTests() {
-		app, path := s.dir+"/clients/java/driver/user/src/main", currentStarter(t)
+	if !s.hasDatabaseTests() {
+		// The libraries of that release were the files to copy.
+		copied := languages.Java(t, root)
+		classes := languages.Javac(t, root, []string{copied}, s.release.Extract(t,
+			"examples/java/TransferJdbc.java", "examples/java/TransferSpring.java"))
+		for _, example := range []string{"TransferJdbc", "TransferSpring"} {
+			s.expectTransfer(t, append(languages.JVM(classes, copied), example)...)
+		}
+		return
+	}
+	const source = "clients/java/driver/user/src/main"
+	if dir, isNew := s.extractProgram(t, source); isNew {
+		app, path := filepath.Join(dir, source), currentStarter(t)
 		path = append(path, languages.Javac(t, root, path, app), app+"/resources")
 		// The shared class path has Flyway and JPA, which the application does not use.
 		s.expectTransfer(t, append(languages.JVM(path...), "-Dspring.flyway.enabled=false",
 			"-Dspring.data.jpa.repositories.enabled=false", "bank.Bank")...)
-		s.runJavaChecks(t, "ClientChecks")
-		return
 	}
-	// The libraries of that release were the files to copy.
-	copied := languages.Java(t, root)
-	classes := languages.Javac(t, root, []string{copied}, s.dir+"/examples/java")
-	for _, example := range []string{"TransferJdbc", "TransferSpring"} {
-		s.expectTransfer(t, append(languages.JVM(classes, copied), example)...)
-	}
+	s.runJavaChecks(t, "ClientChecks")
 }
 
 // currentStarter returns the class path of this tree's client and starter, on Spring Boot 3.
@@ -229,9 +253,15 @@ final class Launcher {
 }`
 
 func (s sample) runJavaChecks(t *testing.T, class string) {
-	checks, path, schema := s.dir+"/clients/java/driver/checks", currentStarter(t), newName()
+	const source = "clients/java/driver/checks"
+	dir, isNew := s.extractProgram(t, source)
+	if !isNew {
+		return
+	}
+	checks, path, schema := filepath.Join(dir, source), currentStarter(t), newName()
 	launcher, lines := junit(class), testOutput{ran: junitPassed, failed: `(\w+)` + junitFailed}
-	if s.release == "0.3.0" || s.release == "0.4.0" { // Their checks have their own runner.
+	if s.release.Version == "0.3.0" || s.release.Version == "0.4.0" {
+		// Their checks have their own runner.
 		launcher = []string{"checks.Launcher", class}
 		lines = testOutput{ran: `^ok `, failed: `^FAIL (\w+)`}
 		if err := os.WriteFile(checks+"/Launcher.java", []byte(javaLauncher), 0o600); err != nil {

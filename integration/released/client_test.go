@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
@@ -52,15 +53,7 @@ func startCoordinator(t *testing.T, dir string, env []string, args ...string) st
 // TestClientOfARelease: a program that was written for a release, and knows nothing of what came
 // later, moves money at a coordinator of today. It speaks JSON with it, and SQL with the databases.
 func TestClientOfARelease(t *testing.T) {
-	const program = "transfer.sh"
-	if *write != "" {
-		save(t, filepath.Join("testdata", *write, program),
-			load(t, filepath.Join(root, "examples/curl", program)))
-	}
-	found, err := filepath.Glob(filepath.Join("testdata", "*", program))
-	if err != nil || len(found) == 0 {
-		t.Fatalf("no release has a client: %v", err)
-	}
+	const program = "examples/curl/transfer.sh"
 	_, inst := sharedPostgres(t)
 	env := []string{"PATH=" + inst.BinDir + string(os.PathListSeparator) + os.Getenv("PATH")}
 	var resources []string
@@ -76,12 +69,13 @@ func TestClientOfARelease(t *testing.T) {
 	awaitReady(t, address)
 	// The variable has had both names.
 	env = append(env, "GAVEL="+address, "GAVEL_URL="+address)
-	for _, file := range found {
-		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
+	for _, r := range releases.All() {
+		t.Run(r.Version, func(t *testing.T) {
 			for bank, owner := range map[string]string{"bank_a": "alice", "bank_b": "bob"} {
 				execute(t, dial(t, banks[bank]),
 					`TRUNCATE acct; INSERT INTO acct VALUES ('`+owner+`', 100)`)
 			}
+			file := filepath.Join(r.Extract(t, program), program)
 			cmd := exec.CommandContext(t.Context(), "sh", file, "alice", "bob", "30")
 			cmd.Env = append(os.Environ(), env...)
 			out, err := cmd.CombinedOutput()

@@ -2,13 +2,12 @@
 // users: the Go API, the protos, commands, flags, settings, environment variables, metrics and
 // routes, the API of the clients in other languages, and everything that was stored.
 //
-// A release is a folder in testdata. It holds text that write.sh had the released tree write, so a
-// comparison needs neither its commit nor the network:
+// Package internal/testutil/releases lists the releases. Each has a folder in testdata, with the
+// data that it stored. Only the newest folder also has the record of the APIs, which contains the
+// APIs of all older releases. write.sh checks that when it records a release.
 //
-//	integration/released/write.sh COMMIT NAME
-//
-// The file programs.txt is a sample of the release's examples and tests. TestReleasedPrograms in
-// integration/clients runs it, because names and types do not show a change of behaviour.
+// Released programs come from git. TestReleasedPrograms in integration/clients runs most of them,
+// because names and types do not show a change of behaviour.
 //
 // A release has no file for a kind of thing that came after it.
 //

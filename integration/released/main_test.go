@@ -20,7 +20,7 @@ import (
 // root is the root of the module, as seen from this package.
 const root = "../.."
 
-var write = flag.String("write", "", "write down this tree, as the release `NAME`")
+var write = flag.String("write", "", "write down this tree, as the release `VERSION`")
 
 // shared has what several tests use. The first test that needs a part makes it.
 var shared struct {
@@ -120,9 +120,11 @@ type promise struct {
 // planted is a change of a text, and what must be said of it.
 type planted struct{ is, becomes, says string }
 
-// check holds this tree to all releases.
+// check compares this tree with each release that has the file. With -write, the text of this tree
+// then replaces the older texts, because the comparison has shown that it contains them.
 func (p promise) check(t *testing.T) {
-	if *write != "" && p.now != nil {
+	isReplaced := *write != "" && p.now != nil
+	if isReplaced {
 		save(t, filepath.Join("testdata", *write, p.file), p.now(t))
 	}
 	found, err := filepath.Glob(filepath.Join("testdata", "*", p.file))
@@ -140,12 +142,14 @@ func (p promise) check(t *testing.T) {
 			if len(unused) > 0 && *write == "" && !t.Failed() {
 				t.Errorf("the exceptions %q excuse nothing: remove them", unused)
 			}
+			if isReplaced && release != *write && !t.Failed() {
+				must(t, os.Remove(file))
+			}
 		})
 	}
 }
 
-// listing is a promise whose text has a line for each thing. It lists the tree once, for all
-// releases.
+// listing is a promise whose text has a line for each thing.
 func listing(file, now string, planted ...planted) promise {
 	return promise{
 		file:    file,

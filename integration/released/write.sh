@@ -1,27 +1,33 @@
 #!/usr/bin/env bash
-# Writes down a released state, for the comparison with later trees:
+# Records a release, for the comparison with later trees. Add it to internal/testutil/releases, and
+# then run:
 #
-#   integration/released/write.sh COMMIT NAME
+#   integration/released/write.sh VERSION
 #
-# The tree of the commit writes it, with the comparison and the tools of this one, in a temporary
-# clone. So this package can use only helpers that the commit has. Review the result in
-# integration/released/testdata/NAME, and commit it.
+# The release's own code writes the record, in a temporary clone that gets this package and its
+# tools. So this package can use only test utilities that the release has. If the release is
+# compatible with the previous record of the APIs, the new record replaces it.
+#
+# Remove the exceptions for the replaced files, review testdata, and commit it.
 set -euo pipefail
-[[ $# -eq 2 ]] || { echo "usage: write.sh COMMIT NAME" >&2; exit 2; }
-commit=$1 name=$2
+[[ $# -eq 1 ]] || { echo "usage: write.sh VERSION" >&2; exit 2; }
+version=$1
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+list=internal/testutil/releases
+commit=$(awk -F'"' -v version="$version" '$2 == version { print $4 }' $list/releases.go)
+[[ -n $commit ]] || { echo "write.sh: add $version to $list/releases.go first" >&2; exit 2; }
 
 clone=$(mktemp -d)
 trap 'rm -rf "$clone"' EXIT
 git clone --quiet --shared --no-checkout . "$clone"
 git -C "$clone" checkout --quiet "$commit"
-for part in integration/released proto/tools proto/buf.yaml; do
+for part in integration/released $list proto/tools proto/buf.yaml; do
   rm -rf "${clone:?}/$part"
   cp -r "$part" "$clone/$part"
 done
 
 (cd "$clone" && go test -tags integration -vet=off -count=1 -timeout 30m ./integration/released \
-  -write "$name")
-rm -rf "integration/released/testdata/$name"
-cp -r "$clone/integration/released/testdata/$name" integration/released/testdata/
-integration/released/sample.sh "$commit" >"integration/released/testdata/$name/programs.txt"
+  -write "$version")
+rm -rf integration/released/testdata
+cp -r "$clone/integration/released/testdata" integration/released/

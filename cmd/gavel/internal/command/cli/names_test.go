@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
 )
 
 const repositoryRoot = "../../../../../"
@@ -58,7 +59,8 @@ func TestCompletionOffersOnlyCurrentNames(t *testing.T) {
 // TestReleasedFlagsParse passes every released flag to the released name of its command. Package
 // integration/released compares their types and defaults, the variables and the settings keys.
 func TestReleasedFlagsParse(t *testing.T) {
-	text, err := os.ReadFile(repositoryRoot + "integration/released/testdata/0.3.0/surface.txt")
+	text, err := os.ReadFile(repositoryRoot + "integration/released/testdata/" +
+		releases.Previous().Version + "/surface.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
