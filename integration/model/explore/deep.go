@@ -295,6 +295,10 @@ func (d *deep) planMap(t reflect.Type, p *plan) {
 		v.Set(fresh)
 	}
 	p.dump = func(at unsafe.Pointer, to *dumping) {
+		if *(*unsafe.Pointer)(at) == nil {
+			to.num(0)
+			return
+		}
 		v := reflect.NewAt(t, at).Elem()
 		to.num(uint64(v.Len()))
 		for _, e := range sortedEntries(key, v) {
@@ -332,19 +336,19 @@ func sortedEntries(key *plan, v reflect.Value) []mapEntry {
 func (d *deep) planPointer(t reflect.Type, p *plan) {
 	elem := d.of(t.Elem())
 	p.fix = func(at unsafe.Pointer, c *copying) {
-		if *(*unsafe.Pointer)(at) == nil {
+		pointer := (*unsafe.Pointer)(at)
+		if *pointer == nil {
 			return
 		}
-		v := reflect.NewAt(t, at).Elem()
-		if i := slices.Index(c.old, v.UnsafePointer()); i >= 0 {
-			v.Set(reflect.NewAt(t.Elem(), c.fresh[i]))
+		if i := slices.Index(c.old, *pointer); i >= 0 {
+			*pointer = c.fresh[i]
 			return
 		}
 		fresh := reflect.New(t.Elem())
-		fresh.Elem().Set(v.Elem())
-		c.old = append(c.old, v.UnsafePointer())
+		fresh.Elem().Set(reflect.NewAt(t.Elem(), *pointer).Elem())
+		c.old = append(c.old, *pointer)
 		c.fresh = append(c.fresh, fresh.UnsafePointer())
-		v.Set(fresh)
+		*pointer = fresh.UnsafePointer()
 		if elem.fix != nil {
 			elem.fix(fresh.UnsafePointer(), c)
 		}

@@ -72,7 +72,7 @@ type search struct {
 	sc    *Scenario
 	first *world
 	nodes []node
-	seen  map[[16]byte]struct{}
+	seen  map[[2]uint64]struct{}
 	// kept holds the worlds of nodes that wait, as long as there is room.
 	kept map[int32]*world
 	buf  []byte
@@ -86,7 +86,7 @@ func Run(sc Scenario) Report {
 		panic(err)
 	}
 	began := time.Now()
-	s := &search{sc: &sc, first: newWorld(&sc), seen: map[[16]byte]struct{}{},
+	s := &search{sc: &sc, first: newWorld(&sc), seen: map[[2]uint64]struct{}{},
 		kept: map[int32]*world{}, rep: Report{Scenario: sc.Name}}
 	s.explore()
 	s.rep.States, s.rep.Took = len(s.nodes), time.Since(began)
@@ -156,7 +156,7 @@ func (w *world) attempt(do func()) (dead bool) {
 
 // add keeps a world that was not seen before, and looks whether it would come to rest.
 func (s *search) add(w *world, n node) {
-	var d [16]byte
+	var d [2]uint64
 	d, s.buf = w.digest(s.buf)
 	if _, ok := s.seen[d]; ok {
 		return

@@ -112,7 +112,7 @@ func TestOnlyOneChecker(t *testing.T) {
 // TestWorldsAreMadeAnew: a search that keeps no world in memory finds the same as one that does.
 func TestWorldsAreMadeAnew(t *testing.T) {
 	sc := Scenarios(Quick)[1]
-	s := &search{sc: &sc, first: newWorld(&sc), seen: map[[16]byte]struct{}{}}
+	s := &search{sc: &sc, first: newWorld(&sc), seen: map[[2]uint64]struct{}{}}
 	s.kept = map[int32]*world{}
 	for i := range int32(maxKept) {
 		s.kept[-i-1] = nil

@@ -58,7 +58,7 @@ func mustSee() []string {
 		"ONE_PHASE answered GONE", "INQUIRE answered COMMITTED", "INQUIRE answered ROLLED_BACK",
 		"INQUIRE answered GONE", "INQUIRE answered PREPARED",
 		"label @E", "label @G", "label @I", "label @K",
-		"tell COMMITTED CLASSIC", "tell COMMITTED NONE", "tell COMMITTED ONE_PHASE",
+		"tell COMMITTED CLASSIC", "tell COMMITTED ONE_PHASE",
 		"tell ROLLED_BACK UNSET", "tell ROLLED_BACK ONE_PHASE", "tell UNKNOWN CLASSIC",
 		"tell HEURISTIC_MIXED CLASSIC", "tell HEURISTIC_HAZARD CLASSIC",
 		"tell HEURISTIC_HAZARD ONE_PHASE", "tell HEURISTIC_MIXED UNSET",

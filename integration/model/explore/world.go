@@ -1,7 +1,7 @@
 package explore
 
 import (
-	"crypto/sha256"
+	"hash/maphash"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
@@ -143,11 +143,13 @@ func newWorld(sc *Scenario) *world {
 
 func (w *world) copy() *world { return clone(w.deep, w) }
 
-// digest tells worlds apart. Sixteen bytes of SHA-256 do not collide by accident.
-func (w *world) digest(buf []byte) ([16]byte, []byte) {
+// digestSeeds select two independent hash functions. No result depends on their values.
+var digestSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+// digest tells worlds apart. Its 128 bits do not collide by accident.
+func (w *world) digest(buf []byte) ([2]uint64, []byte) {
 	buf = dump(w.deep, buf[:0], w, w.now)
-	sum := sha256.Sum256(buf)
-	return [16]byte(sum[:16]), buf
+	return [2]uint64{maphash.Bytes(digestSeeds[0], buf), maphash.Bytes(digestSeeds[1], buf)}, buf
 }
 
 // step gives the machine one event and carries out all that it wants.

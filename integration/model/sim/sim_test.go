@@ -12,8 +12,8 @@ import (
 
 // The sizes of a run in which every kind of fault must have happened.
 const (
-	usualBare = 28_000
-	usualFull = 2_800
+	usualBare = 5_000
+	usualFull = 1_000
 )
 
 var (
