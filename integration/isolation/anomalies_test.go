@@ -207,7 +207,7 @@ func (p *play) wantReport(report *cycles.Report, want string) {
 // TestEachLevelRulesOutItsAnomalies runs each scenario at each level. Below the level that rules
 // the anomaly out, the history has exactly that one. From there on it has none.
 func TestEachLevelRulesOutItsAnomalies(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for _, sc := range scenarios() {
 		from := slices.Index(globalLevels, sc.ruledOutFrom)
 		for i, level := range globalLevels {
@@ -227,7 +227,7 @@ func TestEachLevelRulesOutItsAnomalies(t *testing.T) {
 // TestSerializableBranchesAllowWriteSkew: PostgreSQL refuses the cycle if it has both lists. With
 // one list at each database, neither sees a cycle.
 func TestSerializableBranchesAllowWriteSkew(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for second, want := range map[string]string{"a.y": "no anomaly", "b.x": "G2 1"} {
 		t.Run(second, func(t *testing.T) {
 			p := s.newPlay(t, "")

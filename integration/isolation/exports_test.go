@@ -40,7 +40,7 @@ func TestExportedSnapshotsKeepTheirLevel(t *testing.T) {
 		client.Strict:       func(p *play) { p.commit(p.add("a.x")); p.commit(p.add("b.x")) },
 		client.Serializable: func(p *play) { p.commit(p.add("a.x"), p.add("b.x")) },
 	} {
-		p := openStage(t, 0).newPlay(t, "")
+		p := openStage(t).newPlay(t, "")
 		p.betweenExports.Store(new(func() {
 			testmain.Await(t, "the export at a", func() bool {
 				return p.isTrue("a", `SELECT count(*) > 0 FROM pg_stat_activity

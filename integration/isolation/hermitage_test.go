@@ -14,7 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -48,7 +48,7 @@ func TestHermitageMatchesTheGuide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := openStage(t, 0)
+	s := openStage(t)
 	table := "| Anomaly | Default | `ReadCommitted` | `RepeatableRead` | `Strict` | " +
 		"`Serializable` |\n|---|---|---|---|---|---|\n"
 	for _, row := range hermitage {
@@ -70,7 +70,7 @@ func TestHermitageMatchesTheGuide(t *testing.T) {
 }
 
 func TestHermitageIsSerializableWithDatabaseSQL(t *testing.T) {
-	stage := openStage(t, 0)
+	stage := openStage(t)
 	dbs := map[string]*sqltx.DB{"a": stage.openSQL(t, "a"), "b": stage.openSQL(t, "b")}
 	for _, row := range hermitage {
 		for i, hasAnomaly := range row.checks {
@@ -87,7 +87,7 @@ func TestHermitageIsSerializableWithDatabaseSQL(t *testing.T) {
 
 func (s *stage) openSQL(t *testing.T, name string, options ...sqltx.Option) *sqltx.DB {
 	pool := stdlib.OpenDBFromPool(s.pools[name])
-	banktest.CloseOnCleanup(t, pool)
+	t.Cleanup(func() { rig.Must(t, pool.Close()) })
 	return sqltx.New(name, pool, sqltx.PostgreSQL, options...)
 }
 

@@ -21,10 +21,8 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -39,35 +37,35 @@ func TestGuardedIncrementsSurviveKills(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := func(t *testing.T, b *bank, faults []fault, want int) {
-		if lost := runIncrements(t, b, client.ReadCommitted, faults, want); lost != 0 {
+	run := func(t *testing.T, r *rig.Rig, faults []fault, want int) {
+		if lost := runIncrements(t, r, client.ReadCommitted, faults, want); lost != 0 {
 			t.Errorf("%d increments are lost", lost)
 		}
 	}
 	t.Run("directory", func(t *testing.T) {
-		run(t, openBankWithoutStandbys(t), append(faults()[:2], killBoth()), want-want/4)
+		r := startWithoutStandbys(t)
+		run(t, r, append(listFaults(r), killBoth()), want-want/4)
 	})
 	t.Run("standbys", func(t *testing.T) {
-		b := openBank(t)
-		b.exec(1, pgbranch.MarkerSchema("postgres")...)
-		run(t, b, faults(), want/4)
+		r := startWithStandbys(t)
+		run(t, r, listFaults(r), want/4)
 	})
 }
 
 // TestGuardedIncrementsAreLostByDefault shows that the workload needs the option.
 func TestGuardedIncrementsAreLostByDefault(t *testing.T) {
-	if lost := runIncrements(t, openBankWithoutStandbys(t), "", nil, 2000); lost == 0 {
+	if lost := runIncrements(t, startWithoutStandbys(t), "", nil, 2000); lost == 0 {
 		t.Error("no increment is lost")
 	}
 }
 
 // killBoth has the next coordinator start while a database is down.
 func killBoth() fault {
-	return fault{"both killed", func(ctx context.Context, b *bank, i int) error {
-		b.nodes[i].proc.Kill()
-		primary := b.sides[i].primary.Load()
+	return fault{"both killed", func(ctx context.Context, r *rig.Rig, i int) error {
+		pickCoordinator(r, i).Kill()
+		primary := r.Databases[i].Server()
 		primary.Kill()
-		return errors.Join(b.nodes[i].start(), primary.Restart(ctx))
+		return errors.Join(pickCoordinator(r, i).Restart(ctx), primary.Restart(ctx))
 	}}
 }
 
@@ -80,15 +78,13 @@ type ledger struct {
 }
 
 // runIncrements returns the number of lost increments. Each fault strikes each side at least once.
-func runIncrements(t *testing.T, b *bank, level client.Level, faults []fault, want int) int {
+func runIncrements(t *testing.T, r *rig.Rig, level client.Level, faults []fault, want int) int {
 	t.Helper()
-	b.exec(0, guardSchema)
-	b.exec(1, counterSchema)
-	conf := applicationConfig{Level: level, Coordinators: b.nodes[0].address,
-		DSNs: [2]string{b.sides[0].dsn(), b.sides[1].dsn()}}
-	if b.nodes[1] != b.nodes[0] {
-		conf.Coordinators += "," + b.nodes[1].address
-	}
+	bankA, bankB := r.Databases[0], r.Databases[1]
+	rig.Must(t, bankA.Exec(t.Context(), guardSchema))
+	rig.Must(t, bankB.Exec(t.Context(), counterSchema))
+	conf := applicationConfig{Level: level, Coordinators: r.GRPC(),
+		DSNs: [2]string{bankA.AppURL(), bankB.AppURL()}}
 	var l ledger
 	stopFirst := l.startApplication(t, conf)
 	conf.Number++
@@ -98,7 +94,7 @@ func runIncrements(t *testing.T, b *bank, level client.Level, faults []fault, wa
 	for i := range strikes {
 		l.awaitIncrements(t, want/(strikes+1))
 		f := faults[i%len(faults)]
-		if err := f.strike(t.Context(), b, i/len(faults)%2); err != nil {
+		if err := f.inject(t.Context(), r, i/len(faults)%2); err != nil {
 			t.Fatalf("%s: %v", f.name, err)
 		}
 		struck[f.name]++
@@ -106,15 +102,9 @@ func runIncrements(t *testing.T, b *bank, level client.Level, faults []fault, wa
 	l.awaitIncrements(t, max(100, want-int(l.acknowledged.Load())))
 	stopFirst()
 	stopSecond()
-	for _, s := range b.sides {
-		testmain.Await(t, "nothing is prepared at "+s.name, func() bool {
-			return banktest.Scan[int](t, s.primary.Load(),
-				"SELECT count(*) FROM pg_prepared_xacts") == 0
-		})
-	}
-	bankB := b.sides[1].primary.Load()
+	rig.Must(t, r.AwaitNothingPrepared(t.Context()))
 	outcomes := l.compareRows(t, bankB)
-	lostByPair := banktest.Scan[[]int](t, bankB, `SELECT array_agg(
+	lostByPair := rig.Value[[]int](t, bankB, `SELECT array_agg(
 		(SELECT count(*) FROM increment WHERE counter = c.id) - value ORDER BY id) FROM counter c`)
 	lost := 0
 	for pair, n := range lostByPair {
@@ -197,10 +187,10 @@ func (l *ledger) awaitIncrements(t *testing.T, more int) {
 
 // compareRows wants one row for each acknowledged increment, at most one for each that is in doubt,
 // and no other. It counts the increments by how they ended.
-func (l *ledger) compareRows(t *testing.T, bankB *pghost.Server) map[string]int {
+func (l *ledger) compareRows(t *testing.T, bankB *rig.Database) map[string]int {
 	t.Helper()
 	rows := map[int64]int{}
-	for _, id := range banktest.Scan[[]int64](t, bankB, `SELECT array_agg(id) FROM increment`) {
+	for _, id := range rig.Value[[]int64](t, bankB, `SELECT array_agg(id) FROM increment`) {
 		rows[id]++
 	}
 	outcomes, delegated := map[string]int{}, 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -54,16 +55,20 @@ func steps() []step {
 
 // TestLevels: no level shows what it rules out, and the same workload shows it one level below.
 func TestLevels(t *testing.T) {
-	c := client.New(openCoordinator(t))
+	// The standby shows each commit a moment later than its primary.
+	settings := map[string]string{"recovery_min_apply_delay": "20ms"}
+	c := openStageAt(t, installLists(t, rig.DatabaseConfig{Settings: settings}, "b", "c"))
+	rig.Must(t, c.Database("a").StartStandby(t.Context()))
 	for _, step := range steps() {
 		t.Run(fmt.Sprint(step.level), func(t *testing.T) {
-			s := newScene(t, c)
-			s.level, s.ack = step.level, step.ack
+			// Without a lag, an acknowledged commit is too rarely still missing at b.
+			c.isLagging.Store(step.ack == txn.AckDecided)
+			s := c.newReadWorkload(t, step.level, step.ack)
 			report := s.run(t, reads)
-			t.Logf("%s: %d transactions, %d reads refused: %v", s.level, len(s.history),
+			t.Logf("%s: %d transactions, %d reads refused: %v", s.readLevel, len(s.history),
 				len(s.refused), report)
 			for _, a := range report.Only(slices.Concat(never, step.shown, step.more)...) {
-				t.Errorf("%s shows %v", s.level, a)
+				t.Errorf("%s shows %v", s.readLevel, a)
 			}
 			for _, err := range s.refused {
 				// That is the answer to a moment in which local transactions went on and on.
@@ -71,28 +76,29 @@ func TestLevels(t *testing.T) {
 					t.Errorf("refused: %v", err)
 				}
 			}
-			step.showBelow(t, c)
+			if len(step.shown) > 0 {
+				step.showBelow(t, c)
+			}
 		})
 	}
 }
 
 // showBelow reads at the level below, until it has shown everything that this one rules out.
-func (st step) showBelow(t *testing.T, c *client.Client) {
+func (st step) showBelow(t *testing.T, c *stage) {
 	t.Helper()
-	s := newScene(t, c)
-	s.level, s.ack = st.below, st.ack
-	for n := 0; ; n += reads {
-		report := s.run(t, reads)
+	s := c.newReadWorkload(t, st.below, st.ack)
+	for n := 0; ; n += reads / 4 {
+		report := s.run(t, reads/4)
 		missing := slices.DeleteFunc(slices.Clone(st.shown), func(c cycles.Class) bool {
 			return report.Found[c] > 0
 		})
 		if len(missing) == 0 {
-			t.Logf("%s: %d transactions: %v", s.level, len(s.history), report)
+			t.Logf("%s: %d transactions: %v", s.readLevel, len(s.history), report)
 			return
 		}
 		if n >= mostReads {
-			t.Fatalf("%s: %d transactions show %v, and not %v", s.level, len(s.history), report,
-				missing)
+			t.Fatalf("%s: %d transactions show %v, and not %v", s.readLevel, len(s.history),
+				report, missing)
 		}
 	}
 }

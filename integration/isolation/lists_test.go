@@ -4,18 +4,14 @@ package isolation_test
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -23,68 +19,37 @@ const (
 	// writers and readers are how many work at a time.
 	writers = 8
 	readers = 4
-	// lists is how many each database has.
-	lists = 3
 
-	listSchema = `CREATE TABLE list (name text PRIMARY KEY, vals int[] NOT NULL)`
-	listsSQL   = `TRUNCATE list; INSERT INTO list SELECT i, '{}' FROM generate_series(0, 2) i`
-	appendSQL  = `UPDATE list SET vals = vals || $2::int WHERE name = $1 RETURNING vals`
-	lockSQL    = `SELECT vals FROM list WHERE name = $1 FOR UPDATE`
-	readSQL    = `SELECT vals FROM list WHERE name = $1`
+	appendSQL = `UPDATE list SET vals = vals || $2::int WHERE name = $1 RETURNING vals`
+	lockSQL   = `SELECT vals FROM list WHERE name = $1 FOR UPDATE`
+	readSQL   = `SELECT vals FROM list WHERE name = $1`
 )
 
-// scene has databases with lists, and remembers what everybody did and saw.
-type scene struct {
-	client *client.Client
-	pools  [3]*pgxpool.Pool
-	// writing are the databases for writers, and reading two of them for readers.
-	writing [3]*pgxtx.DB
-	reading [2]*pgxtx.DB
-	level   client.Level
-	ack     txn.AckLevel
+var listNames = []string{"x", "y", "z"}
 
-	mu    sync.Mutex
+// readWorkload adds random writers at three databases, and readers of a and b, to a play.
+type readWorkload struct {
+	*play
+	reading   [2]*pgxtx.DB
+	readLevel client.Level
+	ack       txn.AckLevel
+
+	// play.mu guards the other fields.
 	ended *sync.Cond
-	// now counts begins and ends, value is the last one that was appended, and writes counts the
-	// transactions of writers that have ended.
-	now     int64
-	value   int
+	// writes counts the transactions of writers that have ended.
 	writes  int
 	stopped bool
-	history cycles.History
 	// refused are the errors of readers.
 	refused []error
 }
 
-func newScene(t *testing.T, c *client.Client) *scene {
+func (s *stage) newReadWorkload(t *testing.T, level client.Level, ack txn.AckLevel) *readWorkload {
 	t.Helper()
-	s := &scene{client: c}
-	s.ended = sync.NewCond(&s.mu)
-	for i, srv := range servers {
-		testdb.Exec(t, srv, "postgres", listsSQL)
-		s.pools[i] = newPool(t, srv, i == 1)
-		s.writing[i] = pgxtx.New(srv.Name(), s.pools[i])
-	}
-	s.reading = [2]*pgxtx.DB{s.writing[1],
-		pgxtx.New(servers[0].Name(), s.pools[0], pgxtx.Replicas(newPool(t, replica, false)))}
-	return s
-}
-
-// begin is the begin of a transaction.
-func (s *scene) begin() *cycles.Txn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.now++
-	return &cycles.Txn{Began: s.now}
-}
-
-// end adds a transaction to the history.
-func (s *scene) end(t *cycles.Txn, o cycles.Outcome) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.now++
-	t.Ended, t.Outcome, t.Name = s.now, o, fmt.Sprint("T", len(s.history)+1)
-	s.history = append(s.history, *t)
+	w, a := &readWorkload{play: s.newPlay(t, ""), readLevel: level, ack: ack}, s.Database("a")
+	w.ended = sync.NewCond(&w.mu)
+	replica := newStagePool(t, "a", formatAppURL(a.Standby, a.Database))
+	w.reading = [2]*pgxtx.DB{s.dbs["b"], pgxtx.New("a", s.pools["a"], pgxtx.Replicas(replica))}
+	return w
 }
 
 // querier runs the statements of a transaction at one database.
@@ -94,23 +59,20 @@ type querier interface {
 
 // work appends to some lists of a database, and locks and reads others. All transactions lock in
 // the same order, so there is no deadlock.
-func (s *scene) work(ctx context.Context, q querier, at int, t *cycles.Txn) error {
-	sure := random.IntN(lists)
-	for i := range lists {
-		name := fmt.Sprintf("%s.%d", servers[at].Name(), i)
+func (s *readWorkload) work(ctx context.Context, q querier, at string, t *cycles.Txn) error {
+	sure := random.IntN(len(listNames))
+	for i, list := range listNames {
+		name := at + "." + list
 		var seen []int
 		switch dice := random.IntN(3); {
 		case i == sure || dice == 0:
-			s.mu.Lock()
-			s.value++
-			value := s.value
-			s.mu.Unlock()
+			value := int(s.value.Add(1))
 			t.Ops = append(t.Ops, cycles.Op{List: name, Value: value})
-			if err := q.QueryRow(ctx, appendSQL, fmt.Sprint(i), value).Scan(&seen); err != nil {
+			if err := q.QueryRow(ctx, appendSQL, list, value).Scan(&seen); err != nil {
 				return err
 			}
 		case dice == 1:
-			if err := q.QueryRow(ctx, lockSQL, fmt.Sprint(i)).Scan(&seen); err != nil {
+			if err := q.QueryRow(ctx, lockSQL, list).Scan(&seen); err != nil {
 				return err
 			}
 		default:
@@ -122,21 +84,21 @@ func (s *scene) work(ctx context.Context, q querier, at int, t *cycles.Txn) erro
 }
 
 // write runs one transaction at one or two databases. One in four has nothing to do with gavel.
-func (s *scene) write(ctx context.Context) error {
-	t := s.begin()
+func (s *readWorkload) write(ctx context.Context) error {
+	t := &cycles.Txn{Began: s.now.Add(1)}
 	var err error
-	switch at := random.IntN(len(s.pools)); random.IntN(4) {
+	switch at := s.Names()[random.IntN(len(s.pools))]; random.IntN(4) {
 	case 0:
 		err = pgx.BeginFunc(ctx, s.pools[at], func(tx pgx.Tx) error {
 			return s.work(ctx, tx, at, t)
 		})
 	default:
 		err = s.client.InTx(ctx, func(ctx context.Context) error {
-			for i, db := range s.writing {
-				if i == at {
+			for _, name := range s.Names() {
+				if name == at {
 					continue
 				}
-				if err := s.work(ctx, db, i, t); err != nil {
+				if err := s.work(ctx, s.dbs[name], name, t); err != nil {
 					return err
 				}
 			}
@@ -146,7 +108,7 @@ func (s *scene) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.end(t, cycles.Committed)
+	s.addCommitted(*t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes++
@@ -155,67 +117,38 @@ func (s *scene) write(ctx context.Context) error {
 }
 
 // read reads two databases, and one of them twice.
-func (s *scene) read(ctx context.Context) {
-	t := s.begin()
-	p := &readerPause{scene: s}
-	ctx = context.WithValue(ctx, readerPause{}, p)
+func (s *readWorkload) read(ctx context.Context) {
+	t := &cycles.Txn{Began: s.now.Add(1)}
+	// Others commit between the snapshots of a reader, and between its statements: once each,
+	// because some attempts of a reader hold back all commits.
+	var first, second sync.Once
+	ctx = context.WithValue(ctx, beforeConnection("b"), func(*pgx.Conn) { first.Do(s.awaitWrites) })
 	err := s.client.ReadTx(ctx, func(ctx context.Context) error {
 		for _, at := range []int{0, 1, 0} {
-			for i := range lists {
+			for _, list := range listNames {
 				var seen []int
-				err := s.reading[at].QueryRow(ctx, readSQL, fmt.Sprint(i)).Scan(&seen)
+				err := s.reading[at].QueryRow(ctx, readSQL, list).Scan(&seen)
 				if err != nil {
 					return err
 				}
 				t.Ops = append(t.Ops, cycles.Op{Read: true, Seen: seen,
-					List: fmt.Sprintf("%s.%d", s.reading[at].Resource(), i)})
+					List: s.reading[at].Resource() + "." + list})
 			}
-			p.second.Do(s.awaitWrites)
+			second.Do(s.awaitWrites)
 		}
 		return nil
-	}, s.reading[0], s.reading[1], s.level)
+	}, s.reading[0], s.reading[1], s.readLevel)
 	if err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.refused = append(s.refused, err)
 		return
 	}
-	s.end(t, cycles.Committed)
-}
-
-// readerPause lets others commit between the snapshots of a reader, and between its statements:
-// once each, because some attempts of a reader hold back all commits.
-type readerPause struct {
-	scene         *scene
-	first, second sync.Once
-}
-
-// newPool makes a pool for all writers and readers. If it is patient, a reader pauses before it has
-// a connection.
-func newPool(t *testing.T, srv *pghost.Server, patient bool) *pgxpool.Pool {
-	t.Helper()
-	conf, err := pgxpool.ParseConfig(srv.DSN("postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// A read at the level Strict takes a second connection for a moment.
-	conf.MaxConns = writers + 2*readers
-	conf.PrepareConn = func(ctx context.Context, _ *pgx.Conn) (bool, error) {
-		if p, ok := ctx.Value(readerPause{}).(*readerPause); ok && patient {
-			p.first.Do(p.scene.awaitWrites)
-		}
-		return true, nil
-	}
-	pool, err := pgxpool.NewWithConfig(t.Context(), conf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	return pool
+	s.addCommitted(*t)
 }
 
 // awaitWrites waits until up to three transactions have ended.
-func (s *scene) awaitWrites() {
+func (s *readWorkload) awaitWrites() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for until := s.writes + random.IntN(4); s.writes < until && !s.stopped; {
@@ -224,7 +157,7 @@ func (s *scene) awaitWrites() {
 }
 
 // stop ends the writers, and the pauses of readers.
-func (s *scene) stop() {
+func (s *readWorkload) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = true
@@ -232,7 +165,7 @@ func (s *scene) stop() {
 }
 
 // run has everybody work until there are so many more reads, and returns what the history shows.
-func (s *scene) run(t *testing.T, reads int) *cycles.Report {
+func (s *readWorkload) run(t *testing.T, reads int) *cycles.Report {
 	t.Helper()
 	var reading, writing sync.WaitGroup
 	errs := make(chan error, writers)

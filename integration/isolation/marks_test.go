@@ -11,9 +11,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -25,7 +24,7 @@ func (p *play) nameDatabases() *play {
 }
 
 func TestSerializableMarksRefuseWriteSkewAtEachStep(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for name, step := range commitSteps {
 		t.Run(name, func(t *testing.T) {
 			for _, hasNames := range []bool{false, true} {
@@ -45,7 +44,7 @@ func TestSerializableMarksRefuseWriteSkewAtEachStep(t *testing.T) {
 
 // With watchers, the writer would fail for as long as some reader is prepared.
 func TestSerializableWriterPassesPreparedReader(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	write := afterVotes(func() { wantConflict(t, p.try(p.add("a.x")), false) })
 	wantConflict(t, p.attempt(t.Context(), []client.Option{write}, p.read("a.x"), p.add("b.x")),
 		true)
@@ -54,8 +53,8 @@ func TestSerializableWriterPassesPreparedReader(t *testing.T) {
 
 // A crash removes the mark, so the validation would find no conflict.
 func TestSerializableSurvivesCrashBeforeValidation(t *testing.T) {
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "a"})
-	p := openStageAt(t, 0, createStageDatabases(t, srv, servers[1])).newPlay(t, client.Serializable)
+	r := installLists(t, rig.DatabaseConfig{Private: true}, "b")
+	p := openStageAt(t, r).newPlay(t, client.Serializable)
 	wantConflict(t, p.attempt(t.Context(), []client.Option{betweenVotes(func() {
 		p.commit(p.read("b.x"), p.add("a.x"))
 		p.crashBackend()
@@ -102,7 +101,7 @@ func (c rewrittenVotes) Commit(ctx context.Context, r txn.CommitRequest) (txn.Re
 }
 
 func TestSerializableRollsBackVotesThatProveNothing(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for name, rewrite := range map[string]func(*txn.CommitRequest){
 		"no mark":      func(r *txn.CommitRequest) { r.Votes[1].Mark = "" },
 		"foreign mark": func(r *txn.CommitRequest) { r.Votes[1].Mark = r.Votes[0].Mark },
@@ -125,7 +124,7 @@ func TestSerializableRollsBackVotesThatProveNothing(t *testing.T) {
 
 // An older standby can take over after the client's probe. It ignores the marks.
 func TestSerializableUsesWatchersWithOlderCoordinator(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), func(r *txn.CommitRequest) {
 		for i := range r.Votes {
 			r.Votes[i].Mark = ""
@@ -138,7 +137,7 @@ func TestSerializableUsesWatchersWithOlderCoordinator(t *testing.T) {
 }
 
 func TestSerializableCommitsAtOneDatabaseWithoutCoordinator(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	p.commit(p.add("a.x"), runPgx(p.dbs["a"], "NOTIFY sale"))
 	if err := p.decider.(heldCoordinator).Close(); err != nil {
 		t.Fatal(err)
@@ -177,8 +176,13 @@ func TestSerializableWithNamesKeepsQueuedJob(t *testing.T) {
 	})
 }
 
+// Without an owner role, a branch belongs to the role that it has set. Only a superuser can finish
+// the branches of any role.
 func TestSerializableKeepsRoleOfBranch(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	r := installLists(t, rig.DatabaseConfig{}, "b")
+	superuser := r.Database("a").AdminURL()
+	p := openStageAt(t, r, withResourceAt(t, 0, superuser)).newPlay(t, client.Serializable)
+	p.connectTo(t, "a", superuser)
 	hook := afterVotes(func() {
 		if !p.isTrue("a", `SELECT owner = 'pg_monitor' FROM pg_prepared_xacts
 			WHERE database = current_database()`) {

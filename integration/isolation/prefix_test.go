@@ -15,7 +15,9 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -23,7 +25,7 @@ import (
 
 // readPrefix runs a serializable read, and adds it to the history.
 func (p *play) readPrefix(d client.Decider, actions ...action) {
-	record := cycles.Txn{Name: "the reader", Outcome: cycles.Committed, Began: p.now.Add(1)}
+	record := cycles.Txn{Name: "the reader", Began: p.now.Add(1)}
 	err := client.New(d).ReadTx(p.t.Context(), func(ctx context.Context) error {
 		for _, do := range actions {
 			if err := do(ctx, &record); err != nil {
@@ -35,10 +37,7 @@ func (p *play) readPrefix(d client.Decider, actions ...action) {
 	if err != nil {
 		p.t.Error(err)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	record.Ended = p.now.Add(1)
-	p.history = append(p.history, record)
+	p.addCommitted(record)
 }
 
 // overtake commits a writer of a.x, and starts a reader of all lists. It gives the reader some time
@@ -46,15 +45,12 @@ func (p *play) readPrefix(d client.Decider, actions ...action) {
 func (p *play) overtake() {
 	p.killWatchers("a")
 	// The writer uses a watcher, because the coordinator's validation may be paused.
-	record := cycles.Txn{Name: "the writer", Outcome: cycles.Committed, Began: p.now.Add(1)}
+	record := cycles.Txn{Name: "the writer", Began: p.now.Add(1)}
 	err := client.New(withoutIsolator(p.decider), client.Retry(10)).InTx(p.t.Context(),
 		func(ctx context.Context) error { record.Ops = nil; return p.add("a.x")(ctx, &record) },
 		client.GlobalIsolation(client.Serializable))
 	wantConflict(p.t, err, false)
-	p.mu.Lock()
-	record.Ended = p.now.Add(1)
-	p.history = append(p.history, record)
-	p.mu.Unlock()
+	p.addCommitted(record)
 	done := make(chan struct{})
 	p.background.Go(func() {
 		defer close(done)
@@ -67,14 +63,14 @@ func (p *play) overtake() {
 }
 
 func TestSerializableReaderWaitsForValidatedTransaction(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	p.afterValidation.Store(new(p.overtake))
 	p.commit(p.read("a.x"), p.add("b.x"))
 	p.wantSerialOrder()
 }
 
 func TestSerializableReaderWaitsForLog(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	p.afterValidation.Store(new(func() { p.beforeLogSync.Store(new(p.overtake)) }))
 	p.commit(p.read("a.x"), p.add("b.x"))
 	p.wantSerialOrder()
@@ -90,7 +86,7 @@ func TestSerializableReaderPassesLateVotes(t *testing.T) {
 
 // After a call of a service, a request looks like the request of a client with watchers.
 func TestSerializableReaderSparesOtherLevels(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), func(r *txn.CommitRequest) {
 		r.Complete, r.Plan = true, txn.PlanClassic
 	}, false})
@@ -101,9 +97,12 @@ func TestSerializableReaderSparesOtherLevels(t *testing.T) {
 }
 
 func TestSerializableNamesOfOneDatabaseShareSnapshot(t *testing.T) {
-	dsns := createStageDatabases(t, servers[0])
-	dsns["b"] = dsns["a"]
-	lease, err := openStageAt(t, 0, dsns).decider.(client.Isolator).OpenSnapshots(t.Context(),
+	r := installLists(t, rig.DatabaseConfig{})
+	s := openStageAt(t, r, func(c *coordinator.Config) {
+		c.Resources = append(c.Resources, coordinator.Resource{Name: "b", Kind: "postgres"})
+	}, withResourceAt(t, 1, r.Database("a").ResourceURL()))
+	rig.Must(t, rig.AwaitResources(t.Context(), s.decider.(heldCoordinator), "b"))
+	lease, err := s.decider.(client.Isolator).OpenSnapshots(t.Context(),
 		txn.SnapshotRequest{Resources: []string{"a", "b"}, Level: txn.SnapshotSerializableReadOnly})
 	if err != nil || lease.Snapshots[0] != lease.Snapshots[1] {
 		t.Errorf("snapshots %v: %v", lease.Snapshots, err)
@@ -129,7 +128,7 @@ func (c withoutLocalCommitLock) Write(p []byte) (int, error) {
 
 // This schedule is why the guarantee for readers excludes writers of version 0.4.0.
 func TestSerializableReaderCanMissOldClientWithLostWatcher(t *testing.T) {
-	p := openStage(t, 0).newPlayWithWatchers(t)
+	p := openStage(t).newPlayWithWatchers(t)
 	conf := p.pools["a"].Config()
 	dial := conf.ConnConfig.DialFunc
 	conf.ConnConfig.DialFunc = func(ctx context.Context, kind, address string) (net.Conn, error) {
@@ -152,7 +151,7 @@ func TestSerializableReaderCanMissOldClientWithLostWatcher(t *testing.T) {
 }
 
 func TestSerializableReaderWaitsForDecidedTransaction(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	p.holdCommits("a", "b")
 	p.commitWith(t.Context(), []client.Option{client.Ack(txn.AckDecided)}, p.read("a.x"),
 		p.add("b.x"))
@@ -161,7 +160,7 @@ func TestSerializableReaderWaitsForDecidedTransaction(t *testing.T) {
 }
 
 func TestSerializableReaderNeverConflicts(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable).nameDatabases()
+	p := openStage(t).newPlay(t, client.Serializable).nameDatabases()
 	write := meanwhile(func() { wantConflict(t, p.try(p.add("a.x"), p.add("b.x")), false) })
 	wantConflict(t, p.attempt(t.Context(), []client.Option{client.ReadOnly()}, p.read("a.x"), write,
 		p.read("b.x")), false)
@@ -186,7 +185,7 @@ func (c rewrittenLease) OpenSnapshots(
 }
 
 func TestSerializableSurvivesFailedImport(t *testing.T) {
-	p, calls := openStage(t, 0).newPlay(t, client.Serializable), 0
+	p, calls := openStage(t).newPlay(t, client.Serializable), 0
 	d := rewrittenLease{p.decider.(heldCoordinator), func(l *txn.SnapshotLease) {
 		if calls++; calls != 2 {
 			l.Snapshots[1].Text = "3:3:"
@@ -203,7 +202,7 @@ func TestSerializableSurvivesFailedImport(t *testing.T) {
 }
 
 func TestSerializableSnapshotsOfPausedClientsAreBounded(t *testing.T) {
-	p := openStage(t, 0).newPlay(t, client.Serializable)
+	p := openStage(t).newPlay(t, client.Serializable)
 	const exporters = ` FROM pg_stat_activity WHERE datname = current_database()
 		AND state = 'idle in transaction'`
 	open := func(timeout time.Duration) {

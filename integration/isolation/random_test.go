@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
@@ -19,8 +18,6 @@ const (
 	// randomClients work at a time, until each has committed randomCommits transactions.
 	randomClients = 4
 	randomCommits = 30
-	// randomLag widens the time in which a commit is half applied.
-	randomLag = 5 * time.Millisecond
 )
 
 // workload draws the statements of a transaction. All of them lock lists in the same order, so
@@ -70,7 +67,8 @@ func TestRandomWritersShowNothingRuledOut(t *testing.T) {
 	snapshots := slices.Concat(spanning, []cycles.Class{cycles.GSingle})
 	committed := slices.Concat(snapshots,
 		[]cycles.Class{cycles.Changed, cycles.Fractured, cycles.LostUpdate})
-	s := openStage(t, randomLag)
+	s := openStage(t)
+	s.isLagging.Store(true)
 	for _, c := range []struct {
 		level   client.Level
 		name    string

@@ -13,7 +13,7 @@ import (
 
 // readBoth reads a.x and b.x in a ReadTx, and adds it to the history.
 func (p *play) readBoth(ctx context.Context, level client.Level) {
-	record := cycles.Txn{Outcome: cycles.Committed, Began: p.now.Add(1)}
+	record := cycles.Txn{Began: p.now.Add(1)}
 	if err := p.client.ReadTx(ctx, func(ctx context.Context) error {
 		if err := p.read("a.x")(ctx, &record); err != nil {
 			return err
@@ -23,16 +23,13 @@ func (p *play) readBoth(ctx context.Context, level client.Level) {
 		p.t.Error(err)
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	record.Name, record.Ended = fmt.Sprint("T", len(p.history)+1), p.now.Add(1)
-	p.history = append(p.history, record)
+	p.addCommitted(record)
 }
 
 // TestStrictReadsRuleOutCycles commits local transactions between the two snapshots of a reader.
 // Random histories have these cycles too rarely to wait for them.
 func TestStrictReadsRuleOutCycles(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for anomaly, between := range map[cycles.Class]func(*play){
 		// The reader sees an effect without its cause.
 		cycles.GSingle: func(p *play) {

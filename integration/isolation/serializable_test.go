@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -82,7 +83,8 @@ func TestSerializableRunsDeferredWorkBeforeCommit(t *testing.T) {
 }
 
 func testRunsDeferredWorkBeforeCommit(t *testing.T, p *play) {
-	p.exec("a", `CREATE SEQUENCE calls; CREATE FUNCTION count_call() RETURNS trigger
+	p.exec("a", `CREATE SEQUENCE calls OWNED BY cell.id;
+		CREATE OR REPLACE FUNCTION count_call() RETURNS trigger
 		LANGUAGE plpgsql AS $$BEGIN PERFORM nextval('calls'); RETURN NULL; END$$;
 		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON cell INITIALLY DEFERRED
 		FOR EACH ROW EXECUTE FUNCTION count_call()`)
@@ -106,7 +108,7 @@ func testRunsDeferredWorkBeforeCommit(t *testing.T, p *play) {
 
 func TestSerializableValidatesReadsOfDeferredTriggers(t *testing.T) {
 	forEachMethod(t, func(t *testing.T, p *play) {
-		p.exec("a", `CREATE FUNCTION read_lists() RETURNS trigger
+		p.exec("a", `CREATE OR REPLACE FUNCTION read_lists() RETURNS trigger
 			LANGUAGE plpgsql AS $$BEGIN PERFORM FROM list; RETURN NULL; END$$;
 			CREATE CONSTRAINT TRIGGER late AFTER INSERT ON cell INITIALLY DEFERRED
 			FOR EACH ROW EXECUTE FUNCTION read_lists()`)
@@ -156,7 +158,12 @@ func (c oldCoordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begu
 }
 
 func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
-	p := openStage(t, 0).newPlayWithWatchers(t)
+	r := installLists(t, rig.DatabaseConfig{Private: true}, "b")
+	p, a := openStageAt(t, r).newPlayWithWatchers(t), r.Database("a")
+	rig.Must(t, a.StartStandby(t.Context()))
+	tryAt := func(url string) error {
+		return p.try(runPgx(pgxtx.New("a", newStagePool(t, "a", url)), "SELECT"))
+	}
 	want := func(text string, err error) {
 		t.Helper()
 		if err == nil || isConflict(err) || !strings.Contains(err.Error(), text) {
@@ -166,9 +173,9 @@ func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
 	want("read-only resources",
 		p.try(runPgx(pgxtx.New("a", p.pools["a"], pgxtx.ReadOnly()), "SELECT")))
 	want("read-only resources", p.try(runSQL(p.openSQL(t, "a", sqltx.ReadOnly()), "SELECT")))
-	want("standby", p.try(runPgx(pgxtx.New("a", newPool(t, replica, false)), "SELECT")))
+	want("standby", tryAt(formatAppURL(a.Standby, a.Database)))
 	want("run: CREATE SCHEMA IF NOT EXISTS gavel; CREATE UNLOGGED TABLE",
-		p.try(runPgx(pgxtx.New("a", newPool(t, servers[0], false)), "SELECT")))
+		tryAt(formatAppURL(a.Server(), "postgres")))
 	want("called services", p.try(func(ctx context.Context, _ *cycles.Txn) error {
 		_, err := client.Carry(ctx)
 		return err

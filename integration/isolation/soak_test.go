@@ -3,6 +3,7 @@
 package isolation_test
 
 import (
+	"bytes"
 	"flag"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/releases"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
@@ -25,16 +27,20 @@ var stormCommits = flag.Int("storm.commits", 100_000, "the commits of the long s
 func TestLongStormIsSerializable(t *testing.T) {
 	clients := append(newGoClients(), buildReleasedClient(t), buildPythonClient(t),
 		buildTypeScriptClient(t), buildJavaClient(t))
-	s := &storm{bank: openBank(t), clients: clients, activeLists: 256, localShare: 0.5,
-		longestPause: 4 * time.Second}
-	s.run(faults(), 1+*stormCommits/20_000, *stormCommits)
+	s := &storm{t: t, Rig: startWithStandbys(t), clients: clients, activeLists: 256,
+		localShare: 0.5, longestPause: 4 * time.Second}
+	s.run(1+*stormCommits/20_000, *stormCommits)
 }
 
-// buildReleasedClient compiles the current appender with the Go SDK 0.4.0.
+// buildReleasedClient compiles the current appender with the Go SDK 0.4.0, the only release
+// that has the serializable level without the commit lock.
 func buildReleasedClient(t *testing.T) *stormClient {
 	dir := filepath.Join(releases.Find(t, "0.4.0").Extract(t), "integration", "reads")
 	program := filepath.Join(dir, "appender")
-	languages.Output(t, "cp", "appender_test.go", dir)
+	source, err := os.ReadFile("appender_test.go")
+	rig.Must(t, err)
+	source = bytes.Replace(source, []byte("package isolation"), []byte("package reads"), 1)
+	rig.Must(t, os.WriteFile(filepath.Join(dir, "appender_test.go"), source, 0o600))
 	languages.Output(t, "rm", filepath.Join(dir, "storm_test.go"))
 	languages.Output(t, "go", "test", "-C", dir, "-c", "-vet=off", "-tags=integration",
 		"-o", program)

@@ -3,10 +3,9 @@
 package isolation_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -22,13 +21,10 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
 	"github.com/gavel-tx/gavel/internal/base/pause"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -36,80 +32,75 @@ import (
 // stageLists are the lists of a stage, in the order in which transactions lock them.
 var stageLists = []string{"a.x", "a.y", "a.z", "b.x", "b.y", "b.z"}
 
-// stageCount gives each stage databases at which no other log has worked.
-var stageCount atomic.Int64
-
-// stage has lists at the databases a and b, and a coordinator whose commits can be held.
+// stage adds hooks to an installation's embedded coordinator and pools, so a schedule can hold
+// commits.
 type stage struct {
+	*rig.Rig
 	client  *client.Client
 	decider client.Decider
-	pools   map[string]*pgxpool.Pool
-	dbs     map[string]*pgxtx.DB
-	hold    atomic.Pointer[commitHold]
+	// pools have the application's connections, and admins the superuser's.
+	pools, admins map[string]*pgxpool.Pool
+	dbs           map[string]*pgxtx.DB
+	hold          atomic.Pointer[commitHold]
 	// afterValidation runs once, when the database a has validated some marks.
 	afterValidation atomic.Pointer[func()]
 	// betweenExports runs once, after an export at a and before the export at b.
 	betweenExports atomic.Pointer[func()]
 	// beforeLogSync runs once, before the log makes records durable.
 	beforeLogSync atomic.Pointer[func()]
-	// lag is how much longer than a the database b takes to commit a prepared branch.
-	lag time.Duration
+	// isLagging makes the database b commit prepared branches later than a.
+	isLagging atomic.Bool
 }
 
-func stageSchema() string {
-	return strings.Join(slices.Concat(pgbranch.MarkerSchema("postgres"), pgbranch.WatchSchema(),
-		[]string{listSchema, `INSERT INTO list VALUES ('x', '{}'), ('y', '{}'), ('z', '{}')`,
-			`CREATE TABLE cell (id int PRIMARY KEY, n int)`}), ";")
-}
-
-// createStageDatabases returns the addresses of new databases, by the names of their servers.
-func createStageDatabases(t *testing.T, servers ...*pghost.Server) map[string]string {
+func openStage(t *testing.T) *stage {
 	t.Helper()
-	database, dsns := fmt.Sprint("stage", stageCount.Add(1)), map[string]string{}
-	for _, srv := range servers {
-		testdb.CreateDatabase(t, srv, database, stageSchema())
-		dsns[srv.Name()] = srv.DSN(database)
-	}
-	return dsns
+	return openStageAt(t, borrowRig(t))
 }
 
-func openStage(t *testing.T, lag time.Duration) *stage {
+func openStageAt(t *testing.T, r *rig.Rig, edits ...func(*coordinator.Config)) *stage {
 	t.Helper()
-	return openStageAt(t, lag, createStageDatabases(t, servers[:2]...))
-}
-
-func openStageAt(t *testing.T, lag time.Duration, dsns map[string]string) *stage {
-	t.Helper()
-	s := &stage{pools: map[string]*pgxpool.Pool{}, dbs: map[string]*pgxtx.DB{}, lag: lag}
-	names := slices.Sorted(maps.Keys(dsns))
-	conf := coordinator.Config{Dir: testdb.Log(t), SegmentSize: testdb.SegmentSize,
-		Logger: slog.New(slog.DiscardHandler), FS: vfs.Hooked(vfs.OS(), func(c vfs.Call) error {
-			if c.Op == vfs.OpDatasync {
-				runOnce(&s.beforeLogSync)
-			}
-			return nil
-		})}
-	for _, name := range names {
-		dsn := dsns[name]
-		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: dsn})
-		if err != nil {
-			t.Fatal(err)
-		}
-		banktest.CloseOnCleanup(t, r)
-		conf.Resources = append(conf.Resources, coordinator.Resource{Name: name, Kind: "postgres",
-			Manager: heldResource{r, s, name}})
-		s.pools[name] = newStagePool(t, name, dsn)
-		s.dbs[name] = pgxtx.New(name, s.pools[name])
+	s := &stage{Rig: r, pools: map[string]*pgxpool.Pool{}, admins: map[string]*pgxpool.Pool{},
+		dbs: map[string]*pgxtx.DB{}}
+	for _, d := range r.Databases {
+		s.connectTo(t, d.Name, d.AppURL())
+		s.admins[d.Name] = d.Admin
 	}
-	c, err := coordinator.Open(t.Context(), conf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	banktest.CloseOnCleanup(t, c)
-	awaitResources(t, c, names...)
-	s.decider = heldCoordinator{c, s}
+	c, err := r.OpenEmbedded(t.Context(), append(edits, s.addHooks)...)
+	rig.Must(t, err)
+	t.Cleanup(func() { rig.Must(t, c.Close()) })
+	rig.Must(t, rig.AwaitResources(t.Context(), c, r.Names()...))
+	s.decider = heldCoordinator{c.Coordinator, s}
 	s.client = client.New(s.decider)
 	return s
+}
+
+func (s *stage) addHooks(config *coordinator.Config) {
+	config.FS = vfs.Hooked(vfs.OS(), func(c vfs.Call) error {
+		if c.Op == vfs.OpDatasync {
+			runOnce(&s.beforeLogSync)
+		}
+		return nil
+	})
+	for i, r := range config.Resources {
+		config.Resources[i].Manager = heldResource{r.Manager.(*postgres.Resource), s, r.Name}
+	}
+}
+
+// connectTo sets the URL at which transactions reach a database.
+func (s *stage) connectTo(t *testing.T, name, url string) {
+	t.Helper()
+	s.pools[name] = newStagePool(t, name, url)
+	s.dbs[name] = pgxtx.New(name, s.pools[name])
+}
+
+// withResourceAt makes the coordinator reach a database at another URL.
+func withResourceAt(t *testing.T, index int, url string) func(*coordinator.Config) {
+	return func(config *coordinator.Config) {
+		manager, err := postgres.New(postgres.Config{Name: config.Resources[index].Name, DSN: url})
+		rig.Must(t, err)
+		t.Cleanup(func() { rig.Must(t, manager.Close()) })
+		config.Resources[index].Manager = manager
+	}
 }
 
 // beforeConnection is a key of a context. Its value is a func(*pgx.Conn) that runs before the
@@ -123,7 +114,7 @@ func newStagePool(t *testing.T, name, dsn string) *pgxpool.Pool {
 		t.Fatal(err)
 	}
 	// The level Strict takes a second connection for a moment.
-	conf.MaxConns = 2 * randomClients
+	conf.MaxConns = writers + 2*readers
 	conf.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		if f, ok := ctx.Value(beforeConnection(name)).(func(*pgx.Conn)); ok {
 			f(conn)
@@ -178,6 +169,9 @@ func (h *commitHold) isHolding() bool {
 	return h != nil && isClosed(h.reached) && !isClosed(h.released)
 }
 
+// commitLag widens the time in which a commit is half applied.
+const commitLag = 5 * time.Millisecond
+
 // heldResource commits after the hold and the lag of its stage.
 type heldResource struct {
 	*postgres.Resource
@@ -194,7 +188,7 @@ func (r heldResource) Commit(
 			return nil, err
 		}
 	}
-	if r.name == "b" && !pause.For(ctx, r.stage.lag) {
+	if r.name == "b" && r.stage.isLagging.Load() && !pause.For(ctx, commitLag) {
 		return nil, ctx.Err()
 	}
 	return r.Resource.Commit(ctx, f, b)
@@ -422,6 +416,15 @@ func (p *play) attempt(ctx context.Context, options []client.Option, actions ...
 	return err
 }
 
+// addCommitted adds a transaction that has not run through attempt to the history.
+func (p *play) addCommitted(record cycles.Txn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	record.Name = cmp.Or(record.Name, fmt.Sprint("T", len(p.history)+1))
+	record.Outcome, record.Ended = cycles.Committed, p.now.Add(1)
+	p.history = append(p.history, record)
+}
+
 // commit runs a transaction that must commit, if need be after conflicts.
 func (p *play) commit(actions ...action) { p.commitWith(p.t.Context(), nil, actions...) }
 
@@ -460,16 +463,16 @@ func (p *play) check(realTime bool) *cycles.Report {
 	return report
 }
 
-// exec runs SQL outside of every transaction. It may be called on any goroutine.
+// exec runs SQL as the superuser. It may be called on any goroutine.
 func (p *play) exec(database, sql string) {
-	if _, err := p.pools[database].Exec(p.t.Context(), sql); err != nil {
+	if _, err := p.admins[database].Exec(p.t.Context(), sql); err != nil {
 		p.t.Error(err)
 	}
 }
 
 // isTrue asks a database outside of every transaction. An error fails the test and ends a wait.
 func (p *play) isTrue(database, sql string, args ...any) (yes bool) {
-	if err := p.pools[database].QueryRow(p.t.Context(), sql, args...).Scan(&yes); err != nil {
+	if err := p.admins[database].QueryRow(p.t.Context(), sql, args...).Scan(&yes); err != nil {
 		p.t.Error(err)
 		return true
 	}

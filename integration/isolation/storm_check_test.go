@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -115,13 +115,12 @@ func (s *storm) readFinalLists() (reads cycles.History) {
 			lists[op.List] = nil
 		}
 	}
-	for _, side := range s.sides {
-		srv := side.primary.Load()
-		testmain.Await(s.t, "nothing is running or prepared at "+side.name, func() bool {
-			return banktest.Scan[bool](s.t, srv, `SELECT count(*) = 0 FROM pg_locks
+	for _, d := range s.Databases {
+		testmain.Await(s.t, "nothing is running or prepared at "+d.Name, func() bool {
+			return rig.Value[bool](s.t, d, `SELECT count(*) = 0 FROM pg_locks
 				WHERE relation IN ('arrays'::regclass, 'entries'::regclass)`)
 		})
-		maps.Copy(lists, banktest.Scan[map[string][]int](s.t, srv,
+		maps.Copy(lists, rig.Value[map[string][]int](s.t, d,
 			`SELECT json_object_agg(name, vals) FROM (SELECT name, vals FROM arrays UNION ALL
 				SELECT name, array_agg(value ORDER BY place) FROM entries GROUP BY name) AS list
 			WHERE name <> ''`))

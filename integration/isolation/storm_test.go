@@ -13,17 +13,17 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // TestShortStormIsSerializable is the gate's share of TestLongStormIsSerializable. It has no
 // failovers, and only the current Go SDK.
 func TestShortStormIsSerializable(t *testing.T) {
-	s := &storm{bank: openBankWithoutStandbys(t), clients: newGoClients(),
+	t.Parallel()
+	s := &storm{t: t, Rig: startWithoutStandbys(t), clients: newGoClients(),
 		activeLists: 48, longestPause: 200 * time.Millisecond}
-	s.run(faults()[:2], 1, 1000)
+	s.run(1, 1000)
 }
 
 func newGoClients() []*stormClient {
@@ -33,7 +33,8 @@ func newGoClients() []*stormClient {
 
 // storm runs an appender for each client under faults, and checks their history.
 type storm struct {
-	*bank
+	*rig.Rig
+	t       *testing.T
 	clients []*stormClient
 	// activeLists are in use at a time. Fewer lists cause more conflicts.
 	activeLists int
@@ -45,26 +46,27 @@ type storm struct {
 	strikes         []period
 	goroutines      sync.WaitGroup
 	lastID, commits atomic.Int64
-	// attempts is guarded by bank.mu.
+
+	mu       sync.Mutex
 	attempts []*stormAttempt
 }
 
 // run injects each fault once in each round, and spreads at least the given commits between them.
-func (s *storm) run(serverFaults []fault, rounds, commits int) {
-	for i := range s.sides {
-		s.exec(i, append(pgbranch.WatchSchema(), stormSchema)...)
+func (s *storm) run(rounds, commits int) {
+	for _, d := range s.Databases {
+		rig.Must(s.t, d.Exec(s.t.Context(), stormSchema))
 	}
 	s.t.Cleanup(s.goroutines.Wait)
 	for _, c := range s.clients {
 		s.startAppender(c)
 	}
-	all := append(s.faults(), serverFaults...)
+	all := append(s.faults(), listFaults(s.Rig)...)
 	share := commits/(rounds*len(all)+1) + 1
 	s.awaitCommits(share)
 	for s.round = range rounds {
 		for _, f := range all {
 			began := time.Now()
-			if err := f.strike(s.t.Context(), s.bank, s.round%2); err != nil {
+			if err := f.inject(s.t.Context(), s.Rig, s.round%2); err != nil {
 				s.t.Fatalf("%s: %v", f.name, err)
 			}
 			ended := time.Now()
@@ -102,10 +104,10 @@ func (s *storm) awaitCommits(n int) (gap time.Duration) {
 
 func (s *storm) faults() []fault {
 	backends := func(i int, from string) []int {
-		return banktest.Scan[[]int](s.t, s.sides[i].primary.Load(), "SELECT array_agg(pid)"+from)
+		return rig.Value[[]int](s.t, s.Databases[i], "SELECT array_agg(pid)"+from)
 	}
 	paused := func(name string, pids func(i int) []int) fault {
-		return fault{name + " paused", func(ctx context.Context, _ *bank, i int) error {
+		return fault{name + " paused", func(ctx context.Context, _ *rig.Rig, i int) error {
 			all := pids(i)
 			err := signalAll(all, syscall.SIGSTOP)
 			pause.For(ctx, time.Duration(random.Int64N(int64(s.longestPause))))
@@ -113,15 +115,18 @@ func (s *storm) faults() []fault {
 		}}
 	}
 	return []fault{
-		{"client killed", func(context.Context, *bank, int) error {
+		{"client killed", func(context.Context, *rig.Rig, int) error {
 			c := s.clients[s.round%len(s.clients)]
 			s.killAppender(c)
 			s.startAppender(c)
 			return nil
 		}},
-		{"watchers killed 20 times", func(_ context.Context, _ *bank, i int) error {
+		{"watchers killed 20 times", func(ctx context.Context, _ *rig.Rig, i int) error {
 			for range 20 {
-				s.exec(i, "SELECT pg_terminate_backend(pid)"+watcherSessions)
+				err := s.Databases[i].Exec(ctx, "SELECT pg_terminate_backend(pid)"+watcherSessions)
+				if err != nil {
+					return err
+				}
 				s.awaitCommits(5)
 			}
 			return nil
@@ -130,9 +135,9 @@ func (s *storm) faults() []fault {
 			return []int{s.clients[(s.round+1)%len(s.clients)].process.PID()}
 		}),
 		paused("watchers", func(i int) []int { return backends(i, watcherSessions) }),
-		paused("coordinator", func(i int) []int { return []int{s.nodes[i].proc.PID()} }),
+		paused("coordinator", func(i int) []int { return []int{pickCoordinator(s.Rig, i).PID()} }),
 		paused("database", func(i int) []int {
-			return append(backends(i, " FROM pg_stat_activity"), s.sides[i].primary.Load().PID())
+			return append(backends(i, " FROM pg_stat_activity"), s.Databases[i].Server().PID())
 		}),
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -90,13 +89,9 @@ func (s *storm) newAppenderConfig(c *stormClient) appenderConfig {
 	conf := appenderConfig{DSNs: map[string]string{}, JDBC: map[string]string{},
 		TimeoutMillis: stormTimeout.Milliseconds(), UsesWatchers: c.usesWatchers,
 		UsesDatabaseSQL: c.starts%2 == 1}
-	var addresses, urls []string
-	for _, n := range slices.Compact(slices.Clone(s.nodes[:])) {
-		addresses, urls = append(addresses, n.address), append(urls, "http://"+n.http)
-	}
-	conf.GRPC, conf.HTTP = strings.Join(addresses, ","), strings.Join(urls, ",")
-	for _, side := range s.sides {
-		conf.DSNs[side.name], conf.JDBC[side.name] = side.dsn(), languages.JDBC(s.t, side.dsn())
+	conf.GRPC, conf.HTTP = s.GRPC(), s.URL()
+	for _, d := range s.Databases {
+		conf.DSNs[d.Name], conf.JDBC[d.Name] = d.AppURL(), languages.JDBC(s.t, d.AppURL())
 	}
 	return conf
 }

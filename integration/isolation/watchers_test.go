@@ -4,19 +4,19 @@ package isolation_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -88,8 +88,8 @@ func (s *stage) newPlayWithWatchers(t *testing.T) *play {
 // forEachMethod runs a schedule with marks and with watchers.
 func forEachMethod(t *testing.T, run func(*testing.T, *play)) {
 	t.Helper()
-	t.Run("marks", func(t *testing.T) { run(t, openStage(t, 0).newPlay(t, client.Serializable)) })
-	t.Run("watchers", func(t *testing.T) { run(t, openStage(t, 0).newPlayWithWatchers(t)) })
+	t.Run("marks", func(t *testing.T) { run(t, openStage(t).newPlay(t, client.Serializable)) })
+	t.Run("watchers", func(t *testing.T) { run(t, openStage(t).newPlayWithWatchers(t)) })
 }
 
 const watcherSessions = ` FROM pg_stat_activity WHERE application_name = 'gavel-watcher'
@@ -143,7 +143,7 @@ func wantConflict(t *testing.T, err error, want bool) {
 }
 
 func TestSerializableRefusesWriteSkewAtEachStep(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for name, step := range commitSteps {
 		t.Run(name, func(t *testing.T) {
 			p := s.newPlayWithWatchers(t)
@@ -156,7 +156,7 @@ func TestSerializableRefusesWriteSkewAtEachStep(t *testing.T) {
 }
 
 func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
-	s := openStage(t, 0)
+	s := openStage(t)
 	for name, step := range commitSteps {
 		for _, databases := range []string{"a", "b", "a b"} {
 			t.Run(name+" at "+databases, func(t *testing.T) {
@@ -169,7 +169,7 @@ func TestSerializableSurvivesLostWatcherAtEachStep(t *testing.T) {
 		}
 	}
 	for name, option := range map[string]client.Option{"delegate": client.Delegate("b"),
-		"decided": client.Ack(txn.AckDecided), "key": client.IdempotencyKey("lost", nil)} {
+		"decided": client.Ack(txn.AckDecided), "key": client.IdempotencyKey(rand.Text(), nil)} {
 		t.Run(name, func(t *testing.T) {
 			p := s.newPlayWithWatchers(t)
 			first, _ := p.runWriteSkew(betweenVotes, func() { p.killWatchers("a") }, option)
@@ -232,17 +232,14 @@ func testOrdersReaderAtOneDatabase(t *testing.T, p *play) {
 }
 
 func TestSerializableRollsBackUnknownVote(t *testing.T) {
-	p := openStage(t, 0).newPlayWithWatchers(t)
-	wire, err := proxy.ListenPostgres(address(servers[1]))
-	if err != nil {
-		t.Fatal(err)
-	}
-	banktest.CloseOnCleanup(t, wire)
-	dsn := servers[1].TCPDSN(p.pools["b"].Config().ConnConfig.Database)
-	p.dbs["b"] = pgxtx.New("b",
-		newStagePool(t, "b", strings.Replace(dsn, address(servers[1]), wire.Addr(), 1)))
+	r := rig.New(t, rig.Config{Schema: []string{listSchema},
+		Databases: []rig.DatabaseConfig{{Name: "a"}, {Name: "b", Proxy: true}}})
+	// The coordinator bypasses the proxy, so its own probes cannot trigger the fault.
+	b := r.Database("b")
+	p := openStageAt(t, r, withResourceAt(t, 1, child.URLsFor(b.AdminURL()).Resource)).
+		newPlayWithWatchers(t)
 	// The second transaction sends the first PREPARE.
-	wire.Arm(proxy.Fault{Statement: proxy.Prepare, Act: proxy.LoseReply, Skip: 1})
+	b.Proxy.Arm(proxy.Fault{Statement: proxy.Prepare, Act: proxy.LoseReply, Skip: 1})
 	first, _ := p.runWriteSkew(betweenVotes, func() { p.killWatchers("a") })
 	p.wantSerialOrder()
 	if a, ok := errors.AsType[*client.AbortedError](first); !ok || a.Cause != txn.CauseVoteUnknown {
@@ -252,13 +249,13 @@ func TestSerializableRollsBackUnknownVote(t *testing.T) {
 
 // A recovered branch keeps its predicate locks, but not the conflict with its watcher.
 func TestSerializableSurvivesRestartAtEachStep(t *testing.T) {
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "a"})
-	s := openStageAt(t, 0, createStageDatabases(t, srv, servers[1]))
+	r := installLists(t, rig.DatabaseConfig{Private: true}, "b")
+	s := openStageAt(t, r)
 	for name, step := range commitSteps {
 		t.Run(name, func(t *testing.T) {
 			p := s.newPlayWithWatchers(t)
 			first, _ := p.runWriteSkew(step, func() {
-				if err := srv.Restart(t.Context()); err != nil {
+				if err := r.Database("a").Server().Restart(t.Context()); err != nil {
 					t.Error(err)
 				}
 				p.pools["a"].Reset()
@@ -274,19 +271,20 @@ func TestSerializableSurvivesRestartAtEachStep(t *testing.T) {
 // T's watcher still answers at the old primary, while U overwrites T's read at the new primary.
 // V closes the cycle T → U → V → T. T's votes arrive before the coordinator knows of the failover.
 func TestSerializableSurvivesLiveOldPrimary(t *testing.T) {
-	a := newSide(t, "a", stageSchema())
-	dsns := createStageDatabases(t, servers[1], servers[2])
-	dsns["a"] = a.dsn()
-	p := openStageAt(t, 0, dsns).newPlayWithWatchers(t)
+	r := installLists(t, rig.DatabaseConfig{Standby: rig.SyncStandby}, "b", "c")
+	p, a := openStageAt(t, r).newPlayWithWatchers(t), r.Database("a")
+	// The new primary gets no standby.
+	err := a.Standby.Configure(t.Context(), map[string]string{"synchronous_standby_names": ""})
+	rig.Must(t, err)
 	votesOfU := newCommitHold()
 	defer votesOfU.release()
 	var errU error
 	failOver := func() {
-		if err := a.standby.Promote(t.Context()); err != nil {
+		if err := a.Standby.Promote(t.Context()); err != nil {
 			t.Error(err)
 		}
-		p.pools["a"] = newStagePool(t, "a", a.standby.DSN("postgres"))
-		p.dbs["a"] = pgxtx.New("a", p.pools["a"])
+		p.connectTo(t, "a", formatAppURL(a.Standby, a.Database))
+		p.admins["a"] = newStagePool(t, "a", a.Standby.DSN(a.Database))
 		p.background.Go(func() {
 			wait := beforeDecision(func() { _ = votesOfU.wait(t.Context()) })
 			errU = p.attempt(t.Context(), []client.Option{wait}, p.add("a.x"), p.read("c.x"))
@@ -298,8 +296,8 @@ func TestSerializableSurvivesLiveOldPrimary(t *testing.T) {
 	p.holdCommits("a")
 	wantConflict(t, p.attempt(t.Context(), []client.Option{betweenVotes(failOver),
 		client.Ack(txn.AckDecided)}, p.read("a.x"), p.add("b.x")), false)
-	a.primary.Load().Kill()
-	a.relay.SetTarget(address(a.standby))
+	a.Server().Kill()
+	a.Proxy.SetTarget(fmt.Sprint("127.0.0.1:", a.Standby.Port()))
 	votesOfU.release()
 	p.awaitApplied()
 	testmain.Await(t, "the coordinator knows the new primary", func() bool {
@@ -311,11 +309,11 @@ func TestSerializableSurvivesLiveOldPrimary(t *testing.T) {
 
 // TestSerializableSurvivesExhaustedMemory fills PostgreSQL's tables for conflict detection.
 func TestSerializableSurvivesExhaustedMemory(t *testing.T) {
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "a", Settings: map[string]string{
+	r := installLists(t, rig.DatabaseConfig{Settings: map[string]string{
 		"max_connections": "30", "max_prepared_transactions": "30", "autovacuum": "off",
 		"max_pred_locks_per_transaction": "10", "max_pred_locks_per_page": "1000",
-		"max_pred_locks_per_relation": "1000000"}})
-	s := openStageAt(t, 0, createStageDatabases(t, srv, servers[1]))
+		"max_pred_locks_per_relation": "1000000"}}, "b")
+	s := openStageAt(t, r)
 	s.newPlay(t, "").exec("a", `INSERT INTO cell SELECT generate_series(1, 100000)`)
 	for name, isReadFirst := range map[string]bool{"after": true, "before": false} {
 		t.Run("summary "+name+" the read", func(t *testing.T) {
