@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // applicationPool is the size of each pool of an application.
@@ -17,7 +19,6 @@ const applicationPool = 8
 
 // application is a worker that runs single transfers on request, and survives their errors.
 type application struct {
-	part
 	worker *worker
 	ledger *ledger
 	// second is the index of the application's second database.
@@ -32,27 +33,27 @@ type application struct {
 }
 
 // startApplication returns an application that has committed a transfer.
-func (d *deployment) startApplication(
+func (t *trial) startApplication(
 	ctx context.Context, l line, second int,
 ) (_ *application, err error) {
-	a := &application{ledger: &d.ledger, second: second}
-	a.part = part{pid: func() int { return a.worker.proc.PID() }, kill: a.stop, restart: a.launch}
-	if a.worker, err = d.rig.newWorker(l); err != nil {
+	a := &application{ledger: &t.ledger, second: second}
+	if a.worker, err = t.benchmark.newWorker(l); err != nil {
 		return nil, err
 	}
 	// The optimizing compiler would take CPU time from the other rows.
 	a.worker.env = []string{"JDK_JAVA_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
-	via := d.routeFrom(&a.part)
-	a.worker.connectCommand, err = formatConnect(ctx, &banks{d.banks[bankA], d.banks[second]},
-		d.coordinators, via, via, applicationPool)
+	via := func(_ context.Context, target string) (string, error) { return t.Route(a, target) }
+	a.worker.connectCommand, err = formatConnect(ctx,
+		[]*rig.Database{t.Databases[bankA], t.Databases[second]}, t.Coordinators, via, via,
+		applicationPool)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.launch(ctx); err != nil {
+	if err := a.Restart(ctx); err != nil {
 		return nil, err
 	}
-	d.onClose(func(context.Context) error { return a.close(d.journals) })
-	first := a.start(d.ledger.newAccount(), 2)
+	t.OnClose(func(context.Context) error { return a.close(t.journals) })
+	first := a.start(t.ledger.newAccount(), 2)
 	if !first.await(ctx) {
 		return nil, fmt.Errorf("wait for the first transfer of %s: %w", l.name, ctx.Err())
 	}
@@ -62,7 +63,11 @@ func (d *deployment) startApplication(
 	return a, nil
 }
 
-func (a *application) launch(ctx context.Context) error {
+// PID implements rig.Part.
+func (a *application) PID() int { return a.worker.proc.PID() }
+
+// Restart implements rig.Part.
+func (a *application) Restart(ctx context.Context) error {
 	if err := a.worker.Start(ctx); err != nil {
 		return err
 	}
@@ -71,7 +76,8 @@ func (a *application) launch(ctx context.Context) error {
 	return nil
 }
 
-func (a *application) stop() {
+// Kill implements rig.Part.
+func (a *application) Kill() {
 	a.isKilled = true
 	a.worker.Kill()
 	<-a.ended
@@ -80,7 +86,7 @@ func (a *application) stop() {
 // close saves the standard error of the worker in a directory.
 func (a *application) close(journals string) error {
 	hasCrashed := !a.isKilled && isClosed(a.ended)
-	a.stop()
+	a.Kill()
 	if hasCrashed {
 		return errors.Join(fmt.Errorf("%s has crashed\n%s", a.worker.name, &a.worker.stderr),
 			a.worker.answers.Err())

@@ -82,12 +82,12 @@ func listLines() []line {
 // listClients returns a line for each language.
 func listClients() []string { return []string{goGavel, javaGavel, pythonGavel, nodeGavel} }
 
-func (r *rig) selectLines() []line {
+func (b *benchmark) selectLines() []line {
 	all := listLines()
-	if r.isMySQL {
+	if b.isMySQL {
 		all = listMySQLLines()
 	}
-	return slices.DeleteFunc(all, func(l line) bool { return !r.only.MatchString(l.name) })
+	return slices.DeleteFunc(all, func(l line) bool { return !b.only.MatchString(l.name) })
 }
 
 func (l line) isJava() bool         { return strings.HasPrefix(l.name, "java-") }

@@ -36,13 +36,14 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func main() { section.Main(run) }
 
-// rig has the servers and the coordinator that all workers share.
-type rig struct {
+// benchmark has the flags of a run.
+type benchmark struct {
 	section.Section
 	workersDir string
 	only       regexp.Regexp
@@ -52,94 +53,64 @@ type rig struct {
 	observation, patience, overload time.Duration
 	parallel                        int
 	etcd, journals                  string
-
-	log         string
-	banks       *banks
-	coordinator *child.Process
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if len(args) > 0 && args[0] == "worker" {
 		return serveGoWorker(ctx, os.Stdin, out)
 	}
-	var r rig
-	if err := r.parseFlags(args, out); err != nil {
+	var b benchmark
+	if err := b.parseFlags(args, out); err != nil {
 		return err
 	}
-	if r.overload > 0 {
-		return r.Run(ctx, 2, r.measureOverload)
+	clients := section.Clients + len(listLines())*(busy.callers+moderate.callers)
+	database := rig.DatabaseConfig{Settings: bench.ServerSettings(clients)}
+	measure := b.measureRates
+	switch {
+	case b.overload > 0:
+		measure = b.measureOverload
+	case b.isRecovery:
+		measure = b.measureRecovery
+	case b.isMySQL:
+		measure = b.measureMySQL
 	}
-	if r.isRecovery {
-		return r.Run(ctx, 2, r.measureRecovery)
-	}
-	if r.isMySQL {
-		return r.Run(ctx, 2, r.measureMySQL)
-	}
-	r.ExtraClients = len(listLines()) * (busy.callers + moderate.callers)
-	return r.Run(ctx, 2, func(ctx context.Context) (err error) {
-		names := []string{"bank_a", "bank_b"}
-		if r.log, err = child.Init(ctx, r.Gavel, r.Dir, r.Servers, names); err != nil {
-			return err
-		}
-		if r.banks, err = r.createAccounts(ctx, names...); err != nil {
-			return err
-		}
-		return r.measureRates(ctx)
-	})
+	return b.Run(ctx, measure, rig.Config{Schema: formatPostgresSchema(),
+		Databases: []rig.DatabaseConfig{database, database}})
 }
 
 // maxObservation keeps the streams from running out of accounts.
 const maxObservation = 3 * time.Minute
 
-func (r *rig) parseFlags(args []string, out io.Writer) (err error) {
-	fs := r.NewFlagSet("peers", 2*time.Second, out)
-	fs.StringVar(&r.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
-	fs.TextVar(&r.only, "only", regexp.MustCompile(""),
+func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
+	fs := b.NewFlagSet("peers", 2*time.Second, out)
+	fs.StringVar(&b.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
+	fs.TextVar(&b.only, "only", regexp.MustCompile(""),
 		"measure only the lines that match; with -recovery, the rows PART/FAULT/LINE")
-	fs.DurationVar(&r.warmUp, "warm-up", 12*time.Minute,
+	fs.DurationVar(&b.warmUp, "warm-up", 12*time.Minute,
 		"time limit for warming up the workers that are compared with each other")
-	fs.BoolVar(&r.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
-	fs.BoolVar(&r.isRecovery, "recovery", false, "measure recovery times instead of rates")
-	fs.DurationVar(&r.observation, "observe", 40*time.Second, "the longest outage of a part")
-	fs.DurationVar(&r.patience, "patience", 6*time.Minute,
+	fs.BoolVar(&b.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
+	fs.BoolVar(&b.isRecovery, "recovery", false, "measure recovery times instead of rates")
+	fs.DurationVar(&b.observation, "observe", 40*time.Second, "the longest outage of a part")
+	fs.DurationVar(&b.patience, "patience", 6*time.Minute,
 		"time limit for the recovery after a part has returned")
-	fs.IntVar(&r.parallel, "parallel", 3*runtime.NumCPU(), "rows that are under load at a time")
-	fs.StringVar(&r.etcd, "etcd", "etcd", "the etcd program")
-	fs.StringVar(&r.journals, "journals", "", "a directory that keeps the journals of each row")
-	fs.DurationVar(&r.overload, "overload", 0,
+	fs.IntVar(&b.parallel, "parallel", 3*runtime.NumCPU(), "rows that are under load at a time")
+	fs.StringVar(&b.etcd, "etcd", "etcd", "the etcd program")
+	fs.StringVar(&b.journals, "journals", "", "a directory that keeps the journals of each row")
+	fs.DurationVar(&b.overload, "overload", 0,
 		"only count failures on an overloaded machine without faults, for this time")
 	switch err := fs.Parse(args); {
 	case err != nil:
 		return err
-	case r.Rounds <= 0 || r.Duration <= 0 || r.patience <= 0 || r.parallel <= 0:
+	case b.Rounds <= 0 || b.Duration <= 0 || b.patience <= 0 || b.parallel <= 0:
 		return errors.New("-rounds, -duration, -patience and -parallel must be positive")
-	case r.observation < shortestOutage || r.observation > maxObservation:
+	case b.observation < shortestOutage || b.observation > maxObservation:
 		return fmt.Errorf("-observe must be between %v and %v (got %v)", shortestOutage,
-			maxObservation, r.observation)
-	case r.isRecovery && len(r.selectScenarios()) == 0:
+			maxObservation, b.observation)
+	case b.isRecovery && len(b.selectScenarios()) == 0:
 		return fmt.Errorf("-only must match a row, such as %s", listScenarios()[0])
-	case !r.isRecovery && len(r.selectLines()) == 0:
+	case !b.isRecovery && len(b.selectLines()) == 0:
 		return fmt.Errorf("-only must match a line, such as %s", javaGavel)
 	}
-	r.workersDir, err = filepath.Abs(r.workersDir)
+	b.workersDir, err = filepath.Abs(b.workersDir)
 	return err
-}
-
-// restartCoordinator starts a coordinator that reaches the databases through a route.
-func (r *rig) restartCoordinator(ctx context.Context, via route) error {
-	if r.coordinator != nil {
-		r.coordinator.Kill()
-	}
-	r.coordinator = r.NewCoordinator(r.Gavel, "coordinator", nil)
-	r.coordinator.Args = append(r.coordinator.Args, "--data", r.log)
-	for _, b := range r.banks {
-		at, err := b.routeURL(ctx, via)
-		if err != nil {
-			return err
-		}
-		urls := child.URLsFor(at.String())
-		r.coordinator.AddResource("--resource", b.name, urls.Resource)
-		r.coordinator.AddResource("--execute", b.name, urls.Application)
-	}
-	return r.coordinator.Launch(ctx)
 }

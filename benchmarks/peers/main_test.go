@@ -3,7 +3,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"io"
 	"os"
@@ -13,13 +12,9 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/lab/bench"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
-
-// gavel is the path of the binary.
-var gavel string
 
 // TestMain also runs as the Go worker.
 func TestMain(m *testing.M) {
@@ -27,7 +22,7 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
-	testmain.Run(m, testdb.SharedGavel(&gavel))
+	testmain.Run(m, rig.Share())
 }
 
 // runReport builds the workers, and returns the report of a run.
@@ -38,7 +33,7 @@ func runReport(t *testing.T, args ...string) string {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var report strings.Builder
-	err := run(t.Context(), append(args, "-gavel", gavel, "-workers", workers,
+	err := run(t.Context(), append(args, "-gavel", rig.Gavel(t), "-workers", workers,
 		"-out", filepath.Join(t.TempDir(), "report.md")), io.MultiWriter(&report, t.Output()))
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +45,7 @@ func runReport(t *testing.T, args ...string) string {
 func TestEachFaultOfTheSidecarLastsUntilTheReturn(t *testing.T) {
 	report := runReport(t, "-recovery", "-observe", "6s",
 		"-only", "sidecar/(killed|paused|cut-off)")
-	for _, f := range []fault{killed, paused, cutOff} {
+	for _, f := range []rig.Fault{rig.Killed, rig.Paused, rig.CutOff} {
 		_, row, _ := strings.Cut(report, "| sidecar | "+string(f)+" | go-gavel |")
 		if locked, _, _ := strings.Cut(row, "|"); !strings.Contains(locked, "**return + ") {
 			t.Errorf("%s: the undecided transfer was locked for %q", f, locked)
@@ -83,19 +78,8 @@ func TestEveryMySQLRatioIsReported(t *testing.T) {
 }
 
 func TestAuditRejectsIncompleteTransfers(t *testing.T) {
-	srv := testdb.StartPostgres(t, pghost.Config{})
-	testdb.Exec(t, srv, "postgres", "CREATE ROLE app")
-	testdb.CreateDatabase(t, srv, "a")
-	testdb.CreateDatabase(t, srv, "b")
-	var r rig
-	r.Servers = []*pghost.Server{srv, srv}
-	pair, err := r.createAccounts(t.Context(), "a", "b")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, b := range pair {
-		defer b.admin.Close(context.Background())
-	}
+	r := rig.New(t, rig.Config{Schema: formatPostgresSchema()})
+	want := sums{}.addTransfers(1, 2)
 	for _, step := range []struct {
 		database, sql string
 		want          error
@@ -106,8 +90,8 @@ func TestAuditRejectsIncompleteTransfers(t *testing.T) {
 		{"b", "BEGIN; PREPARE TRANSACTION 'left'", bench.ErrAudit},
 		{"b", "ROLLBACK PREPARED 'left'", nil},
 	} {
-		testdb.Exec(t, srv, step.database, step.sql)
-		if err := pair.audit(t.Context(), sums{}.addTransfers(1, 2)); !errors.Is(err, step.want) {
+		rig.Must(t, r.Database("bank_"+step.database).Exec(t.Context(), step.sql))
+		if err := want.audit(t.Context(), r); !errors.Is(err, step.want) {
 			t.Errorf("after %s: got %v, want %v", step.sql, err, step.want)
 		}
 	}

@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
-	"path/filepath"
+	"os"
 	"slices"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
 // product is a server that speaks the protocol of MySQL.
@@ -19,7 +19,7 @@ const (
 	mySQL   product = "MySQL"
 )
 
-// scheme selects the JDBC driver. It also names the product's folder in the workers' directory.
+// scheme selects the JDBC driver.
 func (p product) scheme() string { return strings.ToLower(string(p)) }
 
 func (p product) listLoads() []load {
@@ -27,14 +27,9 @@ func (p product) listLoads() []load {
 		{string(p) + ", one database", busy.callers, 1}}
 }
 
-func (p product) findPrograms(workersDir string) (mariahost.Installation, error) {
-	// The server's user may not be allowed to enter the directory of the link.
-	bin, err := filepath.EvalSymlinks(filepath.Join(workersDir, p.scheme(), "bin"))
-	if p == mySQL {
-		return mariahost.Installation{Server: filepath.Join(bin, "mysqld")}, err
-	}
-	return mariahost.Installation{Server: filepath.Join(bin, "mariadbd"),
-		Install: filepath.Join(bin, "mariadb-install-db")}, err
+// tool returns the product's name in scripts/install-tools.
+func (p product) tool() string {
+	return map[product]string{mariaDB: "mariadb-11.8", mySQL: "mysql-8.4"}[p]
 }
 
 func listMySQLLoads() []load { return slices.Concat(mariaDB.listLoads(), mySQL.listLoads()) }
@@ -48,10 +43,10 @@ func listMySQLLines() []line {
 	}
 }
 
-func (r *rig) measureMySQL(ctx context.Context) error {
-	c := comparison{rig: r, samples: map[cell][]sample{}}
-	for _, l := range r.selectLines() {
-		w, err := r.startWorker(ctx, l)
+func (b *benchmark) measureMySQL(ctx context.Context) error {
+	c := comparison{benchmark: b, samples: map[cell][]sample{}}
+	for _, l := range b.selectLines() {
+		w, err := b.startWorker(ctx, l)
 		if err != nil {
 			return err
 		}
@@ -76,42 +71,34 @@ func (r *rig) measureMySQL(ctx context.Context) error {
 
 // moveTo starts two servers of a product with a new coordinator, and connects the workers.
 func (c *comparison) moveTo(ctx context.Context, p product) (version string, err error) {
-	programs, err := p.findPrograms(c.workersDir)
-	if err != nil {
-		return "", err
-	}
-	var pair mysqlBanks
-	var setup child.Process
-	for i, name := range []string{"bank_a", "bank_b"} {
-		if pair[i], err = c.startMySQLBank(ctx, programs, name); err != nil {
-			return "", err
-		}
-		setup.AddResource("--resource", name, pair[i].adminURL)
-	}
-	c.audit, c.sums = pair.audit, sums{}
-	settings := filepath.Join(c.Dir, p.scheme(), "coordinator.yaml")
-	if err := c.applyInit(ctx, settings, &setup); err != nil {
-		return "", err
-	}
 	if c.coordinator != nil {
 		c.coordinator.Kill()
 	}
-	c.coordinator = c.NewCoordinator(c.Gavel, p.scheme(), nil)
-	c.coordinator.Args = append(c.coordinator.Args, "--config", settings)
-	if err := c.coordinator.Launch(ctx); err != nil {
+	if err := os.Setenv(testdb.MySQLEnv, p.tool()); err != nil {
 		return "", err
 	}
+	database := rig.DatabaseConfig{MariaDB: true, Private: true, Schema: p.formatSchema()}
+	c.rig, err = c.StartRig(ctx,
+		rig.Config{Coordinators: 1, Databases: []rig.DatabaseConfig{database, database}})
+	if err != nil {
+		return "", err
+	}
+	c.coordinator, c.sums = c.rig.Coordinators[0], sums{}
+	command := "connect"
+	for _, d := range c.rig.Databases {
+		command += fmt.Sprintf(" %s://%s/%s?user=%s&useSSL=false&useLocalSessionState=true",
+			p.scheme(), d.Addr(), d.Database, rig.AppRole)
+	}
 	// The recovery of a peer needs one more connection.
-	command := fmt.Sprintf("connect %s:%s %[1]s:%[3]s %s %s %d %s", p.scheme(), pair[0].workerURL,
-		pair[1].workerURL, c.coordinator.GRPC, c.coordinator.HTTP, busy.callers+1, pair[1].name)
+	command += fmt.Sprintf(" %s %s %d %s", c.coordinator.GRPC, c.coordinator.HTTP, busy.callers+1,
+		rig.BankB)
 	for _, w := range c.workers {
 		if _, err := w.call(ctx, command); err != nil {
 			return "", err
 		}
 	}
-	err = pair[0].admin.QueryRowContext(ctx, "SELECT SUBSTRING_INDEX(VERSION(), '-', 1)").
-		Scan(&version)
-	return version, err
+	return rig.QueryValue[string](ctx, c.rig.Databases[0],
+		"SELECT SUBSTRING_INDEX(VERSION(), '-', 1)")
 }
 
 const mysqlHeading = `

@@ -21,12 +21,12 @@ func direct(_ context.Context, target string) (string, error) { return target, n
 const roundTrip = time.Millisecond
 
 // startRelays sets the delay so that a round trip includes the relays' own overhead.
-func (r *rig) startRelays(ctx context.Context) (*distance.Process, error) {
-	relays, err := distance.Start(exec.Command(r.Gavel, "bench", "relays"))
+func (b *benchmark) startRelays(ctx context.Context) (*distance.Process, error) {
+	relays, err := distance.Start(exec.Command(b.Gavel, "bench", "relays"))
 	if err != nil {
 		return nil, err
 	}
-	r.Defer(relays.Stop)
+	b.Defer(relays.Stop)
 	if err := relays.SetRoundTrip(ctx, roundTrip); err != nil {
 		return nil, err
 	}

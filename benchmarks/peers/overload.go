@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const overloadHeading = `
@@ -36,43 +36,45 @@ const (
 )
 
 // measureOverload is the control run: nothing fails, so gavel must not react to a failure.
-func (r *rig) measureOverload(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, r.overload+2*stepTimeout)
+func (b *benchmark) measureOverload(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, b.overload+2*stepTimeout)
 	defer cancel()
-	d := r.newDeployment("overload", layout{hasCoordinators: true, hasSidecar: true})
-	defer func() { err = errors.Join(err, d.close(ctx)) }()
-	if err := d.start(ctx); err != nil {
+	// The installation is the same as for a fault of the sidecar, but has no links.
+	t := &trial{benchmark: b, scenario: scenario{target: theSidecar, line: line{name: goGavel}}}
+	stop, err := t.startRig(ctx, "overload")
+	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, stop()) }()
 	var streams []*stream
 	for _, name := range listClients() {
-		app, err := d.startApplication(ctx, line{name: name}, bankB)
+		app, err := t.startApplication(ctx, line{name: name}, bankB)
 		if err != nil {
 			return err
 		}
 		streams = append(streams, &stream{app: app, databases: 2})
 	}
 	burners := burnersPerCPU * runtime.NumCPU()
-	if err := withBurners(burners, func() { d.contend(ctx, streams) }); err != nil {
+	if err := withBurners(burners, func() { t.contend(ctx, streams) }); err != nil {
 		return err
 	}
-	locked, err := d.audit(ctx, time.Now().Add(longestAftermath))
+	locked, err := t.auditAccounts(ctx, time.Now().Add(longestAftermath))
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.Report, overloadHeading, r.overload, applicationPool, contendedAccounts, burners)
-	r.writeOutcomes(streams)
-	for i, p := range d.coordinators {
-		fmt.Fprintf(r.Report, "\nThe coordinator that started as the %s:\n\n",
+	fmt.Fprintf(b.Report, overloadHeading, b.overload, applicationPool, contendedAccounts, burners)
+	b.writeOutcomes(streams)
+	for i, p := range t.Coordinators {
+		fmt.Fprintf(b.Report, "\nThe coordinator that started as the %s:\n\n",
 			[]string{"owner", "standby"}[i])
-		if err := r.writeCounters(ctx, p); err != nil {
+		if err := b.writeCounters(ctx, p); err != nil {
 			return err
 		}
 	}
-	if failed := len(d.ledger.listFailures()); failed > 0 || locked > 0 {
+	if failed := len(t.ledger.listFailures()); failed > 0 || locked > 0 {
 		return fmt.Errorf("%d transfers failed, and %d accounts are still locked", failed, locked)
 	}
-	return r.writeVersions(ctx)
+	return b.writeVersions(ctx)
 }
 
 func withBurners(n int, f func()) error {
@@ -90,19 +92,19 @@ func withBurners(n int, f func()) error {
 }
 
 // contend runs transfers without a pause. All of them lock bankA first, so they cannot deadlock.
-func (d *deployment) contend(ctx context.Context, streams []*stream) {
+func (t *trial) contend(ctx context.Context, streams []*stream) {
 	var accounts [contendedAccounts]int
 	for i := range accounts {
-		accounts[i] = d.ledger.newAccount()
+		accounts[i] = t.ledger.newAccount()
 	}
-	end := time.Now().Add(d.rig.overload)
+	end := time.Now().Add(t.benchmark.overload)
 	var callers sync.WaitGroup
 	for _, s := range slices.Repeat(streams, applicationPool) {
 		callers.Go(func() {
 			for ctx.Err() == nil && time.Now().Before(end) {
-				t := s.app.start(accounts[rand.IntN(len(accounts))], s.databases)
-				s.add(t)
-				t.await(ctx)
+				next := s.app.start(accounts[rand.IntN(len(accounts))], s.databases)
+				s.add(next)
+				next.await(ctx)
 			}
 		})
 	}
@@ -112,7 +114,7 @@ func (d *deployment) contend(ctx context.Context, streams []*stream) {
 // idPattern matches the transaction ids that make equal errors differ.
 var idPattern = regexp.MustCompile(`[0-9a-f-]{32,}`)
 
-func (r *rig) writeOutcomes(streams []*stream) {
+func (b *benchmark) writeOutcomes(streams []*stream) {
 	counts := map[string]int{}
 	for _, s := range streams {
 		all, failures := s.list(), s.listFailures()
@@ -124,17 +126,17 @@ func (r *rig) writeOutcomes(streams []*stream) {
 			counts[fmt.Sprintf("%s, %s: %s", s.app.worker.name, t.outcome,
 				idPattern.ReplaceAllString(t.message, "ID"))]++
 		}
-		r.AddRow(s.app.worker.name, fmt.Sprint(len(all)-len(failures)), fmt.Sprint(len(failures)),
+		b.AddRow(s.app.worker.name, fmt.Sprint(len(all)-len(failures)), fmt.Sprint(len(failures)),
 			formatSeconds(slowest))
 	}
 	for _, text := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(r.Report, "\n- %d × %s\n", counts[text], text)
+		fmt.Fprintf(b.Report, "\n- %d × %s\n", counts[text], text)
 	}
 }
 
 // writeCounters prints outcomes by cause and refusals by reason. They include the attempts that a
 // client has retried.
-func (r *rig) writeCounters(ctx context.Context, p *child.Process) error {
+func (b *benchmark) writeCounters(ctx context.Context, p *rig.Process) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.HTTP+"/metrics", nil)
 	if err != nil {
 		return err
@@ -159,7 +161,7 @@ func (r *rig) writeCounters(ctx context.Context, p *child.Process) error {
 		if series == nil {
 			series = []string{name + ": no series above 0"}
 		}
-		fmt.Fprintf(r.Report, "    %s\n", strings.Join(series, "\n    "))
+		fmt.Fprintf(b.Report, "    %s\n", strings.Join(series, "\n    "))
 	}
 	return nil
 }

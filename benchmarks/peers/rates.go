@@ -6,11 +6,13 @@ import (
 	"log"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
 
 	"github.com/gavel-tx/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // sample is one measurement, or the sum of several.
@@ -44,12 +46,13 @@ type cell struct {
 
 // comparison is a run that measures rates.
 type comparison struct {
-	*rig
+	*benchmark
 	workers []*worker
 	// sums follow from the transfers that the workers have reported.
 	sums sums
-	// audit checks the databases that the workers are connected to.
-	audit func(context.Context, sums) error
+	// The workers are connected to this installation and coordinator.
+	rig         *rig.Rig
+	coordinator *rig.Process
 	// serverPIDs are the processes of the database servers, if their CPU time is reported.
 	serverPIDs []int
 
@@ -60,9 +63,12 @@ type comparison struct {
 	roundTrip  time.Duration
 }
 
-func (r *rig) measureRates(ctx context.Context) error {
-	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{},
-		audit: r.banks.audit, serverPIDs: []int{r.Servers[0].PID(), r.Servers[1].PID()}}
+func (b *benchmark) measureRates(ctx context.Context) error {
+	c := comparison{benchmark: b, rig: b.Rigs[0], samples: map[cell][]sample{},
+		statements: map[string][2]float64{}}
+	for _, d := range c.rig.Databases {
+		c.serverPIDs = append(c.serverPIDs, d.Server().PID())
+	}
 	for _, step := range []func(context.Context) error{c.startWorkers, c.measureLocal,
 		c.measureApart, c.countStatements, c.writeReport, c.writeChart} {
 		if err := step(ctx); err != nil {
@@ -70,6 +76,30 @@ func (r *rig) measureRates(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// restartCoordinator starts a coordinator that reaches the databases through a route.
+func (c *comparison) restartCoordinator(ctx context.Context, via route) (err error) {
+	if c.coordinator != nil {
+		c.coordinator.Kill()
+	}
+	args := []string{"coordinator", "--data", c.rig.Log}
+	for _, d := range c.rig.Databases {
+		addr, err := via(ctx, d.Addr())
+		if err != nil {
+			return err
+		}
+		reroute := strings.NewReplacer(d.Addr(), addr).Replace
+		args = append(args, "--resource", d.Name+"="+reroute(d.ResourceURL()),
+			"--execute", d.Name+"="+reroute(d.FlagURL(rig.AppRole)))
+	}
+	if c.coordinator, err = c.rig.NewServer("coordinator", args...); err != nil {
+		return err
+	}
+	if err := c.coordinator.Restart(ctx); err != nil {
+		return err
+	}
+	return c.coordinator.AwaitReady(ctx)
 }
 
 func (c *comparison) startWorkers(ctx context.Context) error {
@@ -82,7 +112,7 @@ func (c *comparison) startWorkers(ctx context.Context) error {
 			return err
 		}
 		c.workers = append(c.workers, w)
-		if err := c.connect(ctx, w, c.banks, direct, direct, l.poolSize()); err != nil {
+		if err := c.connect(ctx, w, direct, direct, l.poolSize()); err != nil {
 			return err
 		}
 	}
@@ -205,7 +235,7 @@ func (c *comparison) measure(ctx context.Context, w *worker, ld load) (sample, e
 	}
 	s.addCPU(after, 1)
 	s.addCPU(before, -1)
-	if err := c.audit(ctx, c.sums); err != nil {
+	if err := c.sums.audit(ctx, c.rig); err != nil {
 		return s, fmt.Errorf("%s with %s: %w", w.name, ld.title, err)
 	}
 	return s, nil
@@ -242,7 +272,7 @@ func (c *comparison) reconnect(
 	ctx context.Context, w *worker, ld load, toBanks, toCoordinator route,
 ) error {
 	// The recovery of a peer needs one more connection.
-	if err := c.connect(ctx, w, c.banks, toBanks, toCoordinator, ld.callers+1); err != nil {
+	if err := c.connect(ctx, w, toBanks, toCoordinator, ld.callers+1); err != nil {
 		return err
 	}
 	// The first transfer opens the connections, and drivers prepare a statement on its fifth use.
@@ -301,5 +331,5 @@ func (c *comparison) countStatements(ctx context.Context) error {
 		}
 		c.statements[w.name] = counts
 	}
-	return c.audit(ctx, c.sums)
+	return c.sums.audit(ctx, c.rig)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // target is the part that fails. The values appear in the report.
@@ -30,7 +31,7 @@ const (
 // scenario is a row of the table.
 type scenario struct {
 	target target
-	fault  fault
+	fault  rig.Fault
 	line   line
 }
 
@@ -41,45 +42,46 @@ func (s scenario) String() string { return fmt.Sprintf("%s/%s/%s", s.target, s.f
 func (s scenario) hidesBankB() bool { return s.target == theSidecar || s.target == theRoute }
 
 func listScenarios() (all []scenario) {
-	add := func(t target, faults []fault, lines ...string) {
+	add := func(t target, faults []rig.Fault, lines ...string) {
 		for _, f := range faults {
 			for _, name := range lines {
 				all = append(all, scenario{t, f, line{name: name}})
 			}
 		}
 	}
-	lasting := []fault{killed, paused, cutOff}
-	every := append([]fault{restarted}, lasting...)
+	lasting := []rig.Fault{rig.Killed, rig.Paused, rig.CutOff}
+	every := append([]rig.Fault{rig.Restarted}, lasting...)
 	// A peer's log is in its application, so recovery needs a restart.
-	add(theApplication, []fault{restarted}, atomikos, narayana, narayanaJournal)
-	add(theApplication, []fault{killed}, listClients()...)
-	add(theApplication, []fault{paused, cutOff}, append(listClients(), atomikos, narayana)...)
+	add(theApplication, []rig.Fault{rig.Restarted}, atomikos, narayana, narayanaJournal)
+	add(theApplication, []rig.Fault{rig.Killed}, listClients()...)
+	add(theApplication, []rig.Fault{rig.Paused, rig.CutOff},
+		append(listClients(), atomikos, narayana)...)
 	add(theOwner, lasting, listClients()...)
 	add(theSidecar, every, goGavel)
-	add(theRoute, []fault{cutOff}, goGavel)
+	add(theRoute, []rig.Fault{rig.CutOff}, goGavel)
 	add(theDatabase, lasting, goGavel, atomikos, narayana)
 	add(theLogServer, every, goGavel)
 	add(theEtcdLeader, lasting, goGavel)
 	return all
 }
 
-func (r *rig) selectScenarios() []scenario {
+func (b *benchmark) selectScenarios() []scenario {
 	return slices.DeleteFunc(listScenarios(),
-		func(s scenario) bool { return !r.only.MatchString(s.String()) })
+		func(s scenario) bool { return !b.only.MatchString(s.String()) })
 }
 
 // quietAfterKill delays the next set-up, because the short times after a kill depend on the CPU.
 const quietAfterKill = 2 * time.Second
 
 // measureRecovery prints the rows that were measured even if others fail.
-func (r *rig) measureRecovery(ctx context.Context) error {
-	if err := r.useTemplate(ctx); err != nil {
+func (b *benchmark) measureRecovery(ctx context.Context) error {
+	if err := b.useTemplate(ctx); err != nil {
 		return err
 	}
-	scenarios := r.selectScenarios()
+	scenarios := b.selectScenarios()
 	rows, errs := make([][]string, len(scenarios)), make([]error, len(scenarios))
 	var trials sync.WaitGroup
-	loaded := make(chan struct{}, r.parallel)
+	loaded := make(chan struct{}, b.parallel)
 	// The peers start first, because their recovery takes minutes.
 	for _, usesGavel := range []bool{false, true} {
 		for i, s := range scenarios {
@@ -93,31 +95,33 @@ func (r *rig) measureRecovery(ctx context.Context) error {
 			trials.Go(func() {
 				defer onFault()
 				defer onIdle()
-				rows[i], errs[i] = r.measureScenario(ctx, s, onFault, onIdle)
+				rows[i], errs[i] = b.measureScenario(ctx, s, onFault, onIdle)
 			})
 			<-settingUp.Done()
-			if s.fault == killed || s.fault == restarted {
+			if s.fault == rig.Killed || s.fault == rig.Restarted {
 				pause.For(ctx, quietAfterKill)
 			}
 		}
 	}
 	trials.Wait()
-	fmt.Fprintf(r.Report, recoveryHeading, r.observation.Seconds(), r.parallel)
+	fmt.Fprintf(b.Report, recoveryHeading, b.observation.Seconds(), b.parallel)
 	for _, row := range rows {
 		if row != nil {
-			r.AddRow(row...)
+			b.AddRow(row...)
 		}
 	}
-	return errors.Join(append(errs, r.writeVersions(ctx))...)
+	return errors.Join(append(errs, b.writeVersions(ctx))...)
 }
 
-func (r *rig) measureScenario(
+func (b *benchmark) measureScenario(
 	ctx context.Context, s scenario, onFault, onIdle func(),
 ) (row []string, err error) {
-	t := trial{scenario: s, deployment: r.newDeployment(s.String(), layout{hasLinks: true,
-		hasCoordinators: s.line.usesGavel(), hasSidecar: s.target == theSidecar,
-		hasEtcd: s.target == theEtcdLeader})}
-	if err := errors.Join(t.run(ctx, onFault, onIdle), t.writeTransfers()); err != nil {
+	t := trial{scenario: s, benchmark: b}
+	stop, err := t.startRig(ctx, s.String())
+	if err == nil {
+		err = errors.Join(t.run(ctx, onFault, onIdle), stop(), t.writeTransfers())
+	}
+	if err != nil {
 		log.Printf("%s has failed; the error follows the table", s)
 		return nil, fmt.Errorf("%s: %w", s, err)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const recoveryHeading = `
@@ -38,7 +40,7 @@ func (t *trial) formatRow() []string {
 	if t.lockedAccounts > 0 {
 		notes = append(notes, fmt.Sprintf("**transfers still locked %s, and not checked: %d**",
 			since, t.lockedAccounts))
-	} else if t.fault != restarted && t.ended.Sub(t.loadStopped) > shortestOutage {
+	} else if t.fault != rig.Restarted && t.ended.Sub(t.loadStopped) > shortestOutage {
 		notes = append(notes, "the last branch or call ended "+since)
 	}
 	return []string{string(t.target), string(t.fault), t.line.name, t.formatLocks(undecided),
@@ -51,7 +53,8 @@ func (t *trial) formatWait(from, to, limit time.Time) string {
 	switch {
 	case to.IsZero():
 		return "**not ended after " + formatSeconds(limit.Sub(from)) + "**"
-	case to.After(t.returned) && t.returned.Sub(from) > shortestOutage/2 && t.fault != restarted:
+	case to.After(t.returned) && t.returned.Sub(from) > shortestOutage/2 &&
+		t.fault != rig.Restarted:
 		return "**return + " + formatSeconds(to.Sub(t.returned)) + "**"
 	}
 	return formatSeconds(to.Sub(from))
@@ -114,8 +117,8 @@ func (t *trial) writeTransfers() error {
 		t.returned.Format(clock))
 	for _, each := range t.ledger.list() {
 		text = fmt.Appendf(text, "%s to %s, account %d to %s: %s %s\n", each.started.Format(clock),
-			each.ended.Format(clock), each.account, t.banks[each.creditedBank].name, each.outcome,
-			each.message)
+			each.ended.Format(clock), each.account, t.Databases[each.creditedBank].Name,
+			each.outcome, each.message)
 	}
 	return os.WriteFile(filepath.Join(t.journals, "transfers.journal"), text, 0o644)
 }

@@ -45,9 +45,9 @@ that the JVM's compiler still used in these measurements, after the warm-up.
 
 `
 
-func (r *rig) addHeader(titles ...string) {
-	r.AddRow(titles...)
-	fmt.Fprintf(r.Report, "|---|%s\n", strings.Repeat("---:|", len(titles)-1))
+func (b *benchmark) addHeader(titles ...string) {
+	b.AddRow(titles...)
+	fmt.Fprintf(b.Report, "|---|%s\n", strings.Repeat("---:|", len(titles)-1))
 }
 
 func (c *comparison) writeReport(ctx context.Context) error {
@@ -154,13 +154,13 @@ func (c *comparison) formatJIT(w *worker, ld load) string {
 }
 
 // writeVersions begins the list of conditions, which package section completes.
-func (r *rig) writeVersions(ctx context.Context) error {
-	out, err := exec.CommandContext(ctx, filepath.Join(r.workersDir, "run"), "versions").Output()
+func (b *benchmark) writeVersions(ctx context.Context) error {
+	out, err := exec.CommandContext(ctx, filepath.Join(b.workersDir, "run"), "versions").Output()
 	if err != nil {
 		return fmt.Errorf("read the versions of the workers: %w", err)
 	}
-	fmt.Fprintf(r.Report, "\n- versions: %s\n- run: %s",
+	fmt.Fprintf(b.Report, "\n- versions: %s\n- run: %s",
 		strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", ", "),
-		r.Machine.When.Format("2006-01-02 15:04 MST"))
+		b.Machine.When.Format("2006-01-02 15:04 MST"))
 	return nil
 }

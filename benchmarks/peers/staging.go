@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // stage is the step of a transfer at which the fault happens.
@@ -24,38 +25,38 @@ const (
 // heldTransfer is a transfer that a trap keeps at a stage.
 type heldTransfer struct {
 	*transfer
-	trap *trap
+	trap *rig.Trap
 }
 
 // holdTransfer starts a transfer, and returns when it has reached the stage.
-func (d *deployment) holdTransfer(
+func (t *trial) holdTransfer(
 	ctx context.Context, a *application, s stage,
 ) (h heldTransfer, err error) {
 	tag := "PREPARE TRANSACTION"
 	if s == unprepared {
 		tag = "UPDATE 1"
 	}
-	h.trap = setTrap(ctx, d.selectLinks(func(l *link) bool {
-		return l.from == &a.part && l.to == d.partOf(d.banks[bankB].server)
+	h.trap = rig.SetTrap(ctx, t.SelectLinks(func(l *rig.Link) bool {
+		return l.From == a && l.To == t.Databases[bankB].Server()
 	}), tag, true)
-	h.transfer = a.start(d.ledger.newAccount(), 2)
-	if err := d.awaitStage(ctx, h, min(s, undecided)); err != nil || s != decided {
+	h.transfer = a.start(t.ledger.newAccount(), 2)
+	if err := t.awaitStage(ctx, h, min(s, undecided)); err != nil || s != decided {
 		return h, err
 	}
-	lock, err := d.banks[bankA].readLock(ctx, h.account)
+	lock, err := readLock(ctx, t.Databases[bankA], h.account)
 	if err != nil {
 		return h, err
 	}
 	vote := h.trap
-	h.trap = setTrap(ctx, d.selectLinks(func(l *link) bool {
-		return l.to == d.partOf(d.banks[bankA].server)
+	h.trap = rig.SetTrap(ctx, t.SelectLinks(func(l *rig.Link) bool {
+		return l.To == t.Databases[bankA].Server()
 	}), "COMMIT PREPARED '"+lock.preparedName, false)
-	vote.release()
-	return h, d.awaitStage(ctx, h, decided)
+	vote.Release()
+	return h, t.awaitStage(ctx, h, decided)
 }
 
 // awaitStage asks the databases whether the transfer has the locks of the stage.
-func (d *deployment) awaitStage(ctx context.Context, h heldTransfer, s stage) error {
+func (t *trial) awaitStage(ctx context.Context, h heldTransfer, s stage) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	return pause.Until(ctx, time.Millisecond, func() (bool, error) {
@@ -63,14 +64,14 @@ func (d *deployment) awaitStage(ctx context.Context, h heldTransfer, s stage) er
 			return false, fmt.Errorf("a transfer ended before the fault: %s %s", h.outcome,
 				h.message)
 		}
-		if h.trap.caughtAt.Load() == nil {
+		if h.trap.CaughtAt.Load() == nil {
 			return false, nil
 		}
-		debit, err := d.banks[bankA].readLock(ctx, h.account)
+		debit, err := readLock(ctx, t.Databases[bankA], h.account)
 		if err != nil || !debit.fits(s) || s == decided {
 			return debit.fits(s), err
 		}
-		credit, err := d.banks[bankB].readLock(ctx, h.accountAt(bankB))
+		credit, err := readLock(ctx, t.Databases[bankB], h.accountAt(bankB))
 		return credit.fits(s), err
 	})
 }
@@ -88,13 +89,13 @@ func (l rowLock) fits(s stage) bool {
 	return l.preparedName != ""
 }
 
-func (b bank) readLock(ctx context.Context, account int) (l rowLock, err error) {
-	err = b.admin.QueryRow(ctx, `SELECT
+func readLock(ctx context.Context, b *rig.Database, account int) (l rowLock, err error) {
+	err = b.Admin.QueryRow(ctx, `SELECT
 			EXISTS (SELECT FROM pg_stat_activity WHERE backend_xid = acct.xmax),
 			coalesce((SELECT gid FROM pg_prepared_xacts WHERE transaction = acct.xmax), '')
 		FROM acct WHERE id = $1`, account).Scan(&l.hasSession, &l.preparedName)
 	if err != nil {
-		return l, fmt.Errorf("read the lock of account %d in %s: %w", account, b.name, err)
+		return l, fmt.Errorf("read the lock of account %d in %s: %w", account, b.Name, err)
 	}
 	return l, nil
 }

@@ -18,7 +18,7 @@ type tap struct {
 }
 
 // routeThrough returns a route whose listeners close at the end of the run.
-func (r *rig) routeThrough(t *tap) route {
+func (b *benchmark) routeThrough(t *tap) route {
 	return func(ctx context.Context, target string) (string, error) {
 		lis, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -37,7 +37,7 @@ func (r *rig) routeThrough(t *tap) route {
 				group.Go(func() error { return t.serveConn(ctx, conn, target) })
 			}
 		})
-		r.Defer(func(context.Context) error {
+		b.Defer(func(context.Context) error {
 			cancel()
 			return errors.Join(lis.Close(), group.Wait())
 		})

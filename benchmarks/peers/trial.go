@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const (
@@ -21,10 +22,14 @@ const (
 	longestAftermath = time.Minute
 )
 
-// trial measures one scenario on its own deployment.
+// trial measures one scenario on its own installation.
 type trial struct {
 	scenario
-	*deployment
+	*rig.Rig
+	benchmark *benchmark
+	// journals is the directory of the server logs.
+	journals string
+	ledger   ledger
 
 	// victim runs the held transfers. Other applications run the streams.
 	victim  *application
@@ -40,7 +45,6 @@ type trial struct {
 
 // run calls onFault when the set-up is over, and onIdle when only waiting remains.
 func (t *trial) run(ctx context.Context, onFault, onIdle func()) (err error) {
-	defer func() { err = errors.Join(err, t.close(ctx)) }()
 	var waiting errgroup.Group
 	defer func() { err = errors.Join(err, waiting.Wait()) }()
 	ctx, cancel := context.WithCancel(ctx)
@@ -77,9 +81,6 @@ func (t *trial) run(ctx context.Context, onFault, onIdle func()) (err error) {
 func (t *trial) setUp(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if err := t.start(ctx); err != nil {
-		return err
-	}
 	other, err := t.startApplication(ctx, t.line, bankC)
 	if err != nil {
 		return err
@@ -137,7 +138,7 @@ func haveCommitted(after time.Time, streams ...*stream) bool {
 }
 
 // injectFault waits for a steady load, holds a transfer at each stage, and begins the outage.
-func (t *trial) injectFault(ctx context.Context) (o outage, err error) {
+func (t *trial) injectFault(ctx context.Context) (o rig.Outage, err error) {
 	step, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	warm := time.Now().Add(5 * pace)
@@ -160,40 +161,42 @@ func (t *trial) injectFault(ctx context.Context) (o outage, err error) {
 		}
 	}
 	t.failed = time.Now()
-	err = o.begin()
+	err = o.Begin()
 	for _, h := range t.held {
-		if !slices.Contains(o.links, h.trap.caughtAt.Load()) {
-			h.trap.release()
+		if !slices.Contains(o.Links, h.trap.CaughtAt.Load()) {
+			h.trap.Release()
 		}
 	}
 	return o, err
 }
 
-func (t *trial) planOutage(ctx context.Context) (o outage, err error) {
-	o.fault = t.fault
-	switch database := t.partOf(t.banks[bankB].server); t.target {
+func (t *trial) planOutage(ctx context.Context) (o rig.Outage, err error) {
+	o.Fault = t.fault
+	switch database := t.Databases[bankB].Server(); t.target {
 	case theApplication:
-		o.part = &t.victim.part
+		o.Part = t.victim
 	case theOwner:
-		o.part = t.parts[t.coordinators[0].GRPC]
-		if t.held[decided].trap.caughtAt.Load().from != o.part {
+		o.Part = t.Coordinators[0]
+		if t.held[decided].trap.CaughtAt.Load().From != o.Part {
 			return o, errors.New("the owner changed before the fault")
 		}
 	case theSidecar:
-		o.part = t.parts[t.sidecar.GRPC]
+		o.Part = t.Databases[bankB].Sidecar
 	case theDatabase:
-		o.part = database
+		o.Part = database
 	case theLogServer:
-		o.part = t.partOf(t.logServer)
+		o.Part = t.LogDatabase.Server()
 	case theEtcdLeader:
-		o.part, err = t.findEtcdLeader(ctx)
+		var leader string
+		leader, _, err = t.FindEtcdLeader(ctx)
+		o.Part = t.PartAt(leader)
 	case theRoute:
-		o.links = t.selectLinks(func(l *link) bool {
-			return l.to == database && l.from != &t.victim.part && l.from != &t.probe.app.part
+		o.Links = t.SelectLinks(func(l *rig.Link) bool {
+			return l.To == database && l.From != t.victim && l.From != t.probe.app
 		})
 		return o, nil
 	}
-	o.links = t.selectLinks(func(l *link) bool { return l.from == o.part || l.to == o.part })
+	o.Links = t.SelectLinks(func(l *rig.Link) bool { return l.From == o.Part || l.To == o.Part })
 	return o, err
 }
 
@@ -203,37 +206,37 @@ func (t *trial) areRowsFree() bool {
 
 // observeOutage returns when nothing waits for the failed part, or the observation is over.
 func (t *trial) observeOutage(ctx context.Context) error {
-	if t.fault == restarted {
+	if t.fault == rig.Restarted {
 		return nil
 	}
 	return pause.Until(ctx, pace, func() (bool, error) {
 		isSettled := t.areRowsFree() &&
 			haveCommitted(t.failed.Add(shortestOutage), t.global, t.local) &&
 			(t.probe == nil || !t.probe.findEnd(t.failed, unavailable).IsZero())
-		return isSettled || time.Since(t.failed) >= t.rig.observation, nil
+		return isSettled || time.Since(t.failed) >= t.benchmark.observation, nil
 	})
 }
 
-func (t *trial) endOutage(ctx context.Context, o outage) error {
+func (t *trial) endOutage(ctx context.Context, o rig.Outage) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	t.returned = time.Now()
-	if err := o.end(ctx); err != nil {
+	if err := o.End(ctx); err != nil {
 		return err
 	}
 	for _, h := range t.held {
-		h.trap.release()
+		h.trap.Release()
 	}
-	return t.banks[bankB].reconnect(ctx)
+	return nil
 }
 
 // awaitEnd waits for the remaining locks, and checks the data.
 func (t *trial) awaitEnd(ctx context.Context) error {
-	deadline := t.returned.Add(t.rig.patience)
+	deadline := t.returned.Add(t.benchmark.patience)
 	err := pause.Until(ctx, pace,
 		func() (bool, error) { return t.areRowsFree() || time.Now().After(deadline), nil })
 	if err == nil {
-		t.lockedAccounts, err = t.audit(ctx, deadline)
+		t.lockedAccounts, err = t.auditAccounts(ctx, deadline)
 	}
 	t.ended = time.Now()
 	return err

@@ -9,16 +9,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // waiter is a plain session of the application's role that needs a row of a held transfer.
 type waiter struct {
-	stage stage
-	bank  int
-	conn  *pgx.Conn
-	// observer has its own connection if the stage is unprepared.
-	observer bank
+	stage    stage
+	bank     int
+	conn     *pgx.Conn
+	database *rig.Database
 	// done is closed when the session no longer waits.
 	done chan struct{}
 
@@ -27,20 +26,14 @@ type waiter struct {
 	served, prepared time.Time
 }
 
-func (d *deployment) openWaiter(ctx context.Context, s stage, index int) (*waiter, error) {
-	b := bank{name: d.banks[index].name, server: d.banks[index].server}
-	conn, err := pgx.Connect(ctx, child.URLsFor(b.server.TCPDSN(b.name)).Application)
+func (t *trial) openWaiter(ctx context.Context, s stage, index int) (*waiter, error) {
+	b := t.Databases[index]
+	conn, err := pgx.Connect(ctx, b.AppURL())
 	if err != nil {
 		return nil, err
 	}
-	d.onClose(conn.Close)
-	if s == unprepared {
-		if err := b.reconnect(ctx); err != nil {
-			return nil, err
-		}
-		d.onClose(b.admin.Close)
-	}
-	return &waiter{stage: s, bank: index, conn: conn, observer: b, done: make(chan struct{})}, nil
+	t.OnClose(conn.Close)
+	return &waiter{stage: s, bank: index, conn: conn, database: b, done: make(chan struct{})}, nil
 }
 
 // wait gives up without an error when ctx ends.
@@ -66,7 +59,7 @@ func (w *waiter) wait(ctx context.Context, t *transfer) error {
 
 func (w *waiter) watchForPrepare(ctx context.Context, account int) error {
 	for w.prepared.IsZero() && pause.For(ctx, 2*pace) && !isClosed(w.done) {
-		lock, err := w.observer.readLock(ctx, account)
+		lock, err := readLock(ctx, w.database, account)
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // answerTimeout limits the wait for a worker that hangs.
@@ -45,26 +45,26 @@ type worker struct {
 }
 
 // newWorker returns a worker that is not started yet.
-func (r *rig) newWorker(l line) (_ *worker, err error) {
+func (b *benchmark) newWorker(l line) (_ *worker, err error) {
 	w := &worker{line: l}
 	language, argument, _ := strings.Cut(l.name, "-")
-	w.command = []string{filepath.Join(r.workersDir, "run"), language, argument}
+	w.command = []string{filepath.Join(b.workersDir, "run"), language, argument}
 	if l.name == goGavel {
 		w.command = []string{"/proc/self/exe", "worker"}
 	}
-	w.dir, err = os.MkdirTemp(r.Dir, "worker")
+	w.dir, err = os.MkdirTemp(b.Dir, "worker")
 	return w, err
 }
 
-func (r *rig) startWorker(ctx context.Context, l line) (*worker, error) {
-	w, err := r.newWorker(l)
+func (b *benchmark) startWorker(ctx context.Context, l line) (*worker, error) {
+	w, err := b.newWorker(l)
 	if err != nil {
 		return nil, err
 	}
 	if err := w.Start(ctx); err != nil {
 		return nil, err
 	}
-	r.Defer(func(context.Context) error { w.Kill(); return nil })
+	b.Defer(func(context.Context) error { w.Kill(); return nil })
 	return w, nil
 }
 
@@ -116,11 +116,11 @@ func (w *worker) call(ctx context.Context, command string) (answer string, err e
 }
 
 // connect gives a worker new pools and a new client.
-func (r *rig) connect(
-	ctx context.Context, w *worker, pair *banks, toBanks, toCoordinator route, pool int,
+func (c *comparison) connect(
+	ctx context.Context, w *worker, toBanks, toCoordinator route, pool int,
 ) (err error) {
-	w.connectCommand, err = formatConnect(ctx, pair, child.Cluster{r.coordinator}, toBanks,
-		toCoordinator, pool)
+	w.connectCommand, err = formatConnect(ctx, c.rig.Databases, []*rig.Process{c.coordinator},
+		toBanks, toCoordinator, pool)
 	if err == nil {
 		_, err = w.call(ctx, w.connectCommand)
 	}
@@ -128,19 +128,18 @@ func (r *rig) connect(
 }
 
 func formatConnect(
-	ctx context.Context, pair *banks, coordinators child.Cluster, toBanks, toCoordinator route,
-	pool int,
+	ctx context.Context, pair []*rig.Database, coordinators []*rig.Process,
+	toBanks, toCoordinator route, pool int,
 ) (string, error) {
 	command := "connect"
-	for _, b := range pair {
-		at, err := b.routeURL(ctx, toBanks)
+	for _, d := range pair {
+		addr, err := toBanks(ctx, d.Addr())
 		if err != nil {
 			return "", err
 		}
 		// JDBC accepts the user only as a parameter.
-		password, _ := at.User.Password()
 		command += fmt.Sprintf(" postgresql://%s/%s?sslmode=disable&user=%s&password=%s",
-			at.Host, b.name, child.ApplicationRole, password)
+			addr, d.Database, rig.AppRole, rig.Password)
 	}
 	var addrs [2][]string
 	for _, p := range coordinators {
@@ -155,7 +154,7 @@ func formatConnect(
 	for _, list := range addrs {
 		command += " " + cmp.Or(strings.Join(list, ","), "-")
 	}
-	return fmt.Sprintf("%s %d %s", command, pool, pair[1].name), nil
+	return fmt.Sprintf("%s %d %s", command, pool, pair[1].Name), nil
 }
 
 func formatRun(ld load, d time.Duration) string {

@@ -38,24 +38,24 @@ After each measurement, the sum of the balances was unchanged.
 |---|---:|---|---:|---:|---:|---:|
 `
 
-func (r *rig) measureIsolation(ctx context.Context) error {
-	embedded, err := r.OpenEmbedded(ctx, r.Resources[2:])
+func (b *benchmark) measureIsolation(ctx context.Context) error {
+	embedded, err := b.OpenEmbedded(ctx, b.Resources[2:])
 	if err == nil {
 		err = embedded.Settle(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(r.Report, isolationHeading, bench.DefaultAccounts, r.Rounds, r.Duration, maxRetries)
+	fmt.Fprintf(b.Report, isolationHeading, bench.DefaultAccounts, b.Rounds, b.Duration, maxRetries)
 	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
 		client.Serializable, unnamed}
 	for _, w := range []workload{
-		{"at one database", r.conn, r.DBs[0], r.DBs[0], levels[:2]},
-		{"coordinator process", r.conn, r.DBs[0], r.DBs[1], levels},
-		{"embedded coordinator", embedded, r.DBs[2], r.DBs[3], levels},
+		{"at one database", b.Rigs[0].Conn, b.DBs[0], b.DBs[0], levels[:2]},
+		{"coordinator process", b.Rigs[0].Conn, b.DBs[0], b.DBs[1], levels},
+		{"embedded coordinator", embedded, b.DBs[2], b.DBs[3], levels},
 	} {
 		for _, clients := range []int{1, manyClients} {
-			if err := r.compareLevels(ctx, w, clients); err != nil {
+			if err := b.compareLevels(ctx, w, clients); err != nil {
 				return fmt.Errorf("%s: %w", w.title, err)
 			}
 		}
@@ -71,7 +71,7 @@ type workload struct {
 	levels   []client.Level
 }
 
-func (r *rig) compareLevels(ctx context.Context, w workload, clients int) error {
+func (b *benchmark) compareLevels(ctx context.Context, w workload, clients int) error {
 	var lines []*levelLine
 	var loads []bench.Load
 	for _, level := range w.levels {
@@ -87,13 +87,13 @@ func (r *rig) compareLevels(ctx context.Context, w workload, clients int) error 
 			client.Retry(maxRetries), client.Trace(l))
 		lines, loads = append(lines, l), append(loads, bench.LineFunc(l.transfer).ClosedLoop)
 	}
-	all, err := r.Compare(ctx, clients, loads...)
+	all, err := b.Compare(ctx, clients, loads...)
 	for i, series := range all {
 		ratio, calls := "", lines[i].calls.Load()
 		if i > 0 {
 			ratio = section.FormatRatio(series.PerSecond, all[0].PerSecond)
 		}
-		r.AddRow(w.title, strconv.Itoa(clients), cmp.Or(string(w.levels[i]), "default"),
+		b.AddRow(w.title, strconv.Itoa(clients), cmp.Or(string(w.levels[i]), "default"),
 			section.FormatSpread(series.PerSecond, 0, "/s"), ratio,
 			fmt.Sprintf("%.1f", 100*float64(lines[i].tries.Load()-calls)/float64(calls)),
 			fmt.Sprintf("%d of %d", lines[i].failed.Load(), calls))

@@ -15,43 +15,38 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
-	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func main() { section.Main(run) }
 
-// rig has a coordinator process for the first two databases. A second coordinator gets two more,
+// benchmark has an installation with a coordinator process. A second coordinator gets another,
 // because consistent reads are refused if two logs share the databases.
-type rig struct {
+type benchmark struct {
 	section.Section
 	before string
-	conn   *remote.Client
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	r := rig{Section: section.Section{UsesInit: true}}
-	fs := r.NewFlagSet("reads", 3*time.Second, out)
-	fs.StringVar(&r.before, "before", "", "another build of gavel, to compare the writers with")
+	var b benchmark
+	fs := b.NewFlagSet("reads", 3*time.Second, out)
+	fs.StringVar(&b.before, "before", "", "another build of gavel, to compare the writers with")
 	isolation := fs.Bool("isolation", false, "measure the isolation levels of writers instead")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	databases, measure := 4, r.measureReads
+	first, second := section.NewConfig(rig.BankA, rig.BankB), section.NewConfig("bank_c", "bank_d")
+	first.Coordinators = 1
 	switch {
-	case *isolation && r.before != "":
+	case *isolation && b.before != "":
 		return errors.New("-before cannot be combined with -isolation")
-	case r.Rounds <= 0 || r.Duration <= 0:
+	case b.Rounds <= 0 || b.Duration <= 0:
 		return errors.New("-rounds and -duration must be positive")
 	case *isolation:
-		measure = r.measureIsolation
-	case r.before == "":
-		databases = 2
+		return b.Run(ctx, b.measureIsolation, first, second)
+	case b.before != "":
+		second.Coordinators, second.Gavel = 1, b.before
+		return b.Run(ctx, b.measureReads, first, second)
 	}
-	return r.Run(ctx, databases, func(ctx context.Context) (err error) {
-		r.conn, err = r.Launch(ctx, r.NewCoordinator(r.Gavel, "coordinator", r.Resources[:2]))
-		if err != nil {
-			return err
-		}
-		return measure(ctx)
-	})
+	return b.Run(ctx, b.measureReads, first)
 }

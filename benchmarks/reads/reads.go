@@ -47,48 +47,45 @@ func (m *readMode) String() string {
 	return fmt.Sprintf("%s, each every %v", m.level, m.interval)
 }
 
-func (r *rig) measureReads(ctx context.Context) error {
+func (b *benchmark) measureReads(ctx context.Context) error {
 	modes := []*readMode{{level: client.ReadCommitted}, {level: client.RepeatableRead},
 		{level: client.Strict}, {level: client.RepeatableRead, interval: 100 * time.Millisecond}}
-	c := client.New(r.conn)
-	loads := []bench.Load{bench.SDKLine(c, r.DBs[:2], false).ClosedLoop}
+	c := client.New(b.Rigs[0].Conn)
+	loads := []bench.Load{bench.SDKLine(c, b.DBs[:2], false).ClosedLoop}
 	for _, m := range modes {
-		loads = append(loads, r.addReaders(loads[0], c, m))
+		loads = append(loads, b.addReaders(loads[0], c, m))
 	}
-	if r.before != "" {
-		conn, err := r.Launch(ctx, r.NewCoordinator(r.before, "before", r.Resources[2:]))
-		if err != nil {
-			return err
-		}
-		loads = append(loads, bench.SDKLine(client.New(conn), r.DBs[2:], false).ClosedLoop)
+	if b.before != "" {
+		conn := b.Rigs[1].Conn
+		loads = append(loads, bench.SDKLine(client.New(conn), b.DBs[2:], false).ClosedLoop)
 	}
-	all, err := r.Compare(ctx, writers, loads...)
+	all, err := b.Compare(ctx, writers, loads...)
 	if err != nil {
 		return err
 	}
 	alone, withReaders := all[0].PerSecond, all[1:]
-	fmt.Fprintf(r.Report, readsHeading, writers, readers, r.Rounds, r.Duration)
-	r.AddRow("transfers per second without readers", section.FormatSpread(alone, 0, "/s"))
-	if r.before != "" {
-		r.AddRow("the same, against a build without consistent reads",
+	fmt.Fprintf(b.Report, readsHeading, writers, readers, b.Rounds, b.Duration)
+	b.AddRow("transfers per second without readers", section.FormatSpread(alone, 0, "/s"))
+	if b.before != "" {
+		b.AddRow("the same, against a build without consistent reads",
 			section.FormatRatio(alone, all[len(all)-1].PerSecond))
 	}
 	for i, m := range modes {
-		r.AddRow(fmt.Sprintf("transfers in parallel with readers at %s, against none", m),
+		b.AddRow(fmt.Sprintf("transfers in parallel with readers at %s, against none", m),
 			section.FormatRatio(withReaders[i].PerSecond, alone))
 		if i > 0 && m.interval == 0 {
-			r.AddRow(fmt.Sprintf("the same at %s, against readers with plain statements", m),
+			b.AddRow(fmt.Sprintf("the same at %s, against readers with plain statements", m),
 				section.FormatRatio(withReaders[i].PerSecond, withReaders[0].PerSecond))
 		}
 	}
 	for _, m := range modes {
-		r.AddRow("reads per second at "+m.String(), section.FormatSpread(m.rates[1:], 0, "/s"))
+		b.AddRow("reads per second at "+m.String(), section.FormatSpread(m.rates[1:], 0, "/s"))
 	}
 	return nil
 }
 
 // addReaders returns a load that runs readers in parallel with write.
-func (r *rig) addReaders(write bench.Load, c *client.Client, m *readMode) bench.Load {
+func (b *benchmark) addReaders(write bench.Load, c *client.Client, m *readMode) bench.Load {
 	return func(ctx context.Context, clients int, d time.Duration) ([]time.Duration, error) {
 		var reads atomic.Int64
 		var group errgroup.Group
@@ -97,7 +94,7 @@ func (r *rig) addReaders(write bench.Load, c *client.Client, m *readMode) bench.
 		for range readers {
 			group.Go(func() error {
 				for next := start; writing.Err() == nil; pause.For(writing, time.Until(next)) {
-					if err := r.readAccounts(ctx, c, m.level); err == nil {
+					if err := b.readAccounts(ctx, c, m.level); err == nil {
 						reads.Add(1)
 					} else if !errors.Is(err, client.ErrLocalCommits) {
 						return err
@@ -109,7 +106,7 @@ func (r *rig) addReaders(write bench.Load, c *client.Client, m *readMode) bench.
 		}
 		latencies, err := write(ctx, clients, d)
 		stop()
-		if d == r.Duration {
+		if d == b.Duration {
 			m.rates = append(m.rates, float64(reads.Load())/time.Since(start).Seconds())
 		}
 		return latencies, errors.Join(err, group.Wait())
@@ -117,9 +114,9 @@ func (r *rig) addReaders(write bench.Load, c *client.Client, m *readMode) bench.
 }
 
 // readAccounts reads one account of each database.
-func (r *rig) readAccounts(ctx context.Context, c *client.Client, level client.Level) error {
+func (b *benchmark) readAccounts(ctx context.Context, c *client.Client, level client.Level) error {
 	return c.ReadTx(ctx, func(ctx context.Context) error {
-		for _, db := range r.DBs[:2] {
+		for _, db := range b.DBs[:2] {
 			err := db.QueryRow(ctx, "SELECT balance FROM "+bench.AccountTable+" WHERE id = $1",
 				rand.IntN(bench.DefaultAccounts)).Scan(new(int64))
 			if err != nil {
@@ -127,5 +124,5 @@ func (r *rig) readAccounts(ctx context.Context, c *client.Client, level client.L
 			}
 		}
 		return nil
-	}, r.DBs[0], r.DBs[1], level)
+	}, b.DBs[0], b.DBs[1], level)
 }

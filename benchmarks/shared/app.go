@@ -12,6 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/replica"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog/pglog"
@@ -19,15 +20,16 @@ import (
 
 // appConfig describes an application that embeds a coordinator.
 type appConfig struct {
-	Banks []bench.Resource
-	// Dir has the log. Without it, that is the log LogName at LogURL.
-	Dir, LogURL, LogName string
-	IsReplica            bool
+	Banks     []bench.Resource
+	LogKind   rig.LogKind
+	Log       string
+	IsReplica bool
 }
 
 func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 	for _, b := range cfg.Banks {
-		if err := host.AddDatabase(ctx, b.Name, b.DSN, b.DSN); err != nil {
+		url := b.CoordinatorDSN + "&gavel_owner_role=" + b.OwnerRole
+		if err := host.AddDatabase(ctx, b.Name, b.DSN, url); err != nil {
 			return err
 		}
 	}
@@ -43,12 +45,12 @@ func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 }
 
 func openDecider(ctx context.Context, host *apphost.App, cfg appConfig) (client.Decider, error) {
-	place := pglog.Config{DSN: cfg.LogURL, Name: cfg.LogName}
+	place := pglog.Config{DSN: cfg.Log}
 	switch {
 	case cfg.IsReplica:
 		return host.OpenReplica(ctx, replica.Config{Log: place})
-	case cfg.Dir != "":
-		return coordinator.Open(ctx, coordinator.Config{Dir: cfg.Dir, Resources: host.Resources})
+	case cfg.LogKind == rig.LogInDirectory:
+		return coordinator.Open(ctx, coordinator.Config{Dir: cfg.Log, Resources: host.Resources})
 	}
 	log, err := pglog.Dial(place)
 	if err != nil {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -10,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
@@ -28,14 +25,11 @@ const (
 
 // measureAppends compares the log with etcd's benchmark tool, which puts values of the size of the
 // log's frames one after the other.
-func (r *rig) measureAppends(ctx context.Context) error {
-	if r.Rounds == 0 {
+func (b *benchmark) measureAppends(ctx context.Context) error {
+	if b.Rounds == 0 {
 		return nil
 	}
-	if err := r.createLog(ctx, "appends"); err != nil {
-		return err
-	}
-	s, err := r.connectToLog(ctx, "appends")
+	s, err := connectToLog(ctx, b.Rigs[0])
 	if err != nil {
 		return err
 	}
@@ -44,7 +38,8 @@ func (r *rig) measureAppends(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	leader, _, err := r.findEtcdLeader(ctx)
+	// The tool is fastest at the leader.
+	leader, _, err := b.Rigs[0].FindEtcdLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,8 +50,8 @@ func (r *rig) measureAppends(ctx context.Context) error {
 	defer l.Close()
 	var ratios, ours, frames, group []float64
 	// Short rounds: what else the machine does must not meet one side alone.
-	for range 4 * r.Rounds {
-		got, err := l.runAppenders(r.Duration / 4)
+	for range 4 * b.Rounds {
+		got, err := l.runAppenders(b.Duration / 4)
 		if err != nil {
 			return err
 		}
@@ -70,27 +65,12 @@ func (r *rig) measureAppends(ctx context.Context) error {
 		ours, frames = append(ours, perSecond), append(frames, puts)
 		group = append(group, perFrame)
 	}
-	r.AddRow(fmt.Sprintf("records forced to the log by %d appenders, against sequential puts of "+
+	b.AddRow(fmt.Sprintf("records forced to the log by %d appenders, against sequential puts of "+
 		"the same size by etcd's benchmark tool", appenders),
 		section.FormatSpread(ratios, 2, "×"),
 		fmt.Sprintf("%.0f records/s in groups of %.0f; the tool puts %.0f values/s",
 			median(ours), median(group), median(frames)))
 	return nil
-}
-
-// findEtcdLeader returns the member at which the tool is fastest.
-func (r *rig) findEtcdLeader(ctx context.Context) (addr, version string, err error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: r.etcd.Addresses(), Logger: zap.NewNop()})
-	if err != nil {
-		return "", "", err
-	}
-	defer c.Close()
-	for _, m := range r.etcd.Addresses() {
-		if s, err := c.Status(ctx, m); err == nil && s.Leader == s.Header.MemberId {
-			return m, s.Version, nil
-		}
-	}
-	return "", "", errors.New("etcd has no leader")
 }
 
 // ratePattern is a line of the tool's report.

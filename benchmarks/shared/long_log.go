@@ -7,39 +7,44 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // measureLongLog kills the owners of a log with many records.
-func (r *rig) measureLongLog(ctx context.Context) error {
-	if r.takeovers == 0 {
+func (b *benchmark) measureLongLog(ctx context.Context) error {
+	if b.takeovers == 0 {
 		return nil
 	}
-	if err := r.createLog(ctx, "long"); err != nil {
-		return err
-	}
-	// After one transfer, the log has registered both databases.
-	err := r.withCluster(ctx, "long", func(c *etcdCluster) error {
-		_, err := c.line.ClosedLoop(ctx, 1, 0)
-		return err
-	})
-	if err == nil {
-		err = r.fillLog(ctx, "long")
-	}
+	r, err := b.addLog(ctx, rig.LogInEtcd, 0)
 	if err != nil {
 		return err
 	}
-	return r.withCluster(ctx, "long", func(c *etcdCluster) error {
-		return r.measureTakeovers(ctx, c, "kill -9 of the owner of a log with "+
-			bench.FormatNumber(float64(r.records))+" records", r.takeovers, syscall.SIGKILL)
-	})
+	// With init's trial commit, the log has registered both databases.
+	if err := b.fillLog(ctx, r); err != nil {
+		return err
+	}
+	for range members {
+		p, err := r.StartCoordinator(ctx)
+		if err == nil {
+			err = p.AwaitReady(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if r.Conn, err = r.Dial(); err != nil {
+		return err
+	}
+	return b.measureTakeovers(ctx, b.newRemoteCluster(r), "kill -9 of the owner of a log with "+
+		bench.FormatNumber(float64(b.records))+" records", b.takeovers, syscall.SIGKILL)
 }
 
 // fillLog appends the decisions and ends of transactions to a log, in groups as clients at a time
 // make them.
-func (r *rig) fillLog(ctx context.Context, log string) error {
-	s, err := r.connectToLog(ctx, log)
+func (b *benchmark) fillLog(ctx context.Context, r *rig.Rig) error {
+	s, err := connectToLog(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -60,13 +65,13 @@ func (r *rig) fillLog(ctx context.Context, log string) error {
 	}
 	next := state.High
 	recs := []txlog.Record{record.Encode(nil, protocol.RangeRecord{Low: state.Low,
-		High: next + txn.Seq(r.records)})}
-	for n := 1; n <= r.records/2; n++ {
+		High: next + txn.Seq(b.records)})}
+	for n := 1; n <= b.records/2; n++ {
 		id := txn.NewID(l.ID(), next)
 		next++
 		recs = append(recs, record.Encode(nil, commitRecord(id, state.Resources())),
 			record.Encode(nil, protocol.EndRecord{IDs: []txn.ID{id}}))
-		if len(recs) < recordsPerGroup && n < r.records/2 {
+		if len(recs) < recordsPerGroup && n < b.records/2 {
 			continue
 		}
 		if err := l.appendAndWait(recs); err != nil {

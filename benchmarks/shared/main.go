@@ -19,7 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func main() {
@@ -30,40 +30,59 @@ func main() {
 // members is the number of coordinators, and also the number of etcd members.
 const members = 3
 
-// rig has either etcd or logServer.
-type rig struct {
+// benchmark has several logs for the same two databases. The first installation provides the
+// databases, and the servers of the logs.
+type benchmark struct {
 	section.Section
 	kills, silences, takeovers, records int
-
-	etcd      *etcdhost.Cluster
-	logServer *pghost.Server
 }
 
 // run leaves a figure out if its flag is 0.
 func run(ctx context.Context, args []string, out io.Writer) error {
-	var r rig
-	fs := r.NewFlagSet("shared", 1500*time.Millisecond, out)
+	var b benchmark
+	fs := b.NewFlagSet("shared", 1500*time.Millisecond, out)
 	isPglog := fs.Bool("pglog", false, "measure a log in PostgreSQL, and replicas")
-	fs.IntVar(&r.kills, "kills", 50, "how often the owner of the log is killed")
-	fs.IntVar(&r.silences, "silences", 10, "how often the owner of the log falls silent")
-	fs.IntVar(&r.takeovers, "takeovers", 5, "how often the owner of a long log is killed")
-	fs.IntVar(&r.records, "records", 1_000_000, "how many records a long log has")
+	fs.IntVar(&b.kills, "kills", 50, "how often the owner of the log is killed")
+	fs.IntVar(&b.silences, "silences", 10, "how often the owner of the log falls silent")
+	fs.IntVar(&b.takeovers, "takeovers", 5, "how often the owner of a long log is killed")
+	fs.IntVar(&b.records, "records", 1_000_000, "how many records a long log has")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{r.startEtcd, r.measureAppends, r.measureAckLatency,
-		r.measureFailovers, r.measureLongLog}
+	config := section.NewConfig(rig.BankA, rig.BankB)
+	config.Log, config.PrivateEtcd = rig.LogInEtcd, &etcdhost.Config{Members: members}
+	steps := []func(context.Context) error{b.writeEtcdHeading, b.measureAppends,
+		b.measureAckLatency, b.measureFailovers, b.measureLongLog}
 	if *isPglog {
-		steps = append(steps[:0], r.startLogServer, r.measureThroughput, r.measureReplicaTakeovers)
+		config.Log, config.PrivateEtcd, config.LogDatabase.Private = rig.LogInPostgres, nil, true
+		steps = append(steps[:0], b.writePglogHeading, b.measureThroughput,
+			b.measureReplicaTakeovers)
 	}
-	return r.Run(ctx, 2, func(ctx context.Context) error {
+	return b.Run(ctx, func(ctx context.Context) error {
 		for _, step := range steps {
 			if err := step(ctx); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
+	}, config)
+}
+
+// addLog starts another installation on the first installation's databases and log servers.
+func (b *benchmark) addLog(
+	ctx context.Context, kind rig.LogKind, coordinators int,
+) (*rig.Rig, error) {
+	first := b.Rigs[0]
+	config := rig.Config{Log: kind, Coordinators: coordinators, Etcd: first.Etcd,
+		Schema: []string{}}
+	if kind == rig.LogInPostgres {
+		config.LogDatabase = rig.DatabaseConfig{Server: first.LogDatabase.Server(), Socket: true}
+	}
+	for _, d := range first.Databases {
+		config.Databases = append(config.Databases,
+			rig.DatabaseConfig{Server: d.Server(), Database: d.Database, Socket: true})
+	}
+	return b.StartRig(ctx, config)
 }
 
 func median(all []float64) float64 { return bench.SpreadOf(all).Median }

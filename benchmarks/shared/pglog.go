@@ -2,20 +2,14 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
-	"github.com/gavel-tx/gavel/txlog/pglog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const pglogHeading = `
@@ -36,22 +30,9 @@ has locked. The sweep rolls that branch back when its grace period ends.
 // busyClients is how many clients make transfers while throughput is measured.
 const busyClients = 32
 
-// startLogServer starts the server of the logs, and makes the databases their witnesses.
-func (r *rig) startLogServer(ctx context.Context) error {
-	schema := strings.Join(pgbranch.WitnessSchema("postgres"), ";")
-	for _, b := range r.Servers {
-		if err := b.Exec(ctx, "postgres", schema); err != nil {
-			return err
-		}
-	}
-	srv, err := r.Postgres.Start(ctx, pghost.Config{Name: "log"})
-	if err != nil {
-		return err
-	}
-	r.logServer = srv
-	r.Defer(srv.Stop)
-	fmt.Fprint(r.Report, pglogHeading)
-	return nil
+func (b *benchmark) writePglogHeading(context.Context) error {
+	_, err := fmt.Fprint(b.Report, pglogHeading)
+	return err
 }
 
 // apps are the processes of one log.
@@ -67,19 +48,16 @@ func (a *apps) kill() {
 }
 
 // startApps creates a log, in a directory or in PostgreSQL, and starts n applications on it.
-// Several are replicas. They end with the rig at the latest.
-func (r *rig) startApps(ctx context.Context, name string, isInDir bool, n int) (*apps, error) {
-	a := &apps{config: appConfig{LogURL: r.logServer.DSN("postgres"), LogName: name,
-		Banks: r.Resources, IsReplica: n > 1}}
-	if isInDir {
-		a.config.Dir = filepath.Join(r.Dir, name)
-	}
-	if err := createAppLog(ctx, a.config); err != nil {
+// Several are replicas. They end with the run at the latest.
+func (b *benchmark) startApps(ctx context.Context, kind rig.LogKind, n int) (*apps, error) {
+	r, err := b.addLog(ctx, kind, 0)
+	if err != nil {
 		return nil, err
 	}
-	r.Defer(func(context.Context) error { a.kill(); return nil })
+	a := &apps{config: appConfig{LogKind: kind, Log: r.Log, Banks: b.Resources, IsReplica: n > 1}}
+	b.Defer(func(context.Context) error { a.kill(); return nil })
 	for i := range n {
-		p, err := apphost.Start(ctx, a.config, filepath.Join(r.Dir, fmt.Sprint(name, i, ".log")))
+		p, err := apphost.Start(ctx, a.config, filepath.Join(r.Dir, fmt.Sprint("app", i, ".log")))
 		if err != nil {
 			return nil, err
 		}
@@ -88,42 +66,33 @@ func (r *rig) startApps(ctx context.Context, name string, isInDir bool, n int) (
 	return a, nil
 }
 
-func createAppLog(ctx context.Context, cfg appConfig) error {
-	if cfg.Dir != "" {
-		_, err := coordinator.Init(vfs.OS(), cfg.Dir)
-		return err
-	}
-	log, err := pglog.Dial(pglog.Config{DSN: cfg.LogURL, Name: cfg.LogName})
-	if err != nil {
-		return err
-	}
-	_, err = log.Init(ctx, false)
-	return errors.Join(err, log.Close())
-}
-
 // measureThroughput compares an embedded coordinator whose log is in PostgreSQL with one whose log
 // is in a directory, and with replicas.
-func (r *rig) measureThroughput(ctx context.Context) error {
-	if r.Rounds == 0 {
+func (b *benchmark) measureThroughput(ctx context.Context) error {
+	if b.Rounds == 0 {
 		return nil
 	}
 	const inDir, alone, shared = 0, 1, 2
 	var loads []bench.Load
 	for i, n := range [...]int{inDir: 1, alone: 1, shared: members} {
-		a, err := r.startApps(ctx, fmt.Sprint("throughput-", i), i == inDir, n)
+		kind := rig.LogInPostgres
+		if i == inDir {
+			kind = rig.LogInDirectory
+		}
+		a, err := b.startApps(ctx, kind, n)
 		if err != nil {
 			return err
 		}
 		defer a.kill()
 		loads = append(loads, newAppLoad(a.all...))
 	}
-	all, err := r.Compare(ctx, busyClients, loads...)
+	all, err := b.Compare(ctx, busyClients, loads...)
 	if err != nil {
 		return err
 	}
 	addRow := func(title string, rates, base []float64) {
-		r.AddRow(title, section.FormatRatio(rates, base), fmt.Sprintf(
-			"%.0f against %.0f a second; %d rounds", median(rates), median(base), r.Rounds))
+		b.AddRow(title, section.FormatRatio(rates, base), fmt.Sprintf(
+			"%.0f against %.0f a second; %d rounds", median(rates), median(base), b.Rounds))
 	}
 	addRow(fmt.Sprintf("transfers a second, %d clients, against a log in a directory", busyClients),
 		all[alone].PerSecond, all[inDir].PerSecond)
@@ -132,12 +101,12 @@ func (r *rig) measureThroughput(ctx context.Context) error {
 	return nil
 }
 
-func (r *rig) measureReplicaTakeovers(ctx context.Context) error {
-	a, err := r.startApps(ctx, "takeovers", false, members)
+func (b *benchmark) measureReplicaTakeovers(ctx context.Context) error {
+	a, err := b.startApps(ctx, rig.LogInPostgres, members)
 	if err != nil {
 		return err
 	}
-	return r.measureKillsAndSilences(ctx, a)
+	return b.measureKillsAndSilences(ctx, a)
 }
 
 func (a *apps) findOwner(ctx context.Context) (member, pid int, err error) {

@@ -36,16 +36,16 @@ type clusterClient struct {
 	serverLog func() string
 }
 
-func (r *rig) measureKillsAndSilences(ctx context.Context, c cluster) error {
-	err := r.measureTakeovers(ctx, c, "kill -9 of the log's owner", r.kills, syscall.SIGKILL)
+func (b *benchmark) measureKillsAndSilences(ctx context.Context, c cluster) error {
+	err := b.measureTakeovers(ctx, c, "kill -9 of the log's owner", b.kills, syscall.SIGKILL)
 	if err != nil {
 		return err
 	}
-	return r.measureTakeovers(ctx, c, "the log's owner hangs (SIGSTOP)", r.silences,
+	return b.measureTakeovers(ctx, c, "the log's owner hangs (SIGSTOP)", b.silences,
 		syscall.SIGSTOP)
 }
 
-func (r *rig) measureTakeovers(
+func (b *benchmark) measureTakeovers(
 	ctx context.Context, c cluster, title string, times int, sig syscall.Signal,
 ) error {
 	var first, last []float64
@@ -57,11 +57,11 @@ func (r *rig) measureTakeovers(
 		first, last = append(first, slices.Min(took)), append(last, slices.Max(took))
 	}
 	if times > 0 {
-		r.AddRow(title+" until the next commit", section.FormatSpread(first, 2, "s"),
+		b.AddRow(title+" until the next commit", section.FormatSpread(first, 2, "s"),
 			fmt.Sprintf("%d times; until every client has committed %.2f s, at most %.2f s", times,
 				median(last), slices.Max(last)))
 	}
-	return r.Audit(ctx)
+	return b.Audit(ctx)
 }
 
 // timeTakeover signals the owner under load, and then restarts its process. It returns the seconds

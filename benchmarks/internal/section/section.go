@@ -1,9 +1,10 @@
-// Package section has the flags, servers and formats of the programs that add a section to the
+// Package section has the flags and formats of the programs that add a section to the
 // report of `gavel bench`. The gavel binary does not link it.
 package section
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -13,14 +14,12 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 // Main calls run with the command line, and exits with code 1 if run fails.
@@ -40,20 +39,17 @@ type Section struct {
 	Rounds      int
 	Duration    time.Duration
 
-	// ExtraClients raises the limits of the servers, which allow 64 clients. Defaults to 0.
-	ExtraClients int
-	// UsesInit gives Resources the tables and roles of `gavel init`. Defaults to a superuser.
-	UsesInit bool
-
 	// These fields are valid during [Section.Run].
 	*bench.Session
-	Dir       string
-	Postgres  pghost.Installation
-	Servers   []*pghost.Server
+	Dir      string
+	Postgres pghost.Installation
+	Rigs     []*rig.Rig
+	// Resources are the databases of all Rigs.
 	Resources []bench.Resource
 	// Report receives the text of the section.
 	Report io.Writer
 
+	mu       sync.Mutex
 	cleanups []func(context.Context) error
 }
 
@@ -70,11 +66,15 @@ func (s *Section) NewFlagSet(name string, duration time.Duration, out io.Writer)
 }
 
 // Defer registers a function that is called at the end of [Section.Run], in reverse order.
-func (s *Section) Defer(f func(context.Context) error) { s.cleanups = append(s.cleanups, f) }
+func (s *Section) Defer(f func(context.Context) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cleanups = append(s.cleanups, f)
+}
 
-// Run starts a PostgreSQL server for each database, calls measure, and writes the report.
+// Run starts the installations, calls measure, and writes the report.
 func (s *Section) Run(
-	ctx context.Context, databases int, measure func(context.Context) error,
+	ctx context.Context, measure func(context.Context) error, configs ...rig.Config,
 ) (err error) {
 	if s.Dir, err = os.MkdirTemp("", "gavel-bench-"); err != nil {
 		return err
@@ -88,20 +88,15 @@ func (s *Section) Run(
 	if s.Postgres, err = pghost.Ensure(ctx, os.Stderr); err != nil {
 		return err
 	}
-	for i := range databases {
-		srv, err := s.Postgres.Start(ctx, pghost.Config{Name: fmt.Sprint("bank_", i+1),
-			Settings: bench.ServerSettings(64 + s.ExtraClients)})
+	for _, config := range configs {
+		r, err := s.StartRig(ctx, config)
 		if err != nil {
 			return err
 		}
-		s.Defer(srv.Stop)
-		s.Servers = append(s.Servers, srv)
-		s.Resources = append(s.Resources,
-			bench.Resource{Name: srv.Name(), DSN: srv.DSN("postgres")})
-	}
-	if s.UsesInit {
-		if err := s.initResources(ctx); err != nil {
-			return err
+		s.Rigs = append(s.Rigs, r)
+		for _, d := range r.Databases {
+			s.Resources = append(s.Resources, bench.Resource{Name: d.Name, DSN: d.AppURL(),
+				CoordinatorDSN: d.URL(rig.CoordinatorRole), OwnerRole: rig.OwnerRole})
 		}
 	}
 	var text bytes.Buffer
@@ -117,60 +112,29 @@ func (s *Section) Run(
 	})
 }
 
-func (s *Section) initResources(ctx context.Context) error {
-	var names []string
-	for _, r := range s.Resources {
-		names = append(names, r.Name)
+// Clients is the number of clients that the servers of [NewConfig] allow.
+const Clients = 64
+
+// NewConfig returns an installation with a private server for each named database. The databases
+// are empty, and clients use their Unix sockets.
+func NewConfig(names ...string) rig.Config {
+	config := rig.Config{Schema: []string{}}
+	for _, name := range names {
+		config.Databases = append(config.Databases,
+			rig.DatabaseConfig{Name: name, Socket: true, Settings: bench.ServerSettings(Clients)})
 	}
-	if _, err := child.Init(ctx, s.Gavel, s.Dir, s.Servers, names); err != nil {
-		return err
-	}
-	for i, srv := range s.Servers {
-		err := srv.Exec(ctx, names[i], "GRANT CREATE ON SCHEMA public TO "+child.ApplicationRole)
-		if err != nil {
-			return err
-		}
-		urls := child.URLsFor(srv.DSN(names[i]))
-		s.Resources[i] = bench.Resource{Name: names[i], DSN: urls.Application,
-			CoordinatorDSN: urls.Coordinator, OwnerRole: child.OwnerRole}
-	}
-	return nil
+	return config
 }
 
-// NewCoordinator returns a process that is not started yet. The end of the run kills the process.
-func (s *Section) NewCoordinator(binary, name string, resources []bench.Resource) *child.Process {
-	p := child.Coordinator(binary, s.Dir, name)
-	for _, r := range resources {
-		address := r.DSN
-		if s.UsesInit {
-			address = r.CoordinatorDSN + "&gavel_owner_role=" + r.OwnerRole
-		}
-		p.AddResource("--resource", r.Name, address)
-	}
-	s.Defer(func(context.Context) error { p.Kill(); return nil })
-	return p
-}
-
-// Launch starts a coordinator on a new log in a directory, and connects to the coordinator.
-func (s *Section) Launch(ctx context.Context, p *child.Process) (*remote.Client, error) {
-	log := p.Journal + ".data"
-	if _, err := coordinator.Init(vfs.OS(), log); err != nil {
-		return nil, err
-	}
-	p.Args = append(p.Args, "--data", log)
-	if err := p.Launch(ctx); err != nil {
-		return nil, err
-	}
-	return s.Dial(p.GRPC)
-}
-
-// Dial returns a connection that the end of the run closes.
-func (s *Section) Dial(addresses string) (*remote.Client, error) {
-	conn, err := remote.Dial(addresses)
+// StartRig starts an installation until the end of the run. Its binary defaults to s.Gavel.
+func (s *Section) StartRig(ctx context.Context, config rig.Config) (*rig.Rig, error) {
+	config.Gavel = cmp.Or(config.Gavel, s.Gavel)
+	config.Postgres, config.FullSegments = s.Postgres, true
+	r, err := rig.Start(ctx, config)
 	if err == nil {
-		s.Defer(func(context.Context) error { return conn.Close() })
+		s.Defer(r.Close)
 	}
-	return conn, err
+	return r, err
 }
 
 // AddRow appends a table row to the report.

@@ -9,7 +9,7 @@ environment=$("$root/clients/python/environment.sh")
 libraries=$("$root/clients/typescript/install.sh" driver)
 "$root/clients/typescript/build.sh"
 
-rm -rf "${out:?}"/{classes,driver,jars,venv,gavel,mariadb,mysql}
+rm -rf "${out:?}"/{classes,driver,jars,venv,gavel}
 mkdir -p "$out/driver/node_modules/@gavel-tx"
 cp run worker.py "$out"
 ln -s "$environment" "$out/venv"
@@ -21,8 +21,6 @@ ln -s "$libraries"/{pg,@types} "$out/driver/node_modules"
 ln -s "$root/clients/typescript" "$out/driver/node_modules/@gavel-tx/client"
 
 ln -s "$root/build/_tools/peers" "$out/jars"
-ln -s "$root/build/_tools/mariadb-11.8" "$out/mariadb"
-ln -s "$root/build/_tools/mysql-8.4" "$out/mysql"
 javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all,-classfile,-path -Werror -proc:none -encoding UTF-8 \
   -parameters -d "$out/classes" -cp "$out/jars/*" -sourcepath "$(printf %s: "$root"/clients/java/*/src/main/*)" \
   ./*.java

@@ -90,7 +90,7 @@ func (h *history) list() []*transfer {
 	return slices.Clone(h.transfers)
 }
 
-// ledger has all transfers of a deployment.
+// ledger has all transfers of a trial.
 type ledger struct {
 	history
 	accounts int
@@ -136,35 +136,35 @@ func (l *ledger) check(all balances) (locked int, err error) {
 	return locked, nil
 }
 
-// audit waits until all transfers have ended and no branch is prepared, but not beyond the
-// deadline. It then returns the result of [ledger.check].
-func (d *deployment) audit(ctx context.Context, deadline time.Time) (locked int, err error) {
+// auditAccounts waits until all transfers have ended and no branch is prepared, but not beyond
+// the deadline. It then returns the result of [ledger.check].
+func (t *trial) auditAccounts(ctx context.Context, deadline time.Time) (locked int, err error) {
 	err = pause.Until(ctx, 10*pollInterval, func() (bool, error) {
-		isRunning := slices.ContainsFunc(d.ledger.list(),
+		isRunning := slices.ContainsFunc(t.ledger.list(),
 			func(t *transfer) bool { return !isClosed(t.done) })
-		prepared, err := countPrepared(ctx, d.banks[:])
+		hasPrepared, err := hasPreparedBranch(ctx, t.Rig)
 		isLate := time.Now().After(deadline)
 		if err == nil && isRunning && isLate {
 			err = errors.New("a transfer has not returned to its caller")
 		}
-		return !isRunning && prepared == 0 || isLate, err
+		return !isRunning && !hasPrepared || isLate, err
 	})
 	if err != nil {
 		return 0, err
 	}
 	var all balances
-	unused := d.ledger.newAccount()
-	for i, b := range d.banks {
+	unused := t.ledger.newAccount()
+	for i, b := range t.Databases {
 		all[i] = map[int]int{}
 		var id, balance int
 		// ForEachRow returns the error of Query.
-		rows, _ := b.admin.Query(ctx,
+		rows, _ := b.Admin.Query(ctx,
 			"SELECT id, bal FROM acct WHERE id < $1 FOR SHARE SKIP LOCKED", unused)
 		_, err := pgx.ForEachRow(rows, []any{&id, &balance},
 			func() error { all[i][id] = balance; return nil })
 		if err != nil {
-			return 0, fmt.Errorf("read the balances in %s: %w", b.name, err)
+			return 0, fmt.Errorf("read the balances in %s: %w", b.Name, err)
 		}
 	}
-	return d.ledger.check(all)
+	return t.ledger.check(all)
 }
