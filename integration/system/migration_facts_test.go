@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package versions
+package system
 
 import (
 	"context"
@@ -62,14 +62,14 @@ var unsafeMigrations = map[string][]migration{
 func TestMigrationsBehindADetachedBranch(t *testing.T) { checkDetachedBranches(t, "mariadb-11.8") }
 
 func checkDetachedBranches(t *testing.T, server string) {
-	s := startBank(t, server)
+	s := startMySQL(t, server)
 	want := []string{"1=10", "2=21", "4=40"}
 	for _, m := range safeMigrations(server) {
 		detachBranch(t, s)
 		if rows := commitDuring(t, s, m); !slices.Equal(rows, want) {
 			t.Errorf("%s: the rows are %v, want %v", m, rows, want)
 		}
-		checkTable(connect(t, s, "root"), m)
+		checkTable(connectMySQL(t, s, "root"), m)
 	}
 	for _, m := range unsafeMigrations[server] {
 		detachBranch(t, s)
@@ -86,7 +86,7 @@ func checkDetachedBranches(t *testing.T, server string) {
 	}
 	const numLockWaitTimeout = 1205
 	for _, m := range []migration{{copyTable + ", LOCK=SHARED"}, withTableLock(optimizeTable)} {
-		c := connect(t, s, "root")
+		c := connectMySQL(t, s, "root")
 		c.want(0, "SET lock_wait_timeout = 1, innodb_lock_wait_timeout = 1")
 		if err := m.run(t.Context(), c.Conn); xabranch.Number(err) != numLockWaitTimeout {
 			t.Errorf("%s behind a recovered branch: %v, want a timeout", m, err)
@@ -97,8 +97,8 @@ func checkDetachedBranches(t *testing.T, server string) {
 	}
 }
 
-// startBank starts a server with default settings and the database bank.
-func startBank(t *testing.T, server string) *mariahost.Server {
+// startMySQL starts a server with default settings and the database bank.
+func startMySQL(t *testing.T, server string) *mariahost.Server {
 	t.Setenv(testdb.MySQLEnv, server)
 	s := testdb.StartMariaDB(t, mariahost.Config{Name: server})
 	if err := s.Exec(t.Context(), "CREATE DATABASE bank"); err != nil {
@@ -109,7 +109,7 @@ func startBank(t *testing.T, server string) *mariahost.Server {
 
 // detachBranch leaves the branch 'm' prepared, with an update, a delete and an insert.
 func detachBranch(t *testing.T, s *mariahost.Server) {
-	app, root := connect(t, s, "root"), connect(t, s, "root")
+	app, root := connectMySQL(t, s, "root"), connectMySQL(t, s, "root")
 	id := app.list("SELECT CONNECTION_ID()", 0)[0]
 	app.want(0, "DROP TABLE IF EXISTS payment", createPayments,
 		"INSERT INTO payment VALUES (1, 10), (2, 20), (3, 30)", "XA START 'm'",
@@ -123,7 +123,7 @@ func detachBranch(t *testing.T, s *mariahost.Server) {
 
 // commitDuring commits the branch 'm' while the migration waits, and returns the table's rows.
 func commitDuring(t *testing.T, s *mariahost.Server, m migration) []string {
-	root := connect(t, s, "root")
+	root := connectMySQL(t, s, "root")
 	m.runAround(t, s, func() { root.want(0, "XA COMMIT 'm'") })
 	return root.list("SELECT CONCAT(id, '=', cents) FROM payment ORDER BY id", 0)
 }
@@ -131,7 +131,7 @@ func commitDuring(t *testing.T, s *mariahost.Server, m migration) []string {
 // runAround runs the migration, and calls release when a session waits for a lock, or after the
 // migration if none does.
 func (m migration) runAround(t *testing.T, s *mariahost.Server, release func()) {
-	session, root := connect(t, s, "root"), connect(t, s, "root")
+	session, root := connectMySQL(t, s, "root"), connectMySQL(t, s, "root")
 	done := make(chan error, 1)
 	go func() { done <- m.run(t.Context(), session.Conn) }()
 	testmain.Await(t, "the migration to wait", func() bool {
@@ -154,13 +154,13 @@ func (m migration) run(ctx context.Context, c *sql.Conn) error {
 
 // hasLockWait reports whether a session waits for a metadata lock or for a lock of InnoDB. It
 // avoids innodb_trx, which is never refreshed while it is polled.
-func hasLockWait(root conn) bool {
+func hasLockWait(root mysqlSession) bool {
 	return len(root.list(`SELECT id FROM information_schema.processlist
 		WHERE state = 'Waiting for table metadata lock'`, 0)) > 0 ||
 		strings.Contains(root.list("SHOW ENGINE INNODB STATUS", 2)[0], "TRX HAS BEEN WAITING")
 }
 
-func checkTable(root conn, m migration) {
+func checkTable(root mysqlSession, m migration) {
 	root.t.Helper()
 	if got := root.list("CHECK TABLE payment", 3); !slices.Equal(got, []string{"OK"}) {
 		root.t.Errorf("%s: CHECK TABLE returns %v", m, got)

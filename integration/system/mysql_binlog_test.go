@@ -1,6 +1,6 @@
 //go:build soak
 
-package versions
+package system
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ func TestBinaryLogShowsBranches(t *testing.T) {
 		"mysql-" + longTerm: "XA START, rows, XA END, XA COMMIT ONE PHASE in XA_prepare",
 	} {
 		t.Run(tool, func(t *testing.T) {
-			root := connect(t, startPrimary(t, tool, true), "root")
+			root := connectMySQL(t, startMySQLPrimary(t, tool, true), "root")
 			for key, c := range []struct{ ending, want string }{
 				{"XA COMMIT ? ONE PHASE", onePhase},
 				{"XA PREPARE ?; XA COMMIT ?", prepare + "XA COMMIT"},
@@ -44,8 +44,8 @@ func TestBinaryLogShowsBranches(t *testing.T) {
 // prepared branch again after a crash. Recovery would roll that branch back, so the clients use two
 // phases at such a server.
 func TestMariaDBLogUndoesOnePhaseCommit(t *testing.T) {
-	s := startPrimary(t, "mariadb-11.8", true)
-	root := connect(t, s, "root")
+	s := startMySQLPrimary(t, "mariadb-11.8", true)
+	root := connectMySQL(t, s, "root")
 	// A background write of InnoDB's log can save the commit before the kill.
 	for key := range 10 {
 		root.runBranch(key, "XA COMMIT ? ONE PHASE")
@@ -57,9 +57,9 @@ func TestMariaDBLogUndoesOnePhaseCommit(t *testing.T) {
 	t.Error("no commit was undone, so this version may be safe with one phase")
 }
 
-// startPrimary starts a server with the most durable settings. Later servers of the test have the
-// same version.
-func startPrimary(t *testing.T, tool string, hasLog bool) *mariahost.Server {
+// startMySQLPrimary starts a server with the most durable settings. Later servers of the test
+// have the same version.
+func startMySQLPrimary(t *testing.T, tool string, hasLog bool) *mariahost.Server {
 	t.Setenv(testdb.MySQLEnv, tool)
 	settings := []string{"skip-log-bin"}
 	if hasLog {
@@ -82,22 +82,22 @@ func createEffects(t *testing.T, s *mariahost.Server) {
 }
 
 // killAndRestart returns a new connection for root.
-func killAndRestart(t *testing.T, s *mariahost.Server) conn {
+func killAndRestart(t *testing.T, s *mariahost.Server) mysqlSession {
 	s.Kill()
 	if err := s.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return connect(t, s, "root")
+	return connectMySQL(t, s, "root")
 }
 
 // runBranch inserts a key in a branch of the same name. In ending, a ? stands for that name.
-func (c conn) runBranch(key int, ending string) {
+func (c mysqlSession) runBranch(key int, ending string) {
 	script := "XA START ?; INSERT INTO effects VALUES (?); XA END ?; " + ending
 	c.want(0, strings.Split(strings.ReplaceAll(script, "?", fmt.Sprintf("'%d'", key)), "; ")...)
 }
 
 // describeLastLog lists the rows and the transaction statements in the newest binary log.
-func (c conn) describeLastLog() string {
+func (c mysqlSession) describeLastLog() string {
 	query := "SHOW BINLOG EVENTS IN '" + slices.Max(c.list("SHOW BINARY LOGS", 0)) + "'"
 	keywords := regexp.MustCompile(`^(BEGIN|COMMIT|XA \w+)| ONE PHASE$`)
 	kinds, texts := c.list(query, 2), c.list(query, 5)

@@ -1,27 +1,23 @@
 //go:build soak
 
-package versions
+package system
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // TestLoneBranchesSurviveServerCrashes kills the server while transactions with one database
@@ -36,10 +32,10 @@ func TestLoneBranchesSurviveServerCrashes(t *testing.T) {
 		{"mysql-with-log", "mysql-" + longTerm, true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newCrashSite(t, startPrimary(t, c.tool, c.hasLog))
-			var replica conn
+			s := newInsertLoad(t, startMySQLPrimary(t, c.tool, c.hasLog))
+			var replica mysqlSession
 			if c.hasLog {
-				replica = startReplica(t, s.primary)
+				replica = startMySQLReplica(t, s.primary)
 			}
 			testmain.Await(t, "the first commits", func() bool {
 				return s.insert() == nil && s.root.readCounter("Com_xa_commit") >= 10
@@ -65,11 +61,11 @@ func TestLoneBranchesSurviveServerCrashes(t *testing.T) {
 	}
 }
 
-// crashSite is an application with one database and a coordinator.
-type crashSite struct {
+// insertLoad runs transactions with one branch, and records their outcomes.
+type insertLoad struct {
 	t       *testing.T
 	primary *mariahost.Server
-	root    conn
+	root    mysqlSession
 	client  *client.Client
 	db      *sqltx.DB
 
@@ -78,28 +74,19 @@ type crashSite struct {
 	outcomes sync.Map
 }
 
-func newCrashSite(t *testing.T, primary *mariahost.Server) *crashSite {
-	root := connect(t, primary, "root")
-	root.want(0, "CREATE USER app, gavel", "GRANT ALL ON bank.* TO app, gavel")
-	root.want(0, slices.Concat(xabranch.Schema(), xabranch.Grants("app", "gavel"))...)
-	r, err := mysql.Open(t.Context(), mysql.Config{Name: "bank", DSN: primary.DSN("gavel", "bank")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { r.Close() })
-	pool, err := sql.Open("mysql", primary.DSN("app", "bank"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { pool.Close() })
+func newInsertLoad(t *testing.T, primary *mariahost.Server) *insertLoad {
+	r := rig.New(t, rig.Config{Databases: []rig.DatabaseConfig{
+		{Name: "bank", Database: "bank", MariaDBServer: primary, Socket: true}}})
+	c, err := r.OpenEmbedded(t.Context())
+	must(t, err)
+	pool := r.Databases[0].SQL
 	pool.SetMaxIdleConns(crashWriters)
-	return &crashSite{t: t, primary: primary, root: root,
-		client: client.New(gaveltest.New(t, gaveltest.Of("bank", r))),
-		db:     sqltx.New("bank", pool, sqltx.MySQL, sqltx.NativeMySQL())}
+	return &insertLoad{t: t, primary: primary, root: connectMySQL(t, primary, "root"),
+		client: client.New(c), db: sqltx.New("bank", pool, sqltx.MySQL, sqltx.NativeMySQL())}
 }
 
 // insert runs a transaction with a new key, and records its outcome.
-func (s *crashSite) insert() error {
+func (s *insertLoad) insert() error {
 	key := fmt.Sprint(s.lastKey.Add(1))
 	err := s.client.InTx(s.t.Context(), func(ctx context.Context) error {
 		_, err := s.db.ExecContext(ctx, "INSERT INTO effects VALUES ('"+key+"')")
@@ -113,11 +100,11 @@ func (s *crashSite) insert() error {
 	return err
 }
 
-func (s *crashSite) crash() { s.root = killAndRestart(s.t, s.primary) }
+func (s *insertLoad) crash() { s.root = killAndRestart(s.t, s.primary) }
 
 const crashWriters, commitsBeforeCrash = 16, 300
 
-func (s *crashSite) crashUnderLoad(usesOnePhase bool) {
+func (s *insertLoad) crashUnderLoad(usesOnePhase bool) {
 	var writers sync.WaitGroup
 	var isOver atomic.Bool
 	defer writers.Wait()
@@ -140,7 +127,7 @@ func (s *crashSite) crashUnderLoad(usesOnePhase bool) {
 
 // checkRecovery compares the rows with the reported outcomes, after the coordinator has finished
 // the prepared branches.
-func (s *crashSite) checkRecovery() {
+func (s *insertLoad) checkRecovery() {
 	listPrepared := func() []string { return s.root.list("XA RECOVER", 3) }
 	testmain.Await(s.t, "the end of all branches", func() bool { return len(listPrepared()) == 0 })
 	rows := s.root.readEffects()
@@ -152,7 +139,7 @@ func (s *crashSite) checkRecovery() {
 }
 
 // checkReplica waits for a new row, so it also notices a replica that has stopped.
-func (s *crashSite) checkReplica(replica conn) {
+func (s *insertLoad) checkReplica(replica mysqlSession) {
 	testmain.Await(s.t, "a commit after the crash", func() bool { return s.insert() == nil })
 	want := s.root.readEffects()
 	if !testmain.Poll(testmain.Timeout, func() bool {
@@ -165,9 +152,9 @@ func (s *crashSite) checkReplica(replica conn) {
 	}
 }
 
-// startReplica returns a connection to a new replica of a server of [startPrimary].
-func startReplica(t *testing.T, primary *mariahost.Server) conn {
-	root := connect(t, primary, "root")
+// startMySQLReplica returns a connection to a new replica of a server of [startMySQLPrimary].
+func startMySQLReplica(t *testing.T, primary *mariahost.Server) mysqlSession {
+	root := connectMySQL(t, primary, "root")
 	root.want(0, "CREATE USER copier", "GRANT REPLICATION SLAVE ON *.* TO copier")
 	follow := "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'copier', " +
 		"MASTER_SSL = 0, MASTER_CONNECT_RETRY = 1, MASTER_PORT = "
@@ -179,15 +166,17 @@ func startReplica(t *testing.T, primary *mariahost.Server) conn {
 	s := testdb.StartMariaDB(t, mariahost.Config{Name: "replica",
 		Settings: []string{"server_id=2", "innodb_flush_log_at_trx_commit=2", "sync_binlog=0"}})
 	createEffects(t, s)
-	replica := connect(t, s, "root")
+	replica := connectMySQL(t, s, "root")
 	replica.want(0, follow+root.list("SELECT @@port", 0)[0], "START REPLICA")
 	return replica
 }
 
-func (c conn) readEffects() map[string]bool { return setOf(c.list("SELECT k FROM effects", 0)) }
+func (c mysqlSession) readEffects() map[string]bool {
+	return setOf(c.list("SELECT k FROM effects", 0))
+}
 
 // readCounter returns a status variable, which is zero at the start of the server.
-func (c conn) readCounter(name string) int {
+func (c mysqlSession) readCounter(name string) int {
 	n, err := strconv.Atoi(c.list("SHOW GLOBAL STATUS LIKE '"+name+"'", 1)[0])
 	if err != nil {
 		c.t.Fatal(err)

@@ -1,6 +1,6 @@
-//go:build integration || soak
+//go:build soak
 
-package versions
+package system
 
 import (
 	"path/filepath"
@@ -29,19 +29,13 @@ const (
 	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$"
 )
 
-// TestLongTermMySQL is the gate's share of TestEachMySQL.
-func TestLongTermMySQL(t *testing.T) {
-	t.Setenv(testdb.MySQLEnv, "mysql-"+longTerm)
-	buildTests(t, t.TempDir(), "participant/mysql")(t, "^Test(Conformance|Describe)$")
-}
-
 // buildTests returns a function that runs some tests of a package.
 func buildTests(t *testing.T, dir, pkg string) func(t *testing.T, tests string) {
 	program := filepath.Join(dir, filepath.Base(pkg)+".test")
-	run(t, root, nil, "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-s -w",
+	runInDir(t, root, nil, "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-s -w",
 		"-o", program, "./"+pkg)
 	return func(t *testing.T, tests string) {
-		out := run(t, filepath.Join(root, pkg), nil, program, "-test.v", "-test.run="+tests)
+		out := runInDir(t, filepath.Join(root, pkg), nil, program, "-test.v", "-test.run="+tests)
 		if !strings.Contains(out, "--- PASS: Test") {
 			t.Errorf("no test of %s ran:\n%s", pkg, out)
 		}
@@ -57,7 +51,48 @@ func checkFacts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, fact := range facts {
+	for _, fact := range mysqlFacts {
 		t.Run(fact.name, func(t *testing.T) { fact.check(t, s) })
+	}
+}
+
+// TestEachMySQL runs the tests of the adapter, of `gavel init schema` and of an application's
+// transfers between PostgreSQL and MySQL on each series, and then checks its facts.
+func TestEachMySQL(t *testing.T) {
+	dir := t.TempDir()
+	adapter := buildTests(t, dir, "participant/mysql")
+	schema := buildTests(t, dir, "cmd/gavel/internal/command/setup/schema")
+	client := buildTests(t, dir, "client/sqltx")
+	for _, version := range mysqls {
+		t.Run(version, func(t *testing.T) {
+			t.Setenv(testdb.MySQLEnv, "mysql-"+version)
+			if version != longTerm {
+				adapter(t, mysqlTests)
+			} else {
+				adapter(t, mysqlTests+mysqlSlow)
+				schema(t, mysqlSchema)
+				client(t, mysqlTransfer)
+			}
+			checkFacts(t)
+		})
+	}
+}
+
+// TestMigrationsOnEachServer covers the servers that the gate leaves out.
+func TestMigrationsOnEachServer(t *testing.T) {
+	for _, server := range []string{"mariadb-10.5", "mariadb-10.11", "mysql-8.0", "mysql-8.4",
+		"mysql-9"} {
+		t.Run(server+"/detached", func(t *testing.T) { checkDetachedBranches(t, server) })
+		t.Run(server+"/load", func(t *testing.T) { checkLoad(t, server) })
+	}
+}
+
+func TestOlderMariaDB(t *testing.T) {
+	adapter := buildTests(t, t.TempDir(), "participant/mysql")
+	for _, server := range []string{"mariadb-10.5", "mariadb-10.11"} {
+		t.Run(server, func(t *testing.T) {
+			t.Setenv(testdb.MySQLEnv, server)
+			adapter(t, mysqlTests+mysqlSlow)
+		})
 	}
 }

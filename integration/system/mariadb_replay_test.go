@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package versions
+package system
 
 import (
 	"maps"
@@ -22,20 +22,20 @@ func TestMariaDBDetachesDurablyInReplayMode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	app := connect(t, s, "app")
+	app := connectMySQL(t, s, "app")
 	for _, key := range []string{"'k1'", "'k2'", "'k3'", "'k4'"} {
 		app.want(0, "XA START "+key, "INSERT INTO effects VALUES ("+key+")",
 			"SET pseudo_slave_mode = 1", "XA END "+key, "XA PREPARE "+key, "COMMIT",
 			"SET pseudo_slave_mode = 0")
 	}
-	connect(t, s, "root").want(0, "XA COMMIT 'k1'")
+	connectMySQL(t, s, "root").want(0, "XA COMMIT 'k1'")
 	s.Kill()
 	if err := s.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	root := connect(t, s, "root")
+	root := connectMySQL(t, s, "root")
 	root.want(0, "XA COMMIT 'k2'", "XA ROLLBACK 'k3'")
-	committed, prepared := logged(root)
+	committed, prepared := readLoggedBranches(root)
 	rows, want := setOf(root.list("SELECT k FROM effects", 0)), setOf([]string{"k1", "k2"})
 	if !maps.Equal(rows, want) || !maps.Equal(committed, want) {
 		t.Errorf("the table has %v and the binary log %v, want %v", rows, committed, want)

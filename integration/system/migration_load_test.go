@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package versions
+package system
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,7 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -28,11 +27,17 @@ import (
 
 func TestMigrationsUnderLoad(t *testing.T) {
 	playVictim(t)
-	checkLoad(t, testdb.Gavel(t), "mariadb-11.8")
+	checkLoad(t, "mariadb-11.8")
 }
 
-func checkLoad(t *testing.T, gavel, server string) {
-	d := deploy(t, gavel, server)
+func checkLoad(t *testing.T, server string) {
+	s := startMySQL(t, server)
+	r := rig.New(t, rig.Config{Coordinators: 1, Databases: []rig.DatabaseConfig{
+		{Name: "shop", Database: "shop", MariaDBServer: s},
+		{Name: "bank", Database: "bank", MariaDBServer: s}}})
+	checkMigrationAdvice(t, r, server)
+	d := paymentLoad{server: s, coordinator: r.GRPC(),
+		socket: rig.Value[string](t, r.Databases[0], "SELECT @@socket")}
 	t.Run("healthy clients", d.checkPlainMigrations)
 	withService := d
 	withService.callsService = true
@@ -48,46 +53,34 @@ func checkLoad(t *testing.T, gavel, server string) {
 	})
 }
 
-// deployment is a coordinator with the resources shop and bank, which are at one server.
-type deployment struct {
+// paymentLoad writes to the resources shop and bank, which are at one server. It uses only
+// addresses to connect, so it also runs in the process of a victim.
+type paymentLoad struct {
 	server              *mariahost.Server
 	socket, coordinator string
 	// callsService moves the branch at bank into a part, which returns before the decision.
 	callsService bool
 }
 
-// deploy also checks that init and doctor name MariaDB's risk, succeed, and leave old_mode alone.
-func deploy(t *testing.T, gavel, server string) deployment {
-	s := startBank(t, server)
-	root := connect(t, s, "root")
-	root.want(0, "CREATE DATABASE shop", "CREATE USER app@localhost",
-		"GRANT ALL ON shop.* TO app@localhost", "GRANT ALL ON bank.* TO app@localhost")
-	socket := root.list("SELECT @@socket", 0)[0]
-	config := "--config=" + filepath.Join(t.TempDir(), "coordinator.yaml")
-	grpc, http := testmain.ReservedAddr(t), testmain.ReservedAddr(t)
-	checkAdvice := func(args ...string) {
-		out := run(t, t.TempDir(), nil, gavel, args...)
-		if strings.Contains(out, "can lose the committed rows") == s.MySQL() ||
+// checkMigrationAdvice checks that init and doctor name MariaDB's risk, succeed, and leave old_mode
+// alone.
+func checkMigrationAdvice(t *testing.T, r *rig.Rig, server string) {
+	config := "--config=" + r.Coordinators[0].SettingsFile
+	for command, out := range map[string]string{"init": r.InitOutput,
+		"doctor": testproc.MustRun(t, r.Command(t.Context(), "doctor", config))} {
+		if strings.Contains(out, "can lose the committed rows") == r.Databases[0].MariaDB.MySQL() ||
 			strings.Contains(out, "SET GLOBAL old_mode") != (server == "mariadb-11.8") {
-			t.Errorf("gavel %s gives the wrong advice on migrations:\n%s", args[0], out)
+			t.Errorf("gavel %s gives the wrong advice on migrations:\n%s", command, out)
 		}
 	}
-	checkAdvice("init", config, "--apply", "--application=app@localhost", "--grpc", grpc,
-		"--http", http, "--resource=shop=mysql://root@localhost/shop?socket="+socket,
-		"--resource=bank=mysql://root@localhost/bank?socket="+socket)
-	p := testproc.Serve(t, testproc.Command(nil, gavel, "coordinator", config,
-		"--grpc", grpc, "--http", http))
-	p.AwaitResources(t, "shop", "bank")
-	checkAdvice("doctor", config)
-	run(t, t.TempDir(), nil, gavel, "status", "check", config)
-	return deployment{server: s, socket: socket, coordinator: p.GRPC}
+	testproc.MustRun(t, r.Command(t.Context(), "status", "check", config))
 }
 
 // checkPlainMigrations uses no procedure, so it passes only if branches stay on their connections.
-func (d deployment) checkPlainMigrations(t *testing.T) {
+func (d paymentLoad) checkPlainMigrations(t *testing.T) {
 	for _, m := range plainMigrations {
 		d.checkPayments(t, m, func(awaitPayments func()) {
-			session := connect(t, d.server, "root")
+			session := connectMySQL(t, d.server, "root")
 			for range 5 {
 				session.want(0, m...)
 				awaitPayments()
@@ -97,8 +90,8 @@ func (d deployment) checkPlainMigrations(t *testing.T) {
 }
 
 // checkPayments calls migrate under load. Both databases must then have the same payments.
-func (d deployment) checkPayments(t *testing.T, m migration, migrate func(awaitPayments func())) {
-	root := connect(t, d.server, "root")
+func (d paymentLoad) checkPayments(t *testing.T, m migration, migrate func(awaitPayments func())) {
+	root := connectMySQL(t, d.server, "root")
 	for _, database := range []string{"shop", "bank"} {
 		root.want(0, "USE "+database, "DROP TABLE IF EXISTS payment", createPayments)
 	}
@@ -117,7 +110,7 @@ func (d deployment) checkPayments(t *testing.T, m migration, migrate func(awaitP
 }
 
 // payDuring returns the number of payments, all of which must commit.
-func (d deployment) payDuring(t *testing.T, migrate func(awaitPayments func())) int {
+func (d paymentLoad) payDuring(t *testing.T, migrate func(awaitPayments func())) int {
 	const payers = 4
 	pay := d.connectPayer(t, nil)
 	var lastID atomic.Int64
@@ -151,7 +144,7 @@ func (d deployment) payDuring(t *testing.T, migrate func(awaitPayments func())) 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // connectPayer returns a function that inserts a payment into both databases. dialBank may be nil.
-func (d deployment) connectPayer(t *testing.T, dialBank dialFunc) func(id int64) error {
+func (d paymentLoad) connectPayer(t *testing.T, dialBank dialFunc) func(id int64) error {
 	coordinator, err := remote.Dial(d.coordinator)
 	must(t, err)
 	t.Cleanup(func() { must(t, coordinator.Close()) })
@@ -179,7 +172,7 @@ func (d deployment) connectPayer(t *testing.T, dialBank dialFunc) func(id int64)
 	}
 }
 
-func (d deployment) openDatabase(t *testing.T, name string, dial dialFunc) *sqltx.DB {
+func (d paymentLoad) openDatabase(t *testing.T, name string, dial dialFunc) *sqltx.DB {
 	c := mysql.NewConfig()
 	c.User, c.Net, c.Addr, c.DBName, c.DialFunc = "app", "unix", d.socket, name, dial
 	connector, err := mysql.NewConnector(c)
@@ -187,11 +180,4 @@ func (d deployment) openDatabase(t *testing.T, name string, dial dialFunc) *sqlt
 	pool := sql.OpenDB(connector)
 	t.Cleanup(func() { must(t, pool.Close()) })
 	return sqltx.New(name, pool, sqltx.MariaDB)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

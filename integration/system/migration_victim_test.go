@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package versions
+package system
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ const stalledLine = "the victim has stalled"
 
 // startVictim starts a client process, and returns when it has stalled with a prepared branch in
 // bank. At MariaDB its transaction has been decided, so the coordinator must commit that branch.
-func (d deployment) startVictim(t *testing.T) *testproc.Process {
+func (d paymentLoad) startVictim(t *testing.T) *testproc.Process {
 	stall := "VICTIM_STALLS_BEFORE=XA COMMIT"
 	if d.server.MySQL() { // The client sends no XA COMMIT there.
 		stall = "VICTIM_STALLS_AFTER=XA PREPARE"
@@ -33,7 +33,7 @@ func (d deployment) startVictim(t *testing.T) *testproc.Process {
 
 // playVictim does not return if startVictim has started this process.
 func playVictim(t *testing.T) {
-	d := deployment{socket: os.Getenv("VICTIM_SOCKET"),
+	d := paymentLoad{socket: os.Getenv("VICTIM_SOCKET"),
 		coordinator: os.Getenv("VICTIM_COORDINATOR")}
 	if d.socket == "" {
 		return
