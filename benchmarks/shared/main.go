@@ -74,7 +74,7 @@ func (b *benchmark) addLog(
 ) (*rig.Rig, error) {
 	first := b.Rigs[0]
 	config := rig.Config{Log: kind, Coordinators: coordinators, Etcd: first.Etcd,
-		Schema: []string{}}
+		SeparateLog: true, Schema: []string{}}
 	if kind == rig.LogInPostgres {
 		config.LogDatabase = rig.DatabaseConfig{Server: first.LogDatabase.Server(), Socket: true}
 	}

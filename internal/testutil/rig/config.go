@@ -52,6 +52,9 @@ type Config struct {
 	// FullSegments gives a log in a directory the binary's segment size. By default the first
 	// segments have testdb.SegmentSize, which is much faster to create.
 	FullSegments bool
+	// SeparateLog runs gavel log init first, which init requires if the databases already serve
+	// another log. A log in PostgreSQL needs a server that has LogRole.
+	SeparateLog bool
 
 	// Coordinators is the number of coordinator processes. The first becomes the owner.
 	Coordinators int

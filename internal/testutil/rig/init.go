@@ -35,6 +35,9 @@ func filterEnvironment() []string {
 // earlier installation has created.
 func (r *Rig) runInit(ctx context.Context) error {
 	log, err := r.prepareLog(ctx)
+	if err == nil && r.config.SeparateLog {
+		err = r.createSeparateLog(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("prepare the log: %w", err)
 	}
@@ -143,11 +146,23 @@ func (r *Rig) prepareLog(ctx context.Context) (location string, err error) {
 	case LogInEtcd:
 		err = r.prepareEtcd(ctx)
 	case LogInDirectory:
-		if r.Log = filepath.Join(r.Dir, "log"); !r.config.FullSegments {
+		if r.Log = filepath.Join(r.Dir, "log"); !r.config.FullSegments && !r.config.SeparateLog {
 			err = testdb.InitLog(r.Log)
 		}
 	}
 	return r.Log, err
+}
+
+func (r *Rig) createSeparateLog(ctx context.Context) error {
+	if d := r.LogDatabase; d != nil {
+		if err := d.Exec(ctx, "ALTER DATABASE "+d.Database+" OWNER TO "+LogRole); err != nil {
+			return err
+		}
+	}
+	if out, err := r.Command(ctx, "log", "init", r.Log).CombinedOutput(); err != nil {
+		return fmt.Errorf("gavel log init: %w\n%s", err, out)
+	}
+	return nil
 }
 
 func (r *Rig) prepareEtcd(ctx context.Context) (err error) {
