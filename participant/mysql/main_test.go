@@ -23,7 +23,7 @@ var (
 	onMySQL bool
 )
 
-// pick returns what fits the server: MariaDB, or MySQL if integration/versions selects it.
+// pick returns what fits the server: MariaDB, or MySQL if integration/system selects it.
 func pick(maria, my string) string {
 	if onMySQL {
 		return my

@@ -65,7 +65,7 @@
 //   - Before 8.0.30 a crash in the middle of XA PREPARE, XA COMMIT or XA ROLLBACK may leave server
 //     and binary log in disagreement, as its manual says. Such a server is refused.
 //
-// integration/versions tests each of these behaviours.
+// integration/system tests each of these behaviours.
 //
 // The protocol is presumed abort; see Mohan, Lindsay and Obermarck (TODS 1986), section 3.
 package xabranch

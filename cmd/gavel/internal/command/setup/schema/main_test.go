@@ -11,7 +11,7 @@ import (
 )
 
 // srv is the server of the tests with a database, and onMySQL says that it is a MySQL, as
-// integration/versions has it.
+// integration/system has it.
 var (
 	srv     *mariahost.Server
 	onMySQL bool
