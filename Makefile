@@ -111,7 +111,7 @@ test-replicas: ## replicas, and the log in PostgreSQL or etcd
 	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/logstore/etcdkv ./internal/node)
 
 test-console: ## the console, also in Chromium
-	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)
+	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console ./cmd/gavel/internal/testing/console)
 
 test-brokers: ## the relay, also with Kafka, NATS and nginx
 	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries)

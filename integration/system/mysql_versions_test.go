@@ -61,7 +61,7 @@ func checkFacts(t *testing.T) {
 func TestEachMySQL(t *testing.T) {
 	dir := t.TempDir()
 	adapter := buildTests(t, dir, "participant/mysql")
-	schema := buildTests(t, dir, "cmd/gavel/internal/command/setup/schema")
+	schema := buildTests(t, dir, "cmd/gavel/internal/command/setup/initialize")
 	client := buildTests(t, dir, "client/sqltx")
 	for _, version := range mysqls {
 		t.Run(version, func(t *testing.T) {

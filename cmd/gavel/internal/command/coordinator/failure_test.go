@@ -1,5 +1,3 @@
-//go:build integration || soak
-
 package coordinator
 
 import (

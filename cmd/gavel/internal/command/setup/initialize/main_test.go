@@ -15,10 +15,24 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-func TestMain(m *testing.M) { testmain.Run(m, testdb.QuietDriver(), testdb.LongConnectTimeout()) }
+// The tests of init's subcommands share these servers, because the subcommands create no roles.
+var (
+	srv   *pghost.Server
+	maria *mariahost.Server
+)
+
+func TestMain(m *testing.M) {
+	testmain.Run(m, testdb.LongConnectTimeout(), clitest.NoDefaultCoordinator(),
+		testdb.Postgres(&srv, pghost.Config{}, `CREATE ROLE gavel LOGIN;
+			CREATE ROLE "the app" LOGIN; CREATE ROLE keeper LOGIN`),
+		testdb.MariaDB(&maria, mariahost.Config{}, "CREATE DATABASE my_stock",
+			"CREATE USER gavel@localhost", "CREATE USER `the app`@localhost",
+			"CREATE USER guest@localhost", "GRANT ALL ON my_stock.* TO `the app`@localhost"))
+}
 
 // trialPassed is in the line about a trial that has committed.
 const trialPassed = " is COMMITTED at "

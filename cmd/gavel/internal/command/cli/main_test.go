@@ -1,9 +1,0 @@
-package cli_test
-
-import (
-	"testing"
-
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-)
-
-func TestMain(m *testing.M) { testmain.Run(m) }
