@@ -6,6 +6,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -52,6 +53,14 @@ func SharedPostgres(t testing.TB, index int) *pghost.Server {
 	server, err := sharedServers.postgres[index]()
 	Must(t, err)
 	return server
+}
+
+// SharedEtcd returns the shared cluster. It needs [Share].
+func SharedEtcd(t testing.TB) *etcdhost.Cluster {
+	t.Helper()
+	cluster, err := sharedServers.etcd()
+	Must(t, err)
+	return cluster
 }
 
 // Must ends the test if err is not nil.

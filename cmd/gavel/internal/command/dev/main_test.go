@@ -13,5 +13,5 @@ import (
 // and prints command lines of it.
 func TestMain(m *testing.M) {
 	clitest.RunAsGavel("dev", "coordinator", "participant", "exec")
-	testmain.Run(m)
+	testmain.Run(m, clitest.NoDefaultCoordinator())
 }

@@ -28,26 +28,20 @@ import (
 
 const oneAccount = testdb.Accounts + "INSERT INTO acct VALUES ('x', 100)"
 
-// ownBanks are a developer's servers, each with the database bank.
-type ownBanks struct {
-	*testing.T
-	servers []*pghost.Server
-	flags   []string
-	state   string
-}
-
-func startOwnBanks(t *testing.T, count int, settings map[string]string) *ownBanks {
+// startOwnBanks starts a developer's servers, each with the database bank.
+func startOwnBanks(
+	t *testing.T, count int, settings map[string]string,
+) (servers []*pghost.Server, flags []string) {
 	t.Helper()
-	b := &ownBanks{T: t, state: t.TempDir()}
-	t.Setenv("XDG_STATE_HOME", b.state)
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"a", "b"}[:count] {
 		srv := testdb.StartPostgres(t, pghost.Config{Settings: settings})
 		testdb.CreateDatabase(t, srv, "bank", oneAccount)
-		b.servers = append(b.servers, srv)
-		b.flags = append(b.flags, "--resource="+name+"="+srv.TCPDSN("bank"))
+		servers = append(servers, srv)
+		flags = append(flags, "--resource="+name+"="+srv.TCPDSN("bank"))
 	}
-	return b
+	return servers, flags
 }
 
 // hookedCoordinator calls a function after the branches are prepared.
@@ -68,24 +62,24 @@ func (d *devProcess) variable(name string) string {
 }
 
 // deposit adds 1 at each bank.
-func (b *ownBanks) deposit(d *devProcess, beforeCommit func()) {
-	b.Helper()
+func deposit(t *testing.T, servers []*pghost.Server, d *devProcess, beforeCommit func()) {
+	t.Helper()
 	conn, err := remote.Dial(d.variable("GAVEL_ADDR"))
 	if err != nil {
-		b.Fatal(err)
+		t.Fatal(err)
 	}
 	defer conn.Close()
 	var banks []*pgxtx.DB
-	for i, srv := range b.servers {
-		pool, err := pgxpool.New(b.Context(), srv.TCPDSN("bank"))
+	for i, srv := range servers {
+		pool, err := pgxpool.New(t.Context(), srv.TCPDSN("bank"))
 		if err != nil {
-			b.Fatal(err)
+			t.Fatal(err)
 		}
 		defer pool.Close()
 		banks = append(banks, pgxtx.New("ab"[i:i+1], pool))
 	}
 	c := client.New(hookedCoordinator{conn, beforeCommit}, client.Ack(txn.AckDecided))
-	err = c.InTx(b.Context(), func(ctx context.Context) error {
+	err = c.InTx(t.Context(), func(ctx context.Context) error {
 		for _, bank := range banks {
 			if _, err := bank.Exec(ctx, "UPDATE acct SET bal = bal + 1"); err != nil {
 				return err
@@ -94,24 +88,25 @@ func (b *ownBanks) deposit(d *devProcess, beforeCommit func()) {
 		return nil
 	})
 	if err != nil {
-		b.Fatal(err)
+		t.Fatal(err)
 	}
 }
 
 // wantBalances waits for the row locks of prepared branches.
-func (b *ownBanks) wantBalances(balances ...string) {
-	b.Helper()
-	for i, srv := range b.servers {
-		testdb.Exec(b, srv, "bank", `SET lock_timeout = '1min'; DO $$ BEGIN
+func wantBalances(t *testing.T, servers []*pghost.Server, balances ...string) {
+	t.Helper()
+	for i, srv := range servers {
+		testdb.Exec(t, srv, "bank", `SET lock_timeout = '1min'; DO $$ BEGIN
 			ASSERT (SELECT bal FROM acct FOR SHARE) = `+balances[i]+`, 'wrong balance'; END $$`)
 	}
 }
 
-func (b *ownBanks) wantLogs(count int) {
-	b.Helper()
-	logs, err := filepath.Glob(filepath.Join(b.state, "gavel", "dev", "*", "resource-log"))
+func wantLogs(t *testing.T, count int) {
+	t.Helper()
+	logs, err := filepath.Glob(filepath.Join(os.Getenv("XDG_STATE_HOME"), "gavel", "dev", "*",
+		"resource-log"))
 	if err != nil || len(logs) != count {
-		b.Fatalf("the logs are %q (%v), want %d", logs, err, count)
+		t.Fatalf("the logs are %q (%v), want %d", logs, err, count)
 	}
 }
 
@@ -135,45 +130,45 @@ func (d *devProcess) stop() {
 }
 
 func TestNextRunFinishesTransactions(t *testing.T) {
-	b := startOwnBanks(t, 2, map[string]string{"fsync": "off"})
-	d := start(t, b.flags...)
+	servers, flags := startOwnBanks(t, 2, map[string]string{"fsync": "off"})
+	d := start(t, flags...)
 	want(t, d.text, "// Go", "# Python", "// TypeScript", "// Java")
 	for i, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGTERM} {
-		b.deposit(d, b.servers[1].Kill)
+		deposit(t, servers, d, servers[1].Kill)
 		d.end(signal)
-		b.wantLogs(1)
-		if err := b.servers[1].Restart(t.Context()); err != nil {
+		wantLogs(t, 1)
+		if err := servers[1].Restart(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantRefusal(t, b.flags[1:], exit.Refused, "left the prepared branch", "--data "+b.state,
-			"a at 127.0.0.1:")
+		wantRefusal(t, flags[1:], exit.Refused, "left the prepared branch",
+			"--data "+os.Getenv("XDG_STATE_HOME"), "a at 127.0.0.1:")
 		t.Chdir(t.TempDir())
-		d = start(t, b.flags...)
+		d = start(t, flags...)
 		balance := []string{"101", "102"}[i]
-		b.wantBalances(balance, balance)
+		wantBalances(t, servers, balance, balance)
 	}
 	d.stop()
-	b.wantLogs(0)
+	wantLogs(t, 0)
 
-	d = start(t, b.flags...)
-	b.deposit(d, func() {})
-	b.wantBalances("103", "103")
+	d = start(t, flags...)
+	deposit(t, servers, d, func() {})
+	wantBalances(t, servers, "103", "103")
 	// After a commit, the coordinator also holds worker locks.
-	wantRefusal(t, b.flags, exit.Refused, "another gavel dev serves resource a")
-	wantRefusal(t, b.flags[1:], exit.Refused, "another gavel dev serves resource b")
+	wantRefusal(t, flags, exit.Refused, "another gavel dev serves resource a")
+	wantRefusal(t, flags[1:], exit.Refused, "another gavel dev serves resource b")
 	d.end(syscall.SIGKILL)
-	testdb.Exec(t, b.servers[1], "postgres", "DROP DATABASE bank (FORCE)")
-	testdb.CreateDatabase(t, b.servers[1], "bank", oneAccount)
-	d = start(t, b.flags...)
-	b.deposit(d, func() {})
-	b.wantBalances("104", "101")
+	testdb.Exec(t, servers[1], "postgres", "DROP DATABASE bank (FORCE)")
+	testdb.CreateDatabase(t, servers[1], "bank", oneAccount)
+	d = start(t, flags...)
+	deposit(t, servers, d, func() {})
+	wantBalances(t, servers, "104", "101")
 	d.stop()
 }
 
 func TestLogStaysWhileBranchIsPrepared(t *testing.T) {
-	b := startOwnBanks(t, 1, nil)
+	servers, _ := startOwnBanks(t, 1, nil)
 	// This administrator is no superuser, so the coordinator cannot finish the branch below.
-	srv := b.servers[0]
+	srv := servers[0]
 	testdb.Exec(t, srv, "bank", "CREATE ROLE me LOGIN CREATEROLE; ALTER DATABASE bank OWNER TO me")
 	d := start(t, "--resource=a="+strings.Replace(srv.DSN("bank"), "postgres@", "me@", 1))
 	name := regexp.MustCompile(`gavel1\.[^"]+`).FindString(sh(t, "curl -sS "+
@@ -181,19 +176,19 @@ func TestLogStaysWhileBranchIsPrepared(t *testing.T) {
 		-H 'Content-Type: application/json' -d '{"resources": ["a"]}'`))
 	testdb.Exec(t, srv, "bank", "BEGIN; UPDATE acct SET bal = 0; PREPARE TRANSACTION '"+name+"'")
 	d.stop()
-	b.wantLogs(1)
+	wantLogs(t, 1)
 
 	// A superuser rolls the orphan back before the command reports that it is ready.
 	d = start(t, "--resource=a="+srv.DSN("bank"))
 	testdb.Exec(t, srv, "bank", "SELECT FROM acct FOR UPDATE NOWAIT", "CREATE ROLE other LOGIN")
 	d.stop()
-	b.wantBalances("100")
+	wantBalances(t, servers, "100")
 	other := "--resource=a=" + strings.Replace(srv.DSN("bank"), "postgres@", "other@", 1)
 	wantRefusal(t, []string{other}, exit.Refused, "Use the URL of a superuser")
 }
 
 func TestLogStaysIfBranchesAreUnknown(t *testing.T) {
-	b := startOwnBanks(t, 0, nil)
+	startOwnBanks(t, 0, nil)
 	maria := testdb.StartMariaDB(t, mariahost.Config{})
 	if err := maria.Exec(t.Context(), "CREATE DATABASE bank"); err != nil {
 		t.Fatal(err)
@@ -204,7 +199,7 @@ func TestLogStaysIfBranchesAreUnknown(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.stop()
-	b.wantLogs(1)
+	wantLogs(t, 1)
 }
 
 func runInit(t *testing.T, application string, resources ...string) {
@@ -215,20 +210,20 @@ func runInit(t *testing.T, application string, resources ...string) {
 }
 
 func TestDeploymentIsRefused(t *testing.T) {
-	b := startOwnBanks(t, 1, nil)
-	srv := b.servers[0]
+	servers, flags := startOwnBanks(t, 1, nil)
+	srv := servers[0]
 	maria := testdb.StartMariaDB(t, mariahost.Config{})
 	if err := maria.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER app"); err != nil {
 		t.Fatal(err)
 	}
 	testdb.Exec(t, srv, "bank", "CREATE ROLE app")
 	root, _ := mysql.ParseDSN(maria.DSN("root", "bank"))
-	flags := []string{b.flags[0], "--resource=m=mysql://root@localhost/bank?socket=" + root.Addr}
+	flags = []string{flags[0], "--resource=m=mysql://root@localhost/bank?socket=" + root.Addr}
 
 	// Earlier runs are no deployment, neither for gavel dev nor for gavel init.
 	start(t, flags...).stop()
 	start(t, flags...).stop()
-	b.wantLogs(0)
+	wantLogs(t, 0)
 	runInit(t, "app", flags...)
 	before := testdb.DumpSchemas(t, srv)
 	wantRefusal(t, flags[:1], exit.Refused, "another deployment has set up resource a")
@@ -239,17 +234,17 @@ func TestDeploymentIsRefused(t *testing.T) {
 
 	// A dump of the schema has the tables without their rows.
 	testdb.Exec(t, srv, "bank", "TRUNCATE gavel.witness")
-	start(t, b.flags...).stop()
+	start(t, flags[:1]...).stop()
 	// Version 0.3.0 recorded no log, and did not mark its role.
 	testdb.Exec(t, srv, "bank", "COMMENT ON ROLE gavel IS NULL")
-	wantRefusal(t, b.flags, exit.Refused, "its coordinator has the role gavel")
+	wantRefusal(t, flags[:1], exit.Refused, "its coordinator has the role gavel")
 }
 
 func TestDefaultServerNeedsOneRestart(t *testing.T) {
-	b := startOwnBanks(t, 1, map[string]string{"max_prepared_transactions": "0"})
-	srv := b.servers[0]
+	servers, flags := startOwnBanks(t, 1, map[string]string{"max_prepared_transactions": "0"})
+	srv := servers[0]
 	testdb.Exec(t, srv, "bank", "CREATE ROLE app LOGIN; GRANT ALL ON acct TO app")
-	flags := []string{b.flags[0], "--application=app", "--data=kept", "--watch-stdin",
+	flags = []string{flags[0], "--application=app", "--data=kept", "--watch-stdin",
 		"--execute=a=" + strings.Replace(srv.DSN("bank"), "postgres@", "app@", 1)}
 	wantRefusal(t, flags[:3], exit.Failure, "Restart the server of a", "run this command again")
 	if err := srv.Restart(t.Context()); err != nil {
@@ -268,11 +263,12 @@ func TestDefaultServerNeedsOneRestart(t *testing.T) {
 			t.Fatalf("after the end of its input: %v", err)
 		}
 	}
-	b.wantBalances("101")
+	wantBalances(t, servers, "101")
 }
 
 func TestURLsOfLibrariesAreAccepted(t *testing.T) {
-	rest := strings.TrimPrefix(startOwnBanks(t, 1, nil).servers[0].TCPDSN("bank"), "postgres")
+	servers, _ := startOwnBanks(t, 1, nil)
+	rest := strings.TrimPrefix(servers[0].TCPDSN("bank"), "postgres")
 	for _, url := range []string{"postgresql+psycopg" + rest,
 		"jdbc:postgresql" + rest + "&loggerLevel=OFF",
 		"postgresql" + strings.Replace(rest, "sslmode=disable", "schema=public", 1)} {

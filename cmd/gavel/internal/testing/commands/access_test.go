@@ -13,6 +13,7 @@ import (
 
 // TestCheckAsksIssuers: an issuer that does not answer is shown, and is no fault of the file.
 func TestCheckAsksIssuers(t *testing.T) {
+	t.Parallel()
 	p, file := issuertest.Start(t, nil), filepath.Join(t.TempDir(), "access.yaml")
 	write := func(audience string) {
 		text := fmt.Sprintf("principals:\n  shop: {role: client}\ngroups:\n"+

@@ -10,6 +10,7 @@ import (
 // TestAudit: what an operator does to a running coordinator is on record, with the name and the
 // reason.
 func TestAudit(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	s := clitest.Start(t, append([]string{"coordinator", "--data", c.Log}, c.Resources()...)...)
 	at := "--coordinator=" + s.GRPC

@@ -45,6 +45,7 @@ func files(t *testing.T, dir string) map[string]string {
 // TestCertificatesSecureProcesses: a coordinator lets in the clients of its authority, and neither
 // those of another one nor those without a certificate. A renewal needs no restart.
 func TestCertificatesSecureProcesses(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	other := filepath.Join(t.TempDir(), "certs")
 	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK, "coordinator localhost", "VALID UNTIL",
@@ -68,6 +69,7 @@ func TestCertificatesSecureProcesses(t *testing.T) {
 
 // TestClientCannotServe: the certificate of an application does not make it a coordinator.
 func TestClientCannotServe(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK)
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--tls", dir+"/app")
@@ -77,6 +79,7 @@ func TestClientCannotServe(t *testing.T) {
 
 // TestNothingIsOverwritten: a later call adds certificates, and changes no file.
 func TestNothingIsOverwritten(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "it's", "new")
 	first := []string{"certs", "dev", dir, "--server", "bank-a,db-a.example.org,10.0.0.7",
 		"--client", "shop"}
@@ -113,6 +116,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 
 // TestCertsUsage: what cannot be a name is refused, is not repeated, and leaves no file.
 func TestCertsUsage(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	for _, args := range [][]string{
 		{"--client", ""}, {"--client", "../x"}, {"--client", "ca"}, {"--client", "Local"},

@@ -15,6 +15,7 @@ import (
 
 // TestRunningCoordinator: the names of the metrics are those of the program.
 func TestRunningCoordinator(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=kv:"+t.TempDir(), "--sweep", "20ms")
 	clitest.Eventually(t, "all is well", func() bool {
@@ -47,6 +48,7 @@ gavel_resource_prepared_limit{resource="a"} 100
 
 // TestFormats: each fault has its status, and each format its exit codes.
 func TestFormats(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		m            shown
 		nagios, json exit.Code
@@ -80,6 +82,7 @@ func TestFormats(t *testing.T) {
 }
 
 func TestResultIsTheVerdictUnlessFlagsSetLimits(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		state, alert string
 		up, age      int
@@ -112,6 +115,7 @@ gavel_in_doubt_oldest_age_seconds{resource="a"} %d
 }
 
 func TestLossIsCritical(t *testing.T) {
+	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "gavel_log_owner 1\ngavel_log_room 1\n",
 			`gavel_resource_loss{resource="a"} 1`, "\n")
@@ -123,6 +127,7 @@ func TestLossIsCritical(t *testing.T) {
 // TestOwnerIsFound among several addresses, of which one does not answer, and by the variable of
 // the other commands.
 func TestOwnerIsFound(t *testing.T) {
+	t.Parallel()
 	gone := testmain.RefusingAddr(t)
 	standby, owner := shown{0, 1, 0, 1, 0, 0}, shown{1, 1, 0, 1, 0, 0}
 	clitest.Run(t, "check", "--http", gone+","+standby.serve(t)+","+owner.serve(t)).
@@ -132,6 +137,7 @@ func TestOwnerIsFound(t *testing.T) {
 
 // TestCheckUsage: a wrong command line is UNKNOWN for Nagios, and not CRITICAL.
 func TestCheckUsage(t *testing.T) {
+	t.Parallel()
 	far := clitest.NonLoopbackAddr(t)
 	for _, args := range [][]string{{"--warn-age", "x"}, {"--warn-age", "10m"}, {"--warn-used",
 		"0"}, {"--http", "ftp://x"}, {"--wran-age", "1s"}, {"--http", far}} {

@@ -8,6 +8,7 @@ import (
 
 // TestACrashIsOne: the stores hold neither of the two transactions.
 func TestACrashIsOne(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	for _, key := range []string{"decided", "undecided"} {
 		if found := c.Has(t, key); found != [2]bool{} {

@@ -99,6 +99,7 @@ func TestBundleHasNoPassword(t *testing.T) {
 
 // TestBundleOfAStoppedCoordinator says why the running one is missing.
 func TestBundleOfAStoppedCoordinator(t *testing.T) {
+	t.Parallel()
 	out, gone := filepath.Join(t.TempDir(), "bundle.tar.gz"), testmain.RefusingAddr(t)
 	clitest.Run(t, "debug", "bundle", "--http", gone, "--out", out).Want(t, exit.OK)
 	name := "coordinator-" + strings.ReplaceAll(gone, ":", "-") + "/error.txt"
@@ -108,6 +109,7 @@ func TestBundleOfAStoppedCoordinator(t *testing.T) {
 }
 
 func TestBundleHasNoSecretOfABroker(t *testing.T) {
+	t.Parallel()
 	dir, gone := t.TempDir(), testmain.RefusingAddr(t)
 	config, log := filepath.Join(dir, "gavel.yaml"), filepath.Join(dir, "server.log")
 	for name, text := range map[string]string{

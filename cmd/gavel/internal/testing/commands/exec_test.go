@@ -55,6 +55,7 @@ func committed() *gavelv1.ExecuteTransactionResponse {
 
 // TestCommitted: the rows, what each statement did, and the transaction.
 func TestCommitted(t *testing.T) {
+	t.Parallel()
 	f := &fakeExecutor{answer: committed()}
 	at := serveExecutor(t, f)
 	r := clitest.Run(t, "exec", at, "--expect", "2", "--label", "x", "--timeout", "7s", "bank_a",
@@ -82,7 +83,9 @@ func TestCommitted(t *testing.T) {
 
 // TestJSON is the API's message.
 func TestJSON(t *testing.T) {
-	r := clitest.Run(t, "exec", serveExecutor(t, &fakeExecutor{answer: committed()}), "-o", "json", "bank_a", "x").
+	t.Parallel()
+	r := clitest.Run(t, "exec", serveExecutor(t, &fakeExecutor{answer: committed()}), "-o", "json",
+		"bank_a", "x").
 		Want(t, exit.OK)
 	var m struct {
 		Results []struct{ RowsAffected string }
@@ -99,6 +102,7 @@ func rolledBack(c txn.Cause, reason, state string) error {
 
 // TestOutcomes: the exit code tells what became of it, and the text what to do.
 func TestOutcomes(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		err  error
 		code exit.Code
@@ -106,7 +110,8 @@ func TestOutcomes(t *testing.T) {
 	}{
 		{rolledBack(txn.CauseVotedNo, "statement 1 on bank_a changed 0 rows, expected 1", ""),
 			exit.Aborted, []string{"error: statement 1 on bank_a changed 0 rows, expected 1\n",
-				"data:  Transaction " + execID().String() + " was rolled back: none of its changes " +
+				"data:  Transaction " + execID().String() +
+					" was rolled back: none of its changes " +
 					"remain.",
 				"Exit code 6.\n", "do:    Correct the statement, or the data"}},
 		{rolledBack(txn.CauseVotedNo, "a lock timeout", "55P03"), exit.Aborted,
@@ -136,6 +141,7 @@ func TestOutcomes(t *testing.T) {
 
 // TestExecUsage: statements are pairs.
 func TestExecUsage(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{}, {"bank_a"}, {"bank_a", " "}, {"bank_a", "x", "bank_b"}, {"bank a", "x"},
 		{"--expect", "1,1", "bank_a", "x"}, {"--timeout", "-1s", "bank_a", "x"},
@@ -147,6 +153,7 @@ func TestExecUsage(t *testing.T) {
 
 // TestTextOfAnotherEncodingIsRefused: nothing is sent, so the outcome is not unknown.
 func TestTextOfAnotherEncodingIsRefused(t *testing.T) {
+	t.Parallel()
 	at := serveExecutor(t, &fakeExecutor{answer: committed()})
 	for _, line := range [][]string{{"bank_a", "select '\xe9'"},
 		{"--key", "\xe9", "bank_a", "select"}, {"--label", "\xe9", "bank_a", "select"}} {

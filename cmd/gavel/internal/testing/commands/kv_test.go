@@ -11,6 +11,7 @@ import (
 )
 
 func TestCompact(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	clitest.Run(t, "kv", "compact", dir).Want(t, exit.Refused, "no key-value store",
 		"Nothing was changed",

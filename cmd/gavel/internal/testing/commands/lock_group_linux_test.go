@@ -211,7 +211,8 @@ func TestAtLeastOutlivesProcess(t *testing.T) {
 			t.Parallel()
 			log, began := clitest.Log(t), time.Now()
 			s := serveLog(t, log)
-			out, _ := lockCommand(t, s.GRPC, script, "--ttl", "3s", "--at-least", "6s").CombinedOutput()
+			out, _ := lockCommand(t, s.GRPC, script, "--ttl", "3s", "--at-least",
+				"6s").CombinedOutput()
 			s.Stop(t)
 			clitest.Run(t, "lock", "--coordinator", serveLog(t, log).GRPC, "--wait", "50s", "job",
 				"--", "true").Want(t, exit.OK)

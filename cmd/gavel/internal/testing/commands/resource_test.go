@@ -44,7 +44,8 @@ func (f *fakeResources) Resources(context.Context) ([]coordinator.ResourceStatus
 		{Name: "bank_d", Mode: txn.ResourcePaused}}, f.err
 }
 
-func (f *fakeResources) SetResourceMode(_ context.Context, name string, mode txn.ResourceMode) error {
+func (f *fakeResources) SetResourceMode(_ context.Context, name string,
+	mode txn.ResourceMode) error {
 	f.asked = append(f.asked, name+" "+mode.String())
 	return f.answer()
 }
@@ -66,6 +67,7 @@ func (f *fakeResources) AcknowledgeLoss(ctx context.Context, name string) error 
 }
 
 func TestResources(t *testing.T) {
+	t.Parallel()
 	f := &fakeResources{}
 	at := serveFake(t, f)
 	clitest.Run(t, "resource", "ls", at).Want(t, exit.OK, "51/64", "57", "1m30s", "draining",
@@ -94,10 +96,13 @@ func TestResources(t *testing.T) {
 		Want(t, exit.Unreachable)
 }
 
-// TestLostAnswerAboutAResourceIsNotCalledNoChange: the refusal of a later attempt says nothing about the first.
+// TestLostAnswerAboutAResourceIsNotCalledNoChange: the refusal of a later attempt says nothing
+// about the first.
 func TestLostAnswerAboutAResourceIsNotCalledNoChange(t *testing.T) {
+	t.Parallel()
 	for _, command := range []string{"add", "drain", "rm"} {
-		at := serveFake(t, &fakeResources{loses: true, err: txn.Refusef(txn.ReasonNoResource, "", "so it is")})
+		at := serveFake(t, &fakeResources{loses: true, err: txn.Refusef(txn.ReasonNoResource, "",
+			"so it is")})
 		args := []string{"resource", command, at, "--timeout", "1m", "bank_a"}
 		clitest.Run(t, args...).Want(t, exit.Refused, "data:  The request may have taken effect")
 		clitest.Run(t, args...).Want(t, exit.Refused, "data:  Nothing was changed.")
@@ -105,7 +110,9 @@ func TestLostAnswerAboutAResourceIsNotCalledNoChange(t *testing.T) {
 }
 
 func TestResourceWithBranchesIsRefused(t *testing.T) {
-	at := serveFake(t, &fakeResources{err: txn.Refusef(txn.ReasonNotReady, "name", "resource a has branches")})
+	t.Parallel()
+	at := serveFake(t, &fakeResources{err: txn.Refusef(txn.ReasonNotReady, "name",
+		"resource a has branches")})
 	clitest.WantAtTimeout(t, []string{"resource", "rm", "a", at, "--timeout"}, exit.Refused,
 		"error: resource a has branches", "gavel tx ls --resource a")
 }

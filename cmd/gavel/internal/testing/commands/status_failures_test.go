@@ -11,6 +11,7 @@ import (
 )
 
 func TestOnlyValidReportsReachTheVerdict(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=kv:"+t.TempDir())
 	const valid = `{"resource": "bank", "sqlstate": "42501", "count": 50}`

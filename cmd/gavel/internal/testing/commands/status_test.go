@@ -17,6 +17,7 @@ import (
 )
 
 func TestStatusFollowsTheCoordinator(t *testing.T) {
+	t.Parallel()
 	log := clitest.Log(t)
 	args := []string{"coordinator", "--data", log, "--sweep", "20ms"}
 	for _, name := range strings.Fields("a b c d e f") {
@@ -69,6 +70,7 @@ func serveFacts(t *testing.T, f health.Facts) string {
 }
 
 func TestOnlyAnOwnerThatDecidesIsWell(t *testing.T) {
+	t.Parallel()
 	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "gavel_log_owner 1")
 	}))
@@ -98,6 +100,7 @@ func TestOnlyAnOwnerThatDecidesIsWell(t *testing.T) {
 
 // TestReboundNameGetsNoDetails: a page of another site can make its name lead to loopback.
 func TestReboundNameGetsNoDetails(t *testing.T) {
+	t.Parallel()
 	h := serve.StatusHandler(func() health.Report {
 		return health.Evaluate(health.Facts{NoAnswer: "a detail"}, health.Report{})
 	})

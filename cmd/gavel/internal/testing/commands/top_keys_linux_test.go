@@ -16,6 +16,7 @@ import (
 )
 
 func TestScreenFollowsTheCoordinatorUntilQ(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=kv:"+t.TempDir())
 	user, program := clitest.OpenTerminal(t)

@@ -15,6 +15,7 @@ import (
 // TestOnce: rates and latencies of a coordinator that commits, its database, and a transaction that
 // runs.
 func TestOnce(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=kv:"+t.TempDir(), "--sweep", "20ms", "--drain", "10ms")
 	client, err := remote.Dial(s.GRPC)
@@ -81,12 +82,14 @@ func measured(t *testing.T, answer string, oldest txn.ID) bool {
 
 // TestNobodyThere: the command ends, and names the address.
 func TestNobodyThere(t *testing.T) {
+	t.Parallel()
 	gone := testmain.RefusingAddr(t)
 	clitest.Run(t, "top", "--http", gone).Want(t, exit.Unreachable, gone, "connection refused")
 	clitest.Run(t, "top", "--every", "0s").Want(t, exit.Usage, "--every")
 }
 
 func TestTopSaysWhyADatabaseIsDown(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=postgres://"+testmain.RefusingAddr(t)+"/x?sslmode=disable")
 	clitest.Eventually(t, "top has the error", func() bool {

@@ -32,6 +32,7 @@ func parse(t *testing.T, line string) *cobra.Command {
 }
 
 func TestHelpShowsTwelveCommands(t *testing.T) {
+	t.Parallel()
 	help := clitest.Run(t, "--help").Want(t, exit.OK).Out
 	shown := regexp.MustCompile(`(?m)^  ([a-z]+)  +[A-Z]`).FindAllStringSubmatch(help, -1)
 	if len(shown) != 12 || shown[0][1] != "init" {
@@ -47,6 +48,7 @@ func TestHelpShowsTwelveCommands(t *testing.T) {
 }
 
 func TestCompletionOffersOnlyCurrentNames(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{"mark": "", "init mark": "markers", "to": "",
 		"status to": "top", "partic": "participant", "doctor --ap": "--application"} {
 		r := clitest.Run(t, strings.Fields("__completeNoDesc "+line)...)
@@ -59,6 +61,7 @@ func TestCompletionOffersOnlyCurrentNames(t *testing.T) {
 // TestReleasedFlagsParse passes every released flag to the released name of its command. Package
 // integration/released compares their types and defaults, the variables and the settings keys.
 func TestReleasedFlagsParse(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile(repositoryRoot + "integration/released/testdata/" +
 		releases.Previous().Version + "/surface.txt")
 	if err != nil {
@@ -81,6 +84,7 @@ func TestReleasedFlagsParse(t *testing.T) {
 }
 
 func TestFormerFlagSetsCurrentFlag(t *testing.T) {
+	t.Parallel()
 	for former, current := range map[string]string{"recover --log=/a": "recover --data=/a",
 		"doctor --old=1m": "doctor --older-than=1m", "schema --user=a": "init schema --role=a",
 		"doctor --app=a": "doctor --application=a"} {
@@ -93,6 +97,7 @@ func TestFormerFlagSetsCurrentFlag(t *testing.T) {
 }
 
 func TestFormerCommandPrintsTheSame(t *testing.T) {
+	t.Parallel()
 	const postgres = " --resource a=postgres://gavel@db/a"
 	for line, c := range map[string]struct {
 		parent string

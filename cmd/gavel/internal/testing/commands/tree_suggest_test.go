@@ -29,6 +29,7 @@ func suggesterOf(t *testing.T, running string) *ui.Suggester {
 }
 
 func TestSuggestionsInheritFlags(t *testing.T) {
+	t.Parallel()
 	// In a text, + marks the place of the flags, and {} encloses what they replace.
 	for _, c := range [][3]string{
 		{"tx ls --config /f --resource a", "Run gavel tx show ID+ to see it.", "--config /f"},
@@ -76,6 +77,7 @@ func TestSuggestionsInheritFlags(t *testing.T) {
 
 // TestEverySuggestionReachesTheSameCoordinator tries each pair of commands that call a coordinator.
 func TestEverySuggestionReachesTheSameCoordinator(t *testing.T) {
+	t.Parallel()
 	const flags = " --config /f --coordinator g:1 --http g:2 --tls /t --token env:T"
 	var paths []string
 	every(t, func(c *cobra.Command) {
@@ -98,6 +100,7 @@ func TestEverySuggestionReachesTheSameCoordinator(t *testing.T) {
 
 // TestCommandsInTextsParse checks the commands in messages, the manual, examples and charts.
 func TestCommandsInTextsParse(t *testing.T) {
+	t.Parallel()
 	root, found := cli.Tree(ui.IO{}), 0
 	start := regexp.MustCompile("(?m)(?:^|[\\s`(>])gavel ")
 	end := regexp.MustCompile("[`\n|;<()#]|[.,:](\\s|$)| gavel | && | -- |$")

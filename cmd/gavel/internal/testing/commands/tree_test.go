@@ -37,6 +37,7 @@ func ours(c *cobra.Command) bool {
 
 // TestEveryCommandExplainsItself: a line for the list, an example, and flags that say something.
 func TestEveryCommandExplainsItself(t *testing.T) {
+	t.Parallel()
 	n := 0
 	every(t, func(c *cobra.Command) {
 		if !ours(c) {
@@ -64,6 +65,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 
 // TestExamplesParse: every command line in an example exists, with the flags it uses.
 func TestExamplesParse(t *testing.T) {
+	t.Parallel()
 	every(t, func(c *cobra.Command) {
 		for line := range strings.Lines(c.Example) {
 			words := strings.Fields(line)
@@ -91,6 +93,7 @@ func TestExamplesParse(t *testing.T) {
 
 // TestTypos: 2, and a guess.
 func TestTypos(t *testing.T) {
+	t.Parallel()
 	for line, want := range map[string]string{
 		"":                         "Usage:",
 		"lgo":                      `Did you mean "log"?`,
@@ -120,6 +123,7 @@ func TestTypos(t *testing.T) {
 
 // TestRefusedURLsAreNotRepeated: one that stands in the wrong place may hold a password.
 func TestRefusedURLsAreNotRepeated(t *testing.T) {
+	t.Parallel()
 	const url = "postgres://gavel:hunter2@db/bank"
 	for _, line := range []string{"tx ls --coordinator " + url, "coordinator --config " + url,
 		"coordinator --data " + url, "coordinator --timeout " + url,
@@ -138,6 +142,7 @@ func TestRefusedURLsAreNotRepeated(t *testing.T) {
 }
 
 func TestUnquotedKeywordsAreRefusedWithTheRightForm(t *testing.T) {
+	t.Parallel()
 	r := clitest.Run(t, "fence", "--apply=no", "--resource", "a=host=db", "pwd=hunter2").
 		Want(t, exit.Usage, `--resource "bank_a=host=db1 dbname=bank"`)
 	if strings.Contains(r.Out+r.Err, "hunter2") {
@@ -147,6 +152,7 @@ func TestUnquotedKeywordsAreRefusedWithTheRightForm(t *testing.T) {
 
 // TestTyposSayNothingOnStdout: a script that reads the answer reads nothing.
 func TestTyposSayNothingOnStdout(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"lgo", "log", "log vrfy", "tx ls --nope"} {
 		if r := clitest.Run(t, strings.Fields(line)...); r.Out != "" || r.Err == "" {
 			t.Errorf("%s: %q, %q", line, r.Out, r.Err)
@@ -156,6 +162,7 @@ func TestTyposSayNothingOnStdout(t *testing.T) {
 
 // TestVersion: for people and for programs.
 func TestVersion(t *testing.T) {
+	t.Parallel()
 	clitest.Run(t, "version").Want(t, exit.OK, "log format", build.API)
 	clitest.Run(t, "--version").Want(t, exit.OK, "gavel version")
 	r := clitest.Run(t, "version", "-o", "json").Want(t, exit.OK)
@@ -168,6 +175,7 @@ func TestVersion(t *testing.T) {
 
 // TestHelpTopics: the exit codes are explained, each of them.
 func TestHelpTopics(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{"help", "exit-codes"}, {"exit-codes"}} {
 		clitest.Run(t, args...).Want(t, exit.OK, "\n  0 ", "\n  1 ", "\n  2 ", "\n  3 ", "\n  4 ",
 			"\n  5 ", "\n  6 ", "\n  70 ", "\n  130 ")
@@ -178,6 +186,7 @@ func TestHelpTopics(t *testing.T) {
 
 // TestCompletion: a script for each shell.
 func TestCompletion(t *testing.T) {
+	t.Parallel()
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		clitest.Run(t, "completion", shell).Want(t, exit.OK, "gavel")
 	}

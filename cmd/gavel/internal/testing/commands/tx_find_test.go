@@ -25,6 +25,7 @@ func runInTerminal(t *testing.T, typed string, args ...string) clitest.Result {
 }
 
 func TestShowTakesAPartOrAPreparedName(t *testing.T) {
+	t.Parallel()
 	twin := txn.Result{ID: id(0x10002), State: txn.StateActive, Label: "twin"}
 	at := serveFake(t, &fakeAdmin{all: append(transactions(), twin)})
 	for _, text := range []string{"00002", txn.NameOf(id(2), 2).String(),
@@ -40,6 +41,7 @@ func TestShowTakesAPartOrAPreparedName(t *testing.T) {
 
 // TestActOnAPartNeedsAYes: the only match may not be the transaction that was meant.
 func TestActOnAPartNeedsAYes(t *testing.T) {
+	t.Parallel()
 	for _, act := range []string{"rollback", "forget", "resolve --abort --etag e1"} {
 		f := &fakeAdmin{all: transactions(), left: 1}
 		hasActed := func() bool {
@@ -63,6 +65,7 @@ func TestActOnAPartNeedsAYes(t *testing.T) {
 
 // TestLinesFitEightyColumns: the terminal breaks none, and no id or name is lost or divided.
 func TestLinesFitEightyColumns(t *testing.T) {
+	t.Parallel()
 	all := transactions()
 	all[1].Label = strings.Repeat("a long label ", 5)
 	all[1].Branches[0].Resource = strings.Repeat("r", 32)

@@ -180,6 +180,7 @@ func blockedBranch(seq txn.Seq, state txn.BranchState) txn.BranchStatus {
 
 // TestList: a line for each, with what it waits for.
 func TestList(t *testing.T) {
+	t.Parallel()
 	f := &fakeAdmin{all: transactions()}
 	at := serveFake(t, f)
 	r := clitest.Run(t, "tx", "ls", at, "--state", "committing,ACTIVE", "--older-than", "1s").
@@ -204,13 +205,15 @@ func TestList(t *testing.T) {
 	if !f.last.Finished || f.last.Resource != "bank_a" || f.last.Label != "trans" {
 		t.Errorf("asked for %+v", f.last)
 	}
-	clitest.Run(t, "tx", "ls", "--finished", serveFake(t, &fakeAdmin{})).Want(t, exit.OK, "has ended since")
+	clitest.Run(t, "tx", "ls", "--finished", serveFake(t, &fakeAdmin{})).
+		Want(t, exit.OK, "has ended since")
 	clitest.Run(t, "tx", "ls", "--label", "x", "--older-than", "1s", serveFake(t, &fakeAdmin{})).
 		Want(t, exit.OK, "leave out --older-than and --label")
 }
 
 // TestTail: a line for each, with what is missing before it.
 func TestTail(t *testing.T) {
+	t.Parallel()
 	f := &fakeAdmin{all: transactions()}
 	at := serveFake(t, f)
 	r := clitest.Run(t, "tx", "tail", at, "--state", "COMMITTED", "--after", "1.2").
@@ -224,6 +227,7 @@ func TestTail(t *testing.T) {
 
 // TestListJSON is the API's message.
 func TestListJSON(t *testing.T) {
+	t.Parallel()
 	at := serveFake(t, &fakeAdmin{all: transactions()})
 	r := clitest.Run(t, "tx", "ls", at, "-o", "json", "--limit", "3").Want(t, exit.OK)
 	var m struct {
@@ -247,6 +251,7 @@ func TestListJSON(t *testing.T) {
 
 // TestShow: the page says why and what to do, and the code says the outcome.
 func TestShow(t *testing.T) {
+	t.Parallel()
 	at := serveFake(t, &fakeAdmin{all: transactions()})
 	for seq, c := range map[txn.Seq]struct {
 		code exit.Code
@@ -301,6 +306,7 @@ func TestShow(t *testing.T) {
 
 // TestForget: the coordinator is told who and why, and the answer repeats it.
 func TestForget(t *testing.T) {
+	t.Parallel()
 	f := &fakeAdmin{}
 	at := serveFake(t, f)
 	args := []string{"tx", "forget", at, id(3).String(), "--reason", "repaired"}
@@ -321,6 +327,7 @@ func TestForget(t *testing.T) {
 
 // TestRetryShowsTheTransactionAfterTheAttempt: the answer of the coordinator is from before it.
 func TestRetryShowsTheTransactionAfterTheAttempt(t *testing.T) {
+	t.Parallel()
 	after := transactions()[1]
 	after.State, after.Branches = txn.StateCommitted, []txn.BranchStatus{
 		branch(2, 1, txn.BranchCommitted, ""), branch(2, 2, txn.BranchCommitted, "")}
@@ -341,6 +348,7 @@ func TestRetryShowsTheTransactionAfterTheAttempt(t *testing.T) {
 
 // TestRetryThatWorkedIsNotCalledNoChange: the question that follows it is not answered, or refused.
 func TestRetryThatWorkedIsNotCalledNoChange(t *testing.T) {
+	t.Parallel()
 	for code, err := range map[exit.Code]error{exit.Unreachable: txn.ErrUnknown,
 		exit.Failure: txn.Refusef(txn.ReasonForgotten, "", "it is forgotten")} {
 		at := serveFake(t, &fakeAdmin{before: txn.Result{ID: id(2)}, unseen: err})
@@ -356,6 +364,7 @@ func TestRetryThatWorkedIsNotCalledNoChange(t *testing.T) {
 // TestResolveTakesTwoSteps: the dry run prints the command that does it, and that one waits until
 // the resource has answered.
 func TestResolveTakesTwoSteps(t *testing.T) {
+	t.Parallel()
 	f := &fakeAdmin{}
 	at := serveFake(t, f)
 	args := []string{"tx", "resolve", at, id(2).String(), "--abort"}
@@ -391,6 +400,7 @@ func TestResolveTakesTwoSteps(t *testing.T) {
 
 // TestRollback: the client is told why, and by whom.
 func TestRollback(t *testing.T) {
+	t.Parallel()
 	f := &fakeAdmin{}
 	args := []string{"tx", "rollback", serveFake(t, f), id(1).String(), "--reason", "it hangs"}
 	clitest.Run(t, args...).Want(t, exit.OK, id(1).String()+": ROLLED_BACK")
@@ -405,6 +415,7 @@ func TestRollback(t *testing.T) {
 
 // TestRefused: what the coordinator refuses keeps its reason's code.
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	for reason, code := range map[txn.Reason]exit.Code{txn.ReasonForeign: exit.Refused,
 		txn.ReasonForgotten: exit.Failure, txn.ReasonRegression: exit.Refused} {
 		at := serveFake(t, &fakeAdmin{err: txn.Refusef(reason, "", "so it is")})
@@ -414,10 +425,12 @@ func TestRefused(t *testing.T) {
 
 // TestLostAnswerIsNotCalledNoChange: the refusal of a later attempt says nothing about the first.
 func TestLostAnswerIsNotCalledNoChange(t *testing.T) {
+	t.Parallel()
 	const open, none = "data:  The request may have taken effect", "data:  Nothing was changed."
 	for command, want := range map[string]string{"forget": open, "retry": open, "rollback": open,
 		"resolve --abort --etag e1": open, "resolve --abort --dry-run": none} {
-		at := serveFake(t, &fakeAdmin{loses: true, err: txn.Refusef(txn.ReasonETag, "", "so it is")})
+		at := serveFake(t, &fakeAdmin{loses: true, err: txn.Refusef(txn.ReasonETag, "",
+			"so it is")})
 		args := strings.Fields("tx " + command + " --reason why --timeout 1m")
 		args = append(args, at, id(1).String())
 		clitest.Run(t, args...).Want(t, exit.Refused, "so it is", want)
@@ -427,6 +440,7 @@ func TestLostAnswerIsNotCalledNoChange(t *testing.T) {
 
 // TestUnreachable is a code of its own, and names the address.
 func TestUnreachable(t *testing.T) {
+	t.Parallel()
 	dead := testmain.RefusingAddr(t)
 	for _, args := range [][]string{{"tx", "ls"}, {"tx", "show", id(1).String()}} {
 		args = append(args, "--coordinator", dead, "--timeout", "50ms")
@@ -438,6 +452,7 @@ func TestUnreachable(t *testing.T) {
 
 // TestTxUsage: nothing is asked with a wrong question.
 func TestTxUsage(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{"show"}, {"show", "7"}, {"show", "a", "b"}, {"ls", "x"},
 		{"ls", "--limit", "0"}, {"ls", "--limit", "1001"}, {"ls", "--older-than", "-1s"},
 		{"ls", "-o", "yaml"},

@@ -41,21 +41,23 @@ func begin(t *testing.T, base, label string) string {
 	return "/console/transactions/" + begun.ID
 }
 
-// TestBrowser opens each page as people do. The incidents of the drill have the pages of what goes
-// wrong.
+// serveTransactions starts a coordinator, and returns the pages of two open transactions.
+func serveTransactions(t *testing.T) (base, first, hanging string) {
+	t.Helper()
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	c := clitest.MakeCrash(t)
+	s := clitest.Start(t, append([]string{"coordinator", "--data", c.Log, "--drain", "10ms"},
+		c.Resources()...)...)
+	base = "http://" + s.HTTP
+	first = begin(t, base, `<script>alert("x")</script><img src=x onerror=alert(1)>`)
+	hanging = begin(t, base, "a transfer with a label that is so long that it needs several lines")
+	return base, first, hanging
+}
+
+// TestBrowser opens a page with a hostile label, and rolls a transaction back.
 func TestBrowser(t *testing.T) {
 	b := browser.Install(t)
-	c := clitest.MakeCrash(t)
-	s := clitest.Start(t, append([]string{"coordinator", "--data", c.Log}, c.Resources()...)...)
-	base := "http://" + s.HTTP
-	first := begin(t, base, `<script>alert("x")</script><img src=x onerror=alert(1)>`)
-	hanging := begin(t, base, "a transfer with a label that is so long that it needs several lines")
-	b.Look(t, "pages", base, "/console/", "/console/transactions", "/console/transactions?ended=1",
-		"/console/transactions?label=nothing", first, first+"/rollback", "/console/in-doubt",
-		"/console/resources", "/console/coordinators", "/console/audit", "/console/docs",
-		"/console/docs/getting-started", "/console/docs/bench")
-	b.Look(t, "keys", base)
+	base, first, hanging := serveTransactions(t)
+	b.Look(t, "pages", base, first)
 	b.Look(t, "act", base, hanging)
-	t.Run("queues", func(t *testing.T) { lookAtQueues(t, b) })
-	http.DefaultClient.CloseIdleConnections()
 }

@@ -33,7 +33,7 @@ const (
 
 // TestMessagesPage runs coordinators on the databases of one server.
 func TestMessagesPage(t *testing.T) {
-	srv := startPostgres(t)
+	srv := testdb.StartPostgres(t, pghost.Config{})
 	for name, test := range map[string]func(*testing.T, *pghost.Server){
 		"each resource has its own state":       testOutboxStates,
 		"acts change dead messages, on record":  testMessageActs,
@@ -237,8 +237,8 @@ func testMessageRights(t *testing.T, srv *pghost.Server) {
 }
 
 func testStandbyRefuses(t *testing.T, srv *pghost.Server) {
-	testdb.Exec(t, srv, "postgres", "CREATE DATABASE log OWNER gavel")
 	log, resource := clitest.URLAs(srv, "gavel", "log"), makeOutbox(t, srv, "shared")
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE log OWNER gavel")
 	clitest.Run(t, "log", "init", log).Want(t, exit.OK)
 	start := func() *clitest.Server {
 		return clitest.Start(t, "coordinator", "--data", log, "--witness", t.TempDir(),

@@ -4,7 +4,6 @@ package console_test
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -17,50 +16,41 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/cmd/gavel/console"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/replica"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
-func must(t *testing.T, err error) {
+// createLog sets up an installation, and puts the address of its log into the variable LOG.
+func createLog(t *testing.T) (bank *rig.Database) {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := rig.New(t, rig.Config{Log: rig.LogInPostgres,
+		Databases: []rig.DatabaseConfig{{Name: "bank"}}})
+	t.Setenv("LOG", r.LogDatabase.URL(rig.LogRole))
+	return r.Databases[0]
 }
 
-// createLog puts the address of a new log into the variable LOG.
-func createLog(t *testing.T) {
-	t.Setenv("LOG", srv.DSN("logs")+"&gavel_log="+rand.Text())
-	log, err := pglog.Dial(pglog.Config{DSN: "env:LOG"})
-	must(t, err)
-	defer log.Close()
-	_, err = log.Init(t.Context(), false)
-	must(t, err)
-}
-
-func newConfig(t *testing.T, c replica.Console) replica.Config {
-	manager, err := postgres.New(postgres.Config{Name: "bank", DSN: srv.DSN("postgres")})
-	must(t, err)
-	banktest.CloseOnCleanup(t, manager)
+func newConfig(t *testing.T, bank *rig.Database, c replica.Console) replica.Config {
+	manager, err := postgres.New(postgres.Config{Name: "bank", DSN: bank.ResourceURL()})
+	rig.Must(t, err)
+	t.Cleanup(func() { rig.Must(t, manager.Close()) })
 	return replica.Config{Log: pglog.Config{DSN: "env:LOG"}, Listen: "127.0.0.1:0", NoWitness: true,
 		Console: c, Coordinator: coordinator.Config{
 			Logger:    slog.New(slog.NewTextHandler(t.Output(), nil)),
 			Resources: []coordinator.Resource{{Name: "bank", Kind: "postgres", Manager: manager}}}}
 }
 
-func open(t *testing.T, c replica.Console) *replica.Replica {
-	r, err := replica.Open(t.Context(), newConfig(t, c))
-	must(t, err)
-	banktest.CloseOnCleanup(t, r)
+func open(t *testing.T, bank *rig.Database, c replica.Console) *replica.Replica {
+	r, err := replica.Open(t.Context(), newConfig(t, bank, c))
+	rig.Must(t, err)
+	t.Cleanup(func() { rig.Must(t, r.Close()) })
 	return r
 }
 
@@ -75,7 +65,7 @@ func newHTTPClient(t *testing.T, c console.Config, token string) httpClient {
 	b := httpClient{t: t, url: "http://" + c.HTTP, token: token, transport: &http.Transport{}}
 	if !c.TLS.IsZero() {
 		config, err := transport.ClientConfig(transport.TLS{CA: c.TLS.CA})
-		must(t, err)
+		rig.Must(t, err)
 		b.url, b.transport.TLSClientConfig = "https://"+c.HTTP, config
 	}
 	t.Cleanup(b.transport.CloseIdleConnections)
@@ -85,7 +75,7 @@ func newHTTPClient(t *testing.T, c console.Config, token string) httpClient {
 // get returns the status and the body, or the text of the error.
 func (b httpClient) get(path string) string {
 	r, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, b.url+path, nil)
-	must(b.t, err)
+	rig.Must(b.t, err)
 	if b.token != "" {
 		r.Header.Set("Authorization", "Bearer "+b.token)
 	}
@@ -117,25 +107,25 @@ const viewerToken = "a-viewer's-token"
 
 func writeAccessFile(t *testing.T) string {
 	path := filepath.Join(t.TempDir(), "access.yaml")
-	must(t, os.WriteFile(path, fmt.Appendf(nil, "principals:\n  operator: {role: operator}\n"+
+	rig.Must(t, os.WriteFile(path, fmt.Appendf(nil, "principals:\n  operator: {role: operator}\n"+
 		"  viewer: {role: viewer, token: 'sha256:%x'}\n",
 		sha256.Sum256([]byte(viewerToken))), 0o600))
 	return path
 }
 
 func TestStatusNeedsNoConsole(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	awaitCommand(t, "status --replicas env:LOG", exit.Unreachable, "no replica owns")
-	for _, r := range []*replica.Replica{open(t, nil), open(t, nil)} {
+	for _, r := range []*replica.Replica{open(t, bank, nil), open(t, bank, nil)} {
 		awaitCommand(t, "status --replicas env:LOG", exit.OK, "All is well")
 		awaitCommand(t, "check --replicas env:LOG", exit.OK, "GAVEL OK")
 		awaitCommand(t, "top --once --every 1ms --replicas env:LOG", exit.OK, "bank")
-		must(t, r.Close())
+		rig.Must(t, r.Close())
 	}
 }
 
 func TestEveryReplicaShowsTheOwnerUnderItsRules(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	certs := filepath.Join(t.TempDir(), "certs")
 	clitest.Run(t, "certs", "dev", certs, "--server", "coordinator", "--client", "operator",
 		"--client", "viewer").Want(t, exit.OK)
@@ -143,7 +133,7 @@ func TestEveryReplicaShowsTheOwnerUnderItsRules(t *testing.T) {
 	var all []*replica.Replica
 	for range 3 {
 		c.HTTP, c.GRPC = testmain.ReservedAddr(t), testmain.ReservedAddr(t)
-		all = append(all, open(t, c))
+		all = append(all, open(t, bank, c))
 	}
 	viewer, anonymous := newHTTPClient(t, c, viewerToken), newHTTPClient(t, c, "")
 	as := " --coordinator " + c.GRPC + " --http " + c.HTTP + " --tls " + certs
@@ -160,15 +150,15 @@ func TestEveryReplicaShowsTheOwnerUnderItsRules(t *testing.T) {
 		viewer.await("/console/", "--replicas env:LOG")
 		awaitCommand(t, "status"+as+"/viewer", exit.Failure, "bank")
 		awaitCommand(t, "resource resume bank --replicas env:LOG", exit.OK, "normal")
-		must(t, r.Close())
+		rig.Must(t, r.Close())
 	}
 }
 
 func TestOwnerSeesTheAddressOfTheClient(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	c := console.Config{HTTP: testmain.ReservedAddr(t), GRPC: testmain.ReservedAddr(t)}
-	open(t, console.Config{HTTP: "127.0.0.1:0"})
-	open(t, c)
+	open(t, bank, console.Config{HTTP: "127.0.0.1:0"})
+	open(t, bank, c)
 	b := newHTTPClient(t, c, "")
 	b.transport.DialContext = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IP{127, 0, 0, 9}}}).
 		DialContext
@@ -176,31 +166,31 @@ func TestOwnerSeesTheAddressOfTheClient(t *testing.T) {
 	response, err := (&http.Client{Transport: b.transport}).Post(
 		b.url+"/gavel.v1.AdminService/SetResourceMode", "application/json",
 		strings.NewReader(`{"name": "bank", "mode": "RESOURCE_MODE_DRAINING"}`))
-	must(t, err)
+	rig.Must(t, err)
 	response.Body.Close()
 	awaitCommand(t, "audit --coordinator "+c.GRPC+" --http "+c.HTTP, exit.OK, "127.0.0.9")
 }
 
 func TestOwnerWithoutAccessFileGetsNoGuardedClients(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	c := console.Config{HTTP: testmain.ReservedAddr(t), Access: writeAccessFile(t)}
-	old := open(t, console.Config{HTTP: "127.0.0.1:0"})
-	open(t, c)
+	old := open(t, bank, console.Config{HTTP: "127.0.0.1:0"})
+	open(t, bank, c)
 	if got := newHTTPClient(t, c, "").get("/console/"); !strings.HasPrefix(got, "303") {
 		t.Fatalf("an anonymous browser got %.40s", got)
 	}
 	viewer := newHTTPClient(t, c, viewerToken)
 	viewer.await("/console/", "200 OK")
-	must(t, old.Close())
+	rig.Must(t, old.Close())
 	viewer.await("/console/", "All is well.")
 }
 
 func TestFailuresOfEveryReplicaReachTheOwner(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	c := console.Config{HTTP: testmain.ReservedAddr(t)}
-	all := []*replica.Replica{open(t, console.Config{HTTP: "127.0.0.1:0"}),
-		open(t, console.Config{HTTP: "127.0.0.1:0"}), open(t, c)}
-	db, b := pgxtx.New("bank", banktest.Pool(t, srv)), newHTTPClient(t, c, "")
+	all := []*replica.Replica{open(t, bank, console.Config{HTTP: "127.0.0.1:0"}),
+		open(t, bank, console.Config{HTTP: "127.0.0.1:0"}), open(t, bank, c)}
+	b := newHTTPClient(t, c, "")
 	for round := range 2 {
 		// A report is sent at most once, and a takeover may lose it.
 		clitest.Eventually(t, "the owner has the failures of all replicas", func() bool {
@@ -209,7 +199,7 @@ func TestFailuresOfEveryReplicaReachTheOwner(t *testing.T) {
 				code := fmt.Sprintf("XX0%d%d", round, i+5)
 				hasAll = hasAll && strings.Contains(metrics, `sqlstate="`+code+`"`)
 				if client.New(r).InTx(t.Context(), func(ctx context.Context) error {
-					_, err := db.Exec(ctx, "DO $$BEGIN RAISE SQLSTATE '"+code+"'; END$$")
+					_, err := bank.Tx.Exec(ctx, "DO $$BEGIN RAISE SQLSTATE '"+code+"'; END$$")
 					return err
 				}) == nil {
 					t.Fatal("the transaction has committed")
@@ -217,17 +207,17 @@ func TestFailuresOfEveryReplicaReachTheOwner(t *testing.T) {
 			}
 			return hasAll
 		})
-		must(t, all[round].Close())
+		rig.Must(t, all[round].Close())
 	}
 }
 
 func TestOpenFailsWithTheConsole(t *testing.T) {
-	createLog(t)
+	bank := createLog(t)
 	for text, c := range map[string]console.Config{
 		"plaintext":    {HTTP: ":0"},
 		"missing.yaml": {HTTP: "127.0.0.1:0", Access: filepath.Join(t.TempDir(), "missing.yaml")},
 	} {
-		_, err := replica.Open(t.Context(), newConfig(t, c))
+		_, err := replica.Open(t.Context(), newConfig(t, bank, c))
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("%s: %v", text, err)
 		}

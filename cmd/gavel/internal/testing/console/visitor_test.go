@@ -17,8 +17,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -109,19 +109,12 @@ func (v visitor) post(path string, form url.Values, code int, text string) {
 	}
 }
 
-func startPostgres(t *testing.T) *pghost.Server {
-	t.Helper()
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "console"})
-	testdb.Exec(t, srv, "postgres", "CREATE ROLE gavel LOGIN")
-	return srv
-}
-
 // makeOutbox makes a database with an outbox, and returns its value for --resource. The messages 1
 // to 3 of the topic paid and 4 of shipped are dead, 5 of paid fails, and 6 of billed only waits.
 func makeOutbox(t *testing.T, srv *pghost.Server, name string) string {
 	t.Helper()
-	testdb.Exec(t, srv, "postgres", "CREATE DATABASE "+name)
-	testdb.Exec(t, srv, name, strings.Join(pgbranch.OutboxSchema("gavel"), ";"), `
+	rig.New(t, rig.Config{Databases: []rig.DatabaseConfig{{Database: name, Server: srv}}})
+	testdb.Exec(t, srv, name, `
 		INSERT INTO gavel.message (topic, key, payload, headers)
 			SELECT topic, key, 'hush', '{"hush": "hush"}' FROM (VALUES ('paid', '`+markup+`'),
 				('paid', repeat('k', 1024)), ('paid', NULL), ('shipped', 'order-1041'),

@@ -12,6 +12,7 @@ import (
 // TestConsole: the pages are at the HTTP address, and show this coordinator. Programs find as
 // little at / as ever.
 func TestConsole(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	s := clitest.Start(t, serveArgs(c)...)
 	clitest.Eventually(t, "the resources are up", func() bool {

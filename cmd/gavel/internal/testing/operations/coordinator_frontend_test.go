@@ -13,6 +13,7 @@ import (
 
 // TestTransactionsCanBeLookedInto: the process offers all that its coordinator knows.
 func TestTransactionsCanBeLookedInto(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
 	c, err := remote.Dial(s.GRPC)
 	if err != nil {

@@ -45,6 +45,7 @@ func byToken(t *testing.T, method, url, token, body string) (int, string) {
 // TestTokensOfAnIssuer: a coordinator that started before the issuer takes its tokens everywhere. A
 // transaction belongs to the name, so a renewed token is as good as the first.
 func TestTokensOfAnIssuer(t *testing.T) {
+	t.Parallel()
 	p := issuertest.Start(t, nil)
 	p.Down.Store(true)
 	access := filepath.Join(t.TempDir(), "access.yaml")

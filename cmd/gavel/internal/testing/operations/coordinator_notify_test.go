@@ -14,7 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txlog"
@@ -109,14 +109,15 @@ func TestStopReportsWhatIsLeft(t *testing.T) {
 
 // TestStandbyHasStarted: systemd would end one that waits for the log and does not say so.
 func TestStandbyHasStarted(t *testing.T) {
-	etcd := testdb.Etcd(t, etcdhost.Config{})
-	at, store := makeLog(t, etcd, "bank")
+	etcd := rig.SharedEtcd(t)
+	name, store := createEtcdLog(t)
+	at := etcd.URL(name)
 	owner, err := store.Open(t.Context(), txlog.Events{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer owner.Close()
-	defer testdb.KeepOwner(t, etcd, "bank")()
+	defer testdb.KeepOwner(t, etcd, name)()
 	socket := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 // TestExplain: a coordinator that has lost its log says so to browsers, probes and commands until
 // it is stopped. Its exit code is that of one that ends at once, and it leaves databases alone.
 func TestExplain(t *testing.T) {
+	t.Parallel()
 	lost, store := filepath.Join(t.TempDir(), "log"), t.TempDir()
 	args := []string{"coordinator", "--data", lost, "--resource", "a=kv:" + store}
 	clitest.Run(t, append(args, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")...).

@@ -16,6 +16,7 @@ import (
 // TestResourceIsAddedToARunningCoordinator by its name in the settings file: transactions can use
 // it, and when it is removed its store is free for another process.
 func TestResourceIsAddedToARunningCoordinator(t *testing.T) {
+	t.Parallel()
 	dir, store := t.TempDir()+"/log", t.TempDir()
 	clitest.Run(t, "log", "init", dir).Want(t, exit.OK)
 	file := filepath.Join(t.TempDir(), "gavel.yaml")

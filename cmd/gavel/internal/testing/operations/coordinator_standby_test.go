@@ -15,30 +15,11 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
-	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-// makeLog makes an empty log in etcd, and returns its place and a connection.
-func makeLog(t *testing.T, c *etcdhost.Cluster, name string) (string, *logstore.Shared) {
-	t.Helper()
-	s, err := logstore.Connect(t.Context(), c.URL(name), logstore.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	id, err := txn.NewLogID()
-	if err == nil {
-		err = s.Create(t.Context(), id, time.Now())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return c.URL(name), s
-}
 
 func owns(t *testing.T, s *clitest.Server) bool {
 	t.Helper()
@@ -49,14 +30,16 @@ func owns(t *testing.T, s *clitest.Server) bool {
 // TestTwoCoordinatorsShareALog: one of them owns it, the other waits. The log changes hands when
 // the owner is stopped, and when another process takes it.
 func TestTwoCoordinatorsShareALog(t *testing.T) {
-	etcd := testdb.Etcd(t, etcdhost.Config{})
-	at, store := makeLog(t, etcd, "bank")
+	t.Parallel()
+	etcd := rig.SharedEtcd(t)
+	name, store := createEtcdLog(t)
+	at := etcd.URL(name)
 	command := func() []string {
 		return []string{"coordinator", "--data", at, "--witness", t.TempDir()}
 	}
 	first := clitest.Start(t, command()...)
 	clitest.Eventually(t, "the first one owns the log", func() bool { return owns(t, first) })
-	release := testdb.KeepOwner(t, etcd, "bank")
+	release := testdb.KeepOwner(t, etcd, name)
 	defer release()
 	second := clitest.Start(t, command()...)
 	clitest.Eventually(t, "the second one is a standby of the first", func() bool {
@@ -103,8 +86,10 @@ func TestTwoCoordinatorsShareALog(t *testing.T) {
 
 // TestASharedLogIsRefused: nothing is started without its conditions, and errors say what to do.
 func TestASharedLogIsRefused(t *testing.T) {
-	etcd := testdb.Etcd(t, etcdhost.Config{})
-	at, _ := makeLog(t, etcd, "bank")
+	t.Parallel()
+	etcd := rig.SharedEtcd(t)
+	name, _ := createEtcdLog(t)
+	at := etcd.URL(name)
 	dir := t.TempDir()
 	for _, c := range []struct {
 		args []string
@@ -145,8 +130,10 @@ func hanging(t *testing.T) string {
 // TestASilentResourceDelaysNobody: a new owner serves before all resources have answered, and an
 // owner ends in order although its successor does not wait for its last calls.
 func TestASilentResourceDelaysNobody(t *testing.T) {
-	etcd := testdb.Etcd(t, etcdhost.Config{})
-	at, _ := makeLog(t, etcd, "bank")
+	t.Parallel()
+	etcd := rig.SharedEtcd(t)
+	name, _ := createEtcdLog(t)
+	at := etcd.URL(name)
 	gone := hanging(t)
 	start := func() *clitest.Server {
 		return clitest.Start(t, "coordinator", "--data", at, "--witness", t.TempDir(), "--resource",
@@ -154,7 +141,7 @@ func TestASilentResourceDelaysNobody(t *testing.T) {
 	}
 	first := start()
 	clitest.Eventually(t, "the first one owns the log", func() bool { return owns(t, first) })
-	release := testdb.KeepOwner(t, etcd, "bank")
+	release := testdb.KeepOwner(t, etcd, name)
 	defer release()
 	second := start()
 	clitest.Eventually(t, "the second one is a standby", func() bool {

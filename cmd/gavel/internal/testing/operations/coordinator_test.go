@@ -30,6 +30,7 @@ func serveArgs(c clitest.Crash, more ...string) []string {
 
 // TestServe: a start takes up what the last one left, says when it is ready, and ends in order.
 func TestServe(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	s := clitest.Start(t, serveArgs(c)...)
 	for _, line := range []string{"[+]log", "[+]accepting", "[+]resource bank_a: kv"} {
@@ -66,6 +67,7 @@ func TestServe(t *testing.T) {
 
 // TestADeadResourceDoesNotMakeItUnready: the others go on.
 func TestADeadResourceDoesNotMakeItUnready(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"gone=grpc://"+testmain.RefusingAddr(t), "--resource", "here=kv:"+t.TempDir())
 	clitest.Eventually(t, "it is ready", func() bool {
@@ -81,6 +83,7 @@ func TestADeadResourceDoesNotMakeItUnready(t *testing.T) {
 
 // TestDirectories: what is not a log of its own is not served, and the way on is named.
 func TestDirectories(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	empty := t.TempDir()
 	missing := filepath.Join(t.TempDir(), "missing")
@@ -103,6 +106,7 @@ func TestDirectories(t *testing.T) {
 
 // TestTwoCoordinators: the second is refused and names the first.
 func TestTwoCoordinators(t *testing.T) {
+	t.Parallel()
 	dir := clitest.Log(t)
 	clitest.Start(t, "coordinator", "--data", dir)
 	clitest.Run(t, "coordinator", "--data", dir, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").
@@ -111,6 +115,7 @@ func TestTwoCoordinators(t *testing.T) {
 
 // TestPlaintext: neither face is open to the network unless that is said.
 func TestPlaintext(t *testing.T) {
+	t.Parallel()
 	dir := clitest.Log(t)
 	for _, addrs := range [][2]string{{"0.0.0.0:0", "127.0.0.1:0"}, {"127.0.0.1:0", "0.0.0.0:0"}} {
 		for _, more := range [][]string{nil, {"--check"}} {
@@ -120,13 +125,15 @@ func TestPlaintext(t *testing.T) {
 				"Nothing was started.")
 		}
 	}
-	clitest.Run(t, "coordinator", "--data", dir, "--resource", "a=grpc://"+clitest.NonLoopbackAddr(t),
+	clitest.Run(t, "coordinator", "--data", dir, "--resource",
+		"a=grpc://"+clitest.NonLoopbackAddr(t),
 		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").Want(t, exit.Refused, "plaintext")
 }
 
 // TestADeposedCoordinatorStops: whoever a participant refuses has been replaced. It must not be
 // started again by a supervisor, so that its code is not that of a failed log.
 func TestADeposedCoordinatorStops(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	store, err := kv.Open(kv.Config{Dir: c.Stores[0]})
 	if err != nil {
@@ -145,6 +152,7 @@ func TestADeposedCoordinatorStops(t *testing.T) {
 
 // TestARestoredLogStops: the epoch goes on, and the positions do not.
 func TestARestoredLogStops(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	store, err := kv.Open(kv.Config{Dir: c.Stores[0]})
 	if err != nil {
@@ -166,6 +174,7 @@ func TestARestoredLogStops(t *testing.T) {
 
 // TestCheck: everything that a start needs, with a fix for what is missing, and no serving.
 func TestCheck(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, serveArgs(c, "--check")...).Want(t, exit.OK, "log", "bank_a", "ok", "kv")
 	args := serveArgs(c, "--check", "-o", "json", "--resource",
@@ -203,6 +212,7 @@ func TestCheck(t *testing.T) {
 
 // TestConfig: the file says what the flags would, and its faults are shown with a caret.
 func TestConfig(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	file := filepath.Join(t.TempDir(), "gavel.yaml")
 	write := func(text string) {
@@ -259,6 +269,7 @@ func TestNoPasswordAnywhere(t *testing.T) {
 
 // TestASidecar: a coordinator reaches a store through a participant in another process.
 func TestASidecar(t *testing.T) {
+	t.Parallel()
 	p := clitest.Start(t, "participant", "--name", "bank", "--kv", t.TempDir())
 	s := clitest.Start(t, append([]string{"coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=grpc://" + p.GRPC, "--drain", "10ms"}, shortWaits...)...)

@@ -42,13 +42,13 @@ func diagnose(t *testing.T, args ...string) (found []finding) {
 }
 
 // execEach runs statements as a superuser, one after the other: some refuse to share a message.
-func execEach(t *testing.T, text string) {
+func execEach(t *testing.T, srv *pghost.Server, text string) {
 	t.Helper()
 	for statement := range strings.SplitSeq(text, ";") {
 		if statement, _, _ = strings.Cut(statement, "--"); strings.TrimSpace(statement) == "" {
 			continue
 		}
-		if err := doctorServer.Exec(t.Context(), "postgres", statement); err != nil {
+		if err := srv.Exec(t.Context(), "postgres", statement); err != nil {
 			t.Fatalf("%s: %v", statement, err)
 		}
 	}
@@ -110,9 +110,9 @@ func faults() map[string]fault {
 // TestFaultsAtADatabase: each fault is found, with a fix that removes it when it is pasted. Where
 // the fix is not SQL, the test does what it says.
 func TestFaultsAtADatabase(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	t.Setenv("BANK", doctorServer.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
-	t.Setenv("APP", doctorServer.DSN("postgres")+"&user=app")
+	srv := startSoundServer(t)
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
 	args := []string{"--resource", "bank=env:BANK", "--app", "bank=env:APP"}
 	if found := diagnose(t, args...); len(found) > 0 {
 		t.Fatalf("a good set-up: %+v", found)
@@ -121,15 +121,15 @@ func TestFaultsAtADatabase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			if strings.Contains(c.seed, "\x00") { // one message
 				seed := strings.ReplaceAll(c.seed, "\x00", ";")
-				testdb.Exec(t, doctorServer, "postgres", seed)
+				testdb.Exec(t, srv, "postgres", seed)
 			} else {
-				execEach(t, c.seed)
+				execEach(t, srv, c.seed)
 			}
 			restart := func() {
 				if !c.restart {
 					return
 				}
-				if err := doctorServer.Restart(t.Context()); err != nil {
+				if err := srv.Restart(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -147,7 +147,7 @@ func TestFaultsAtADatabase(t *testing.T) {
 			if fix == "" || !strings.Contains(joinFindings(found), c.says) {
 				t.Errorf("not found, or without a fix: %+v", found)
 			}
-			execEach(t, strings.Replace(fix, "APP;", "app;", 1))
+			execEach(t, srv, strings.Replace(fix, "APP;", "app;", 1))
 			restart()
 			clitest.Eventually(t, "the fix has taken effect", func() bool {
 				found = diagnose(t, args...)
@@ -159,15 +159,16 @@ func TestFaultsAtADatabase(t *testing.T) {
 
 // TestExecuteURLOfSettingsFileGetsItsFix: only the resource's own checks report this fault.
 func TestExecuteURLOfSettingsFileGetsItsFix(t *testing.T) {
-	t.Setenv("BANK", doctorServer.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
-	t.Setenv("APP", doctorServer.DSN("postgres")+"&user=app")
+	srv := startSoundServer(t)
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
 	file := filepath.Join(t.TempDir(), "coordinator.yaml")
 	text := "resource: {bank: 'env:BANK'}\nexecute: {bank: 'env:APP'}\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	execEach(t, "ALTER ROLE app NOLOGIN")
-	defer execEach(t, "ALTER ROLE app LOGIN")
+	execEach(t, srv, "ALTER ROLE app NOLOGIN")
+	defer execEach(t, srv, "ALTER ROLE app LOGIN")
 	clitest.Run(t, "coordinator", "--check", "--data", clitest.Log(t), "--config", file).
 		Want(t, exit.OK, "cannot be run as role app", `ALTER ROLE "app" LOGIN`)
 }
@@ -182,7 +183,7 @@ func joinFindings(found []finding) string {
 
 // TestDoctorFindsFaultsOfTheLog, and its fix is a command that works.
 func TestDoctorFindsFaultsOfTheLog(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	t.Parallel()
 	command := regexp.MustCompile("`gavel ([^`]*)`")
 	cure := func(dir, says string) {
 		t.Helper()
@@ -223,8 +224,8 @@ func TestDoctorFindsFaultsOfTheLog(t *testing.T) {
 // TestFaultsAtAStandby: one in place of its primary, and one that stopped to follow it because the
 // primary may prepare more.
 func TestFaultsAtAStandby(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: doctorServer})
+	srv := startSoundServer(t)
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	t.Setenv("BANK", standby.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
 	t.Setenv("REPORTS", standby.DSN("postgres")+"&user=gavel&gavel_read_only=true")
 	found := diagnose(t, "--resource", "bank=env:BANK")
@@ -235,12 +236,13 @@ func TestFaultsAtAStandby(t *testing.T) {
 	if found := diagnose(t, reports...); len(found) > 0 {
 		t.Errorf("a good standby: %+v", found)
 	}
-	execEach(t, "ALTER SYSTEM SET max_prepared_transactions = 30")
-	if err := doctorServer.Restart(t.Context()); err != nil {
+	execEach(t, srv, "ALTER SYSTEM SET max_prepared_transactions = 30")
+	if err := srv.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	clitest.Eventually(t, "the pause is found", func() bool {
-		return strings.Contains(joinFindings(diagnose(t, reports...)), "no longer follows its primary")
+		return strings.Contains(joinFindings(diagnose(t, reports...)),
+			"no longer follows its primary")
 	})
 	if err := standby.Exec(t.Context(), "postgres",
 		"ALTER SYSTEM SET max_prepared_transactions = 30"); err != nil {
@@ -256,11 +258,11 @@ func TestFaultsAtAStandby(t *testing.T) {
 
 // TestFixInServerLogChecksThisCoordinator: the coordinator has no settings file.
 func TestFixInServerLogChecksThisCoordinator(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	t.Setenv("BANK", doctorServer.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
-	t.Setenv("APP", doctorServer.DSN("postgres")+"&user=app")
-	execEach(t, "ALTER ROLE app NOLOGIN")
-	defer execEach(t, "ALTER ROLE app LOGIN")
+	srv := startSoundServer(t)
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
+	execEach(t, srv, "ALTER ROLE app NOLOGIN")
+	defer execEach(t, srv, "ALTER ROLE app LOGIN")
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "bank=env:BANK",
 		"--execute", "bank=env:APP")
 	clitest.Eventually(t, "the fix is logged", func() bool {
@@ -271,6 +273,7 @@ func TestFixInServerLogChecksThisCoordinator(t *testing.T) {
 }
 
 func TestDoctorDoesNotSendBackToStatus(t *testing.T) {
+	t.Parallel()
 	down := "bank=postgres://u@" + testmain.RefusingAddr(t) + "/bank"
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", down)
 	doctor := []string{"doctor", "--coordinator", s.GRPC}
@@ -283,6 +286,7 @@ func TestDoctorDoesNotSendBackToStatus(t *testing.T) {
 }
 
 func TestPathInMissingLogErrorIsQuoted(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "my log")
 	said := clitest.Run(t, "log", "stat", dir).Want(t, exit.Refused).Err
 	if strings.Contains(said, "init "+dir) || !strings.Contains(said, "init '"+dir+"'") {
@@ -291,9 +295,17 @@ func TestPathInMissingLogErrorIsQuoted(t *testing.T) {
 }
 
 // doctorSchema has a fake of pg_cron, which the test servers lack.
-const doctorSchema = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN;
+const doctorSchema = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE app LOGIN;
+	CREATE ROLE gavel LOGIN;
 	GRANT gavel_owner TO app, gavel; CREATE TABLE acct (id int); INSERT INTO acct VALUES (1);
 	CREATE SCHEMA cron; CREATE TABLE cron.job (jobid bigint, command text, active bool);
 	CREATE FUNCTION cron.unschedule(bigint) RETURNS void LANGUAGE sql AS
 		'DELETE FROM cron.job WHERE jobid = $1';
 	GRANT USAGE ON SCHEMA cron TO gavel; GRANT SELECT ON cron.job TO gavel`
+
+// startSoundServer starts a server whose manual set-up has no fault.
+func startSoundServer(t *testing.T) *pghost.Server {
+	t.Helper()
+	return testdb.StartPostgres(t, pghost.Config{Settings: map[string]string{
+		"max_connections": "20", "max_prepared_transactions": "20"}}, doctorSchema)
+}

@@ -8,22 +8,21 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 func TestCheckWithoutTheRightIsSkipped(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	t.Setenv("BANK", doctorServer.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	srv := startSoundServer(t)
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
 	for _, c := range []struct{ seed, cure, says string }{
 		{"REVOKE SELECT ON cron.job FROM gavel", "GRANT SELECT ON cron.job TO gavel",
 			"may not read cron.job"},
 		{"ALTER TABLE cron.job ENABLE ROW LEVEL SECURITY",
 			"ALTER TABLE cron.job DISABLE ROW LEVEL SECURITY", "sees only its own"},
 	} {
-		execEach(t, c.seed)
+		execEach(t, srv, c.seed)
 		found := diagnose(t, "--resource", "bank=env:BANK")
-		execEach(t, c.cure)
+		execEach(t, srv, c.cure)
 		if len(found) != 1 || found[0].Level != "skip" || !strings.Contains(found[0].What, c.says) {
 			t.Errorf("%s: %+v", c.seed, found)
 		}
@@ -33,7 +32,6 @@ func TestCheckWithoutTheRightIsSkipped(t *testing.T) {
 // TestPendingRestartIsNoAdviceOfALowerValue: a superuser sees the new value at once, and another
 // role sees after a reload that there is one.
 func TestPendingRestartIsNoAdviceOfALowerValue(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	s := testdb.StartPostgres(t, pghost.Config{Name: "pending", Settings: map[string]string{
 		"max_connections": "20", "max_prepared_transactions": "0"}})
 	slots := func(role string) finding {

@@ -16,7 +16,7 @@ import (
 
 // TestDoctorWithoutACoordinator: everything else is looked at while no coordinator runs.
 func TestDoctorWithoutACoordinator(t *testing.T) {
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	file := filepath.Join(t.TempDir(), "gavel.yaml")
 	text := "data: " + c.Log + "\nresource:\n  bank_a: kv:" + c.Stores[0] + "\n"
@@ -40,6 +40,7 @@ func TestDoctorWithoutACoordinator(t *testing.T) {
 
 // TestDoctorAsksTheCoordinator, and leaves a store to it that only one process can open.
 func TestDoctorAsksTheCoordinator(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	s := clitest.Start(t, "coordinator", "--data", c.Log, "--resource", "bank_a=kv:"+c.Stores[0])
 	clitest.Run(t, "doctor", "--coordinator", s.GRPC, "--data", c.Log, "--resource",

@@ -49,6 +49,7 @@ func listFindings(t *testing.T, code exit.Code, args ...string) (found []finding
 }
 
 func TestDoctorStartsWithTheVerdict(t *testing.T) {
+	t.Parallel()
 	log := clitest.Log(t)
 	s := clitest.Start(t, "coordinator", "--data", log, "--resource", "a=kv:"+t.TempDir())
 	serveResource := func(r health.Resource) string {
@@ -85,10 +86,11 @@ func TestDoctorStartsWithTheVerdict(t *testing.T) {
 }
 
 func TestFaultIsExplainedOnceWithOrWithoutAVerdict(t *testing.T) {
+	srv := startSoundServer(t)
 	const grant = `GRANT "gavel_owner" TO "stranger";`
-	execEach(t, "CREATE ROLE stranger LOGIN; GRANT CONNECT ON DATABASE postgres TO stranger")
-	defer execEach(t, "DROP OWNED BY stranger; DROP ROLE stranger")
-	t.Setenv("BANK", doctorServer.DSN("postgres")+"&user=stranger&gavel_owner_role=gavel_owner")
+	execEach(t, srv, "CREATE ROLE stranger LOGIN; GRANT CONNECT ON DATABASE postgres TO stranger")
+	defer execEach(t, srv, "DROP OWNED BY stranger; DROP ROLE stranger")
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=stranger&gavel_owner_role=gavel_owner")
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "bank=env:BANK",
 		"--call-timeout=1m")
 	defer s.Stop(t)

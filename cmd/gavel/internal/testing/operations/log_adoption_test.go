@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -17,7 +16,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -45,35 +46,30 @@ func wantReplaced(t *testing.T, got clitest.Result) {
 // An asynchronous failover loses the end of the log. After the adoption, the old primary returns.
 func TestAdoptionFencesTheOldPrimary(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	old := r.primary
-	standby := r.addStandby()
+	r, primary := newLogRig(t)
+	standby := addStandby(t, r, primary)
 	standby.Kill()
-	r.startCoordinators(1)
-	r.transfer()
-	r.awaitOwner().Kill()
-	r.failOver(standby)
-	at := "file:" + writeFile(t, standby.DSN("gavel"))
-	log, err := txn.ParseLogID(stat(t, at)["log_id"].(string))
-	must(t, err)
-	testdb.Exec(t, r.banks, "bank_b", fmt.Sprintf("BEGIN; INSERT INTO transfer VALUES (0); "+
-		"PREPARE TRANSACTION '%s'", txn.Name{Log: log, Seq: 1, Branch: 2}))
-	r.run("log", "adopt", logURL).Want(t, exit.OK)
-	flags := []string{"--data", at}
-	for _, name := range clitest.Names {
-		flags = append(flags, "--resource", name+"=file:"+writeFile(t, r.banks.DSN(name)))
-	}
-	s := serveHere(t, flags...)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	awaitOwner(t, r).Kill()
+	failOver(t, primary, standby)
+	log, err := txn.ParseLogID(stat(t, r.Log)["log_id"].(string))
+	rig.Must(t, err)
+	// The standby knows only the sequence numbers of init's trial commit.
+	lost := txn.Name{Log: log, Seq: 1 << 30, Branch: 2}
+	prepareBranch(t, r.Databases[1], lost, insertDone("lost"))
+	clitest.Run(t, "log", "adopt", r.Log).Want(t, exit.OK)
+	s := serveHere(t, withResources(r, "--data", r.Log)...)
 	clitest.Eventually(t, "the verdict reports a possible loss", func() bool {
 		got := clitest.Run(t, "status", "--coordinator", s.GRPC, "--http", s.HTTP)
 		return strings.Contains(got.Out, "decisions of an adopted log may be lost")
 	})
 
-	must(t, old.Restart(t.Context()))
-	slices.Reverse(r.hosts)
-	testdb.Exec(t, old, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
-	wantReplaced(t, r.runHere(withBanks("recover", "--apply", "--log", logURL)...))
-	wantReplaced(t, r.run(append(r.serve, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")...))
+	rig.Must(t, primary.Restart(t.Context()))
+	setLogHosts(t, r, primary, standby)
+	testdb.Exec(t, primary, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
+	wantReplaced(t, clitest.Run(t, withResources(r, "recover", "--apply", "--log", r.Log)...))
+	wantReplaced(t, runCoordinator(t, r))
 }
 
 func TestAdoptionFencesTheOriginalInEtcd(t *testing.T) {
@@ -82,14 +78,14 @@ func TestAdoptionFencesTheOriginalInEtcd(t *testing.T) {
 	crash := clitest.MakeSharedCrash(t, etcd.URL("original"))
 	awaitFree(t, crash.Log)
 	c, err := clientv3.New(clientv3.Config{Endpoints: etcd.Addresses(), Logger: zap.NewNop()})
-	must(t, err)
+	rig.Must(t, err)
 	defer c.Close()
 	keys, err := c.Get(t.Context(), "/original/", clientv3.WithPrefix())
-	must(t, err)
+	rig.Must(t, err)
 	for _, kv := range keys.Kvs {
 		_, err := c.Put(t.Context(), strings.Replace(string(kv.Key), "original", "copy", 1),
 			string(kv.Value))
-		must(t, err)
+		rig.Must(t, err)
 	}
 	clitest.Run(t, "log", "adopt", etcd.URL("copy")).Want(t, exit.OK)
 	serveHere(t, "--data", etcd.URL("copy"), "--witness", witness).Stop(t).Want(t, exit.OK)
@@ -98,40 +94,38 @@ func TestAdoptionFencesTheOriginalInEtcd(t *testing.T) {
 }
 
 // restartAsPatroni starts the log's server as a standby, and promotes it.
-func (r *logRig) restartAsPatroni() {
-	r.t.Helper()
-	testdb.Exec(r.t, r.primary, "postgres", fmt.Sprintf("COPY (SELECT) TO '%s'",
-		filepath.Join(r.primary.DataDir(), "standby.signal")))
-	r.failOver(r.primary)
+func restartAsPatroni(t *testing.T, primary *pghost.Server) {
+	t.Helper()
+	testdb.Exec(t, primary, "postgres", fmt.Sprintf("COPY (SELECT) TO '%s'",
+		filepath.Join(primary.DataDir(), "standby.signal")))
+	failOver(t, primary, primary)
 }
 
 func TestPatroniStepsContinueTheLog(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r, primary := newLogRig(t)
 	page, err := os.ReadFile("../../../../../docs/operations/patroni.md")
-	must(t, err)
-	config := writeFile(t, "data: env:LOG_URL\nresource:\n"+
-		"  bank_a: env:COORD_A\n  bank_b: env:COORD_B\n")
+	rig.Must(t, err)
 	var steps [][]string
 	for line := range strings.Lines(string(page)) {
 		if args, ok := strings.CutPrefix(line, "       gavel "); ok {
-			args = strings.Replace(args, "/etc/gavel/coordinator.yaml", config, 1)
+			args = strings.Replace(args, "/etc/gavel/coordinator.yaml", r.SettingsFile, 1)
 			steps = append(steps, strings.Fields(args))
 		}
 	}
 	if len(steps) != 2 {
 		t.Fatalf("the page has the commands %q, want two", steps)
 	}
-	r.startCoordinators(1)
-	r.transfer()
-	r.restartAsPatroni()
-	r.awaitEnd(r.coordinators[0]).Want(t, exit.Refused, "gavel log accept "+logURL,
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	restartAsPatroni(t, primary)
+	awaitExit(t, r.Coordinators[0]).Want(t, exit.Refused, "gavel log accept "+r.Log,
 		"`gavel log accept PLACE`")
-	r.run(steps[0]...).Want(t, exit.OK, "goes on")
-	r.startCoordinators(1)
-	r.transfer()
+	clitest.Run(t, steps[0]...).Want(t, exit.OK, "goes on")
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
 
-	r.run(steps[1]...).Want(t, exit.OK, "are declared lossless")
-	r.restartAsPatroni()
-	r.transfer()
+	clitest.Run(t, steps[1]...).Want(t, exit.OK, "are declared lossless")
+	restartAsPatroni(t, primary)
+	commitRow(t, r)
 }

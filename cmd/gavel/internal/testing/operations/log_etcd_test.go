@@ -301,8 +301,8 @@ func rightsInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	}
 }
 
-// enableAuth makes etcd ask for passwords. The user ann may use the log bank. The client is that of an
-// administrator.
+// enableAuth makes etcd ask for passwords. The user ann may use the log bank. The client is that of
+// an administrator.
 func enableAuth(t *testing.T, etcd *etcdhost.Cluster) *clientv3.Client {
 	t.Helper()
 	connect := func(user, password string) *clientv3.Client {

@@ -3,12 +3,10 @@
 package operations_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -16,64 +14,65 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-const logURL = "env:LOG_URL"
-
-// TestFailoverStopsUntilAcceptedOrDeclared follows a log from the manual's set-up through a
+// TestFailoverStopsUntilAcceptedOrDeclared follows a log from its set-up through a
 // takeover, a promotion that stops it, and one that is declared lossless.
 func TestFailoverStopsUntilAcceptedOrDeclared(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	standby := r.addSynchronousStandby()
-	r.startCoordinators(3)
-	r.transfer()
-	killed := r.awaitOwner()
+	r, primary := newLogRig(t)
+	standby := addSynchronousStandby(t, r, primary)
+	startCoordinators(t, r, 3)
+	commitRow(t, r)
+	killed := awaitOwner(t, r)
 	killed.Kill()
-	r.transfer()
+	commitRow(t, r)
 
-	r.failOver(standby)
-	for _, p := range r.coordinators {
+	failOver(t, primary, standby)
+	for _, p := range r.Coordinators {
 		if p != killed {
-			r.awaitEnd(p).Want(t, exit.Refused, "the log has stopped", "timeline 2 instead of 1",
-				"gavel log accept "+logURL, "gavel log adopt "+logURL)
+			awaitExit(t, p).Want(t, exit.Refused, "the log has stopped", "timeline 2 instead of 1",
+				"gavel log accept "+r.Log, "gavel log adopt "+r.Log)
 		}
 	}
-	r.run("log", "stat", logURL).Want(t, exit.OK, "STOPPED: ")
-	r.run("log", "move", logURL, t.TempDir()).Want(t, exit.Refused, "the log has stopped")
-	r.run(withBanks("log", "accept", logURL, "--lossless", "--reason", "a drill")...).Want(t,
-		exit.OK, "goes on", "failovers are declared lossless")
-	r.run(withBanks("log", "accept", logURL)...).Want(t, exit.OK, "nothing was changed")
+	clitest.Run(t, "log", "stat", r.Log).Want(t, exit.OK, "STOPPED: ")
+	clitest.Run(t, "log", "move", r.Log, t.TempDir()).Want(t, exit.Refused, "the log has stopped")
+	clitest.Run(t, withResources(r, "log", "accept", r.Log, "--lossless", "--reason",
+		"a drill")...).Want(t, exit.OK, "goes on", "failovers are declared lossless")
+	clitest.Run(t, withResources(r, "log", "accept", r.Log)...).
+		Want(t, exit.OK, "nothing was changed")
 
-	standby = r.addSynchronousStandby()
-	r.startCoordinators(1)
-	r.transfer()
-	r.failOver(standby)
-	r.transfer()
-	r.run("audit", "--coordinator", r.awaitOwner().GRPC).Want(t, exit.OK, "ACCEPT_IDENTITY",
-		"a drill", "timeline 2 instead of 1")
+	primary = standby
+	standby = addSynchronousStandby(t, r, primary)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	failOver(t, primary, standby)
+	commitRow(t, r)
+	clitest.Run(t, "audit", "--coordinator", awaitOwner(t, r).GRPC).
+		Want(t, exit.OK, "ACCEPT_IDENTITY", "a drill", "timeline 2 instead of 1")
 }
 
 // TestAcceptRefusesLostRecords: a standby is promoted that has missed a transfer.
 func TestAcceptRefusesLostRecords(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.startCoordinators(1)
-	r.transfer()
-	standby := r.addStandby()
-	r.run("log", "init", fmt.Sprintf("postgres://gavel_log@127.0.0.1:%d/gavel?password=file:%s",
-		standby.Port(), writeFile(t, "secret"))).Want(t, exit.Refused, "the server is a standby",
-		"Nothing was changed.")
+	r, primary := newLogRig(t)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	standby := addStandby(t, r, primary)
+	clitest.Run(t, "log", "init",
+		fmt.Sprintf("postgres://gavel_log@127.0.0.1:%d/gavel?password=file:%s",
+			standby.Port(), writeFile(t, "secret"))).
+		Want(t, exit.Refused, "the server is a standby", "Nothing was changed.")
 	standby.Kill()
-	r.awaitOwner().Kill()
-	r.startCoordinators(1)
-	r.transfer()
-	r.awaitSQL(r.banks, "bank_b", "(SELECT max(epoch) FROM gavel.witness) >= 2")
-	r.awaitOwner().Kill()
-	r.failOver(standby)
+	awaitOwner(t, r).Kill()
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	awaitCondition(t, r.Databases[1], "(SELECT max(epoch) FROM gavel.witness) >= 3")
+	awaitOwner(t, r).Kill()
+	failOver(t, primary, standby)
 
 	gone := "bank_b=postgres://gavel@" + testmain.RefusingAddr(t) + "/bank_b"
 	for _, c := range []struct {
@@ -81,159 +80,140 @@ func TestAcceptRefusesLostRecords(t *testing.T) {
 		code  exit.Code
 		said  string
 	}{
-		{withBanks("--lossless"), exit.Refused, "a witness has seen more of it"},
+		{withResources(r, "--lossless"), exit.Refused, "a witness has seen more of it"},
 		{[]string{"--accept-no-witness"}, exit.Usage, "are not named: bank_"},
-		{withBanks("--without", "bank_c"), exit.Usage, "--without must name"},
+		{withResources(r, "--without", "bank_c"), exit.Usage, "--without must name"},
 		{[]string{"--without", "bank_a", "--resource", gone}, exit.Unreachable, "--without NAME"},
-		{withBanks("--without", "bank_a"), exit.Refused, "bank_b"},
-		{withBanks("--without", "bank_a,bank_b"), exit.Usage, "--accept-no-witness"},
+		{withResources(r, "--without", "bank_a"), exit.Refused, "bank_b"},
+		{withResources(r, "--without", "bank_a,bank_b"), exit.Usage, "--accept-no-witness"},
 	} {
-		got := r.runHere(slices.Concat([]string{"log", "accept", logURL}, c.flags)...)
+		got := clitest.Run(t, slices.Concat([]string{"log", "accept", r.Log}, c.flags)...)
 		if got.Code == exit.OK {
 			t.Fatalf("a log that has lost records was accepted with %v", c.flags)
 		}
 		got.Want(t, c.code, c.said)
 	}
-	r.run("log", "stat", logURL).Want(t, exit.OK, "STOPPED: ", "not declared lossless")
-	testdb.Exec(t, r.primary, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
-	r.run("log", "adopt", logURL).Want(t, exit.OK, "is now log ")
-	r.startCoordinators(1)
-	r.transfer()
+	clitest.Run(t, "log", "stat", r.Log).Want(t, exit.OK, "STOPPED: ", "not declared lossless")
+	testdb.Exec(t, standby, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
+	clitest.Run(t, "log", "adopt", r.Log).Want(t, exit.OK, "is now log ")
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
 }
 
 // TestAcceptGoesPastWitnessesThatAreGone, and says so on record. A sidecar is asked too.
 func TestAcceptGoesPastWitnessesThatAreGone(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
+	r, primary := newLogRig(t)
 	sidecar := clitest.Start(t, "participant", "--name", "store", "--kv", t.TempDir())
 	store := []string{"--resource", "store=grpc://" + sidecar.GRPC}
-	r.serve = append(r.serve, store...)
-	r.startCoordinators(1)
+	startCoordinators(t, r, 1, store...)
 	awaitResource := func() {
 		clitest.Eventually(t, "the sidecar is registered", func() bool {
-			return r.readiness(r.awaitOwner(), "resource store")
+			page := awaitOwner(t, r).Current().Get(t, "/readyz?verbose")
+			return strings.Contains(page, "[+]resource store")
 		})
 	}
-	r.transfer()
+	commitRow(t, r)
 	awaitResource()
-	standby := r.addStandby()
+	standby := addStandby(t, r, primary)
 	standby.Kill()
-	r.awaitOwner().Kill()
-	r.startCoordinators(1)
+	awaitOwner(t, r).Kill()
+	startCoordinators(t, r, 1, store...)
 	awaitResource()
-	r.awaitOwner().Kill()
-	r.failOver(standby)
+	awaitOwner(t, r).Kill()
+	failOver(t, primary, standby)
 
-	accept := []string{"log", "accept", logURL, "--without", "bank_a,bank_b", "--accept-no-witness"}
-	refused := r.runHere(slices.Concat(accept, store)...)
+	accept := []string{"log", "accept", r.Log, "--without", "bank_a,bank_b", "--accept-no-witness"}
+	refused := clitest.Run(t, slices.Concat(accept, store)...)
 	if refused.Code == exit.OK {
 		t.Fatal("a log that has lost records was accepted although a sidecar has seen them")
 	}
 	refused.Want(t, exit.Refused, "seen more of it: resource store")
-	r.run(append(accept, "--without", "store")...).Want(t, exit.OK, "goes on")
-	r.run("log", "dump", logURL).Want(t, exit.OK, "not asked: bank_a, bank_b, store",
+	clitest.Run(t, append(accept, "--without", "store")...).Want(t, exit.OK, "goes on")
+	clitest.Run(t, "log", "dump", r.Log).Want(t, exit.OK, "not asked: bank_a, bank_b, store",
 		"no witness was required")
-}
-
-// readiness reports whether a check of /readyz has passed.
-func (r *logRig) readiness(p *child.Process, check string) bool {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + p.HTTP + "/readyz?verbose")
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	body, _ := io.ReadAll(resp.Body)
-	return strings.Contains(string(body), "[+]"+check)
 }
 
 // TestStandbySurvivesOutageOfTheLog: the owner dies with the server, and the standby takes over
 // when that is back. The declaration changes under a coordinator that runs.
 func TestStandbySurvivesOutageOfTheLog(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.startCoordinators(2)
-	r.transfer()
-	r.run("log", "accept", logURL, "--lossless").Want(t, exit.OK, "are declared lossless")
-	r.transfer()
-	owner := r.awaitOwner()
-	standby := r.coordinators[1-slices.Index(r.coordinators, owner)]
-	r.primary.Kill()
+	r, primary := newLogRig(t)
+	startCoordinators(t, r, 2)
+	commitRow(t, r)
+	clitest.Run(t, "log", "accept", r.Log, "--lossless").Want(t, exit.OK, "are declared lossless")
+	commitRow(t, r)
+	owner := awaitOwner(t, r)
+	standby := r.Coordinators[1-slices.Index(r.Coordinators, owner)]
+	primary.Kill()
 	owner.Kill()
-	r.run("log", "init", logURL).Want(t, exit.Unreachable, "no answer from PostgreSQL",
+	clitest.Run(t, "log", "init", r.Log).Want(t, exit.Unreachable, "no answer from PostgreSQL",
 		"Nothing was changed.", "address of the log's database")
-	r.run(slices.Concat(r.serve, []string{"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"})...).
-		Want(t, exit.Unreachable, "no answer from PostgreSQL")
-	if hasEnded(standby) {
-		t.Fatalf("the standby has ended:\n%s", standby.Tail())
+	runCoordinator(t, r).Want(t, exit.Unreachable, "no answer from PostgreSQL")
+	if standby.HasCrashed() {
+		t.Fatalf("the standby has ended:\n%s", standby.Current().Tail())
 	}
-	if err := r.primary.Restart(t.Context()); err != nil {
+	if err := primary.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.transfer()
+	commitRow(t, r)
 }
 
 // TestAcceptAtHiddenTimelineAsksWitnesses: the log can be read only once it is declared lossless,
 // so the declaration stays although a witness objects.
 func TestAcceptAtHiddenTimelineAsksWitnesses(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.startCoordinators(1)
-	r.transfer()
-	r.awaitOwner().Kill()
-	r.awaitSQL(r.primary, "gavel",
+	r, primary := newLogRig(t)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	awaitOwner(t, r).Kill()
+	awaitSQL(t, primary, "gavel",
 		"NOT EXISTS (SELECT FROM gavel.log_lease WHERE expires > clock_timestamp())")
-	for _, bank := range clitest.Names {
-		testdb.Exec(t, r.banks, bank, "UPDATE gavel.witness SET lsn = lsn + 1000000")
+	for _, d := range r.Databases {
+		rig.Must(t, d.Exec(t.Context(), "UPDATE gavel.witness SET lsn = lsn + 1000000"))
 	}
-	testdb.Exec(t, r.primary, "gavel", testdb.HideWAL())
+	testdb.Exec(t, primary, "gavel", testdb.HideWAL())
 
-	accept := []string{"log", "accept", logURL, "--lossless"}
+	accept := []string{"log", "accept", r.Log, "--lossless"}
 	for code, args := range map[exit.Code][]string{
-		exit.Refused: withBanks(accept...), exit.Usage: accept,
+		exit.Refused: withResources(r, accept...), exit.Usage: accept,
 	} {
-		testdb.Exec(t, r.primary, "gavel", "UPDATE gavel.log_head SET lossless = false")
-		got := r.runHere(args...)
+		testdb.Exec(t, primary, "gavel", "UPDATE gavel.log_head SET lossless = false")
+		got := clitest.Run(t, args...)
 		if strings.Contains(got.Err, "Nothing was changed") {
 			t.Error("the declaration is stored, and the command denies it")
 		}
 		got.Want(t, code, "Failovers are now declared lossless")
 	}
-	dump := r.run("log", "dump", logURL).Want(t, exit.OK)
+	dump := clitest.Run(t, "log", "dump", r.Log).Want(t, exit.OK)
 	if strings.Contains(dump.Out, "lossless") {
 		t.Error("a log that was set back has grown by an audit entry")
 	}
 }
 
 // loseLog removes the tables of a log that the banks have witnessed, and returns its id.
-func (r *logRig) loseLog() (id string) {
-	r.t.Helper()
-	var stat struct {
-		ID string `json:"log_id"`
-	}
-	out := r.run("log", "stat", logURL, "-o", "json").Want(r.t, exit.OK).Out
-	if err := json.Unmarshal([]byte(out), &stat); err != nil {
-		r.t.Fatal(err)
-	}
-	r.startCoordinators(1)
-	r.transfer()
-	r.awaitSQL(r.banks, "bank_a", "EXISTS (SELECT FROM gavel.witness)")
-	r.awaitOwner().Kill()
-	testdb.Exec(r.t, r.primary, "gavel", "DROP SCHEMA gavel CASCADE")
-	return stat.ID
+func loseLog(t *testing.T, r *rig.Rig) string {
+	t.Helper()
+	id := stat(t, r.Log)["log_id"].(string)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
+	awaitCondition(t, r.Databases[0], "EXISTS (SELECT FROM gavel.witness)")
+	awaitOwner(t, r).Kill()
+	rig.Must(t, r.LogDatabase.Exec(t.Context(), "DROP SCHEMA gavel CASCADE"))
+	return id
 }
 
 // TestLostLogIsNotReplacedAfterAFailedRead: the server refuses the first login of log init, and
 // would accept the second.
 func TestLostLogIsNotReplacedAfterAFailedRead(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.loseLog()
-	refusing := fmt.Sprint("127.0.0.1:", r.banks.Port())
-	address := listenInTurn(t, refusing, fmt.Sprint("127.0.0.1:", r.primary.Port()))
+	r, primary := newLogRig(t)
+	loseLog(t, r)
+	refusing := fmt.Sprint("127.0.0.1:", r.Databases[0].Server().Port())
+	address := listenInTurn(t, refusing, fmt.Sprint("127.0.0.1:", primary.Port()))
 	at := "file:" + writeFile(t, "postgres://gavel_log:secret@"+address+"/gavel?sslmode=disable")
 	for _, said := range []string{"denies access", "saw one"} {
-		got := r.runHere(withBanks("log", "init", at)...)
+		got := clitest.Run(t, withResources(r, "log", "init", at)...)
 		if got.Code == exit.OK {
 			t.Fatal("a lost log is replaced, and no witness was asked")
 		}
@@ -277,13 +257,14 @@ func listenInTurn(t *testing.T, first, later string) string {
 // TestLostLogIsRebuiltAtAHiddenTimeline only if failovers are declared lossless.
 func TestLostLogIsRebuiltAtAHiddenTimeline(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	rebuild := withBanks("recover", "--rebuild", "--apply", "--replaces", r.loseLog(), "--log",
-		logURL)
-	testdb.Exec(t, r.primary, "gavel", testdb.HideWAL())
-	r.awaitSQL(r.banks, "bank_a", "NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory')")
-	r.run(rebuild...).Want(t, exit.Refused, "hides its timeline")
-	r.run(append(rebuild, "--lossless")...).Want(t, exit.OK)
-	r.startCoordinators(1)
-	r.transfer()
+	r, primary := newLogRig(t)
+	rebuild := withResources(r, "recover", "--rebuild", "--apply", "--replaces", loseLog(t, r),
+		"--log", r.Log)
+	testdb.Exec(t, primary, "gavel", testdb.HideWAL())
+	awaitCondition(t, r.Databases[0], `NOT EXISTS (SELECT FROM pg_locks, pg_database d
+		WHERE locktype = 'advisory' AND database = d.oid AND datname = current_database())`)
+	clitest.Run(t, rebuild...).Want(t, exit.Refused, "hides its timeline")
+	clitest.Run(t, append(rebuild, "--lossless")...).Want(t, exit.OK)
+	startCoordinators(t, r, 1)
+	commitRow(t, r)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
@@ -126,7 +127,7 @@ func (k *killSwitch) run(t *testing.T, n int, program string, args ...string) bo
 // finishes the move.
 func TestMoveSurvivesKillAtEachWrite(t *testing.T) {
 	t.Parallel()
-	gavel, srv, etcd := testdb.Gavel(t), startLogServer(t), testdb.Etcd(t, etcdhost.Config{})
+	gavel, srv, etcd := rig.Gavel(t), startLogServer(t), testdb.Etcd(t, etcdhost.Config{})
 	k := newKillSwitch(t, fmt.Sprint("127.0.0.1:", srv.Port()))
 	for name, other := range map[string]string{
 		"directory": filepath.Join(t.TempDir(), "log"), "etcd": etcd.URL("bank"),

@@ -5,6 +5,7 @@ package operations_test
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -41,7 +43,8 @@ func wantNoTables(t *testing.T, srv *pghost.Server) {
 	testdb.Exec(t, srv, "postgres", "DO $$ BEGIN ASSERT to_regnamespace('gavel') IS NULL; END $$")
 }
 
-// TestLogInPostgres runs the commands on a log in PostgreSQL: they say what they say about a directory.
+// TestLogInPostgres runs the commands on a log in PostgreSQL: they say what they say about a
+// directory.
 func TestLogInPostgres(t *testing.T) {
 	t.Parallel()
 	srv := startLogServer(t)
@@ -162,4 +165,33 @@ func moveToPostgres(t *testing.T, srv *pghost.Server) {
 	if got := c.Has(t, "undecided"); got != [2]bool{} {
 		t.Errorf("the undecided transaction is in %v", got)
 	}
+}
+
+func TestDocumentedSetUpOfALogCommits(t *testing.T) {
+	const path = "../../../../../docs/reference/manual-setup.md"
+	home := testdb.StartPostgres(t, pghost.Config{})
+	script := testdb.DocumentedSQL(t, path, "CREATE ROLE gavel_log")
+	testdb.Exec(t, home, "postgres", strings.Split(strings.TrimSpace(script), "\n")...)
+	t.Setenv("LOG_URL", fmt.Sprintf("postgres://gavel_log:secret@127.0.0.1:%d/gavel", home.Port()))
+	for _, variable := range []string{"COORD_A", "COORD_B"} {
+		t.Setenv(variable, srv.DSN(testdb.NewDatabase(t, srv, doneSchema)))
+	}
+	page, err := os.ReadFile(path)
+	rig.Must(t, err)
+	_, rest, _ := strings.Cut(string(page), script+"```")
+	_, rest, _ = strings.Cut(rest, "```sh\n")
+	block, _, _ := strings.Cut(rest, "```")
+	flags := []string{"--execute", "bank_a=env:COORD_A", "--execute", "bank_b=env:COORD_B"}
+	for line := range strings.Lines(block) {
+		if args := strings.Fields(line)[1:]; args[0] == "coordinator" {
+			flags = append(flags, args[1:]...)
+		} else {
+			clitest.Run(t, args...).Want(t, exit.OK)
+		}
+	}
+	s := serveHere(t, flags...)
+	testmain.Await(t, "a commit", func() bool {
+		return runAt(t, s, "exec", "--key", "one", "bank_a", insertDone("one"),
+			"bank_b", insertDone("one")).Code == exit.OK
+	})
 }

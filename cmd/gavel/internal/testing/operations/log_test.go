@@ -20,6 +20,7 @@ import (
 
 // TestInit: a log is made once, parents and all, and never over another one.
 func TestInit(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "var", "lib", "gavel")
 	clitest.Run(t, "log", "init", dir).Want(t, exit.OK, "created log ", dir)
 	before := stat(t, dir)
@@ -42,6 +43,7 @@ func TestInit(t *testing.T) {
 // TestInitReplacesNoLostLog: a service that makes its log at every start makes no second one when
 // the disk of the first is gone.
 func TestInitReplacesNoLostLog(t *testing.T) {
+	t.Parallel()
 	dir, disk := filepath.Join(t.TempDir(), "log"), t.TempDir()
 	start := []string{"log", "init", "--if-missing", "--witness", disk, dir}
 	clitest.Run(t, start...).Want(t, exit.OK, "created log ")
@@ -59,6 +61,7 @@ func TestInitReplacesNoLostLog(t *testing.T) {
 
 // TestInitReplaces: the new log names the lost one, and takes no place that is in use.
 func TestInitReplaces(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "var", "gavel")
 	args := []string{"log", "init", "--replaces", "0ex5m927ebyb", dir}
 	clitest.Run(t, args...).Want(t, exit.OK, "created log ", dir)
@@ -79,6 +82,7 @@ func stat(t *testing.T, dir string) map[string]any {
 
 // TestInitLeavesWhatItDoesNotKnow: a directory with half of a log is not "missing" one.
 func TestInitLeavesWhatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	dir := clitest.Log(t)
 	if err := os.Remove(filepath.Join(dir, "meta")); err != nil {
 		t.Fatal(err)
@@ -90,6 +94,7 @@ func TestInitLeavesWhatItDoesNotKnow(t *testing.T) {
 
 // TestNoLog: every reading command says how a log is made, and why not by itself.
 func TestNoLog(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), "missing")} {
 		for _, verb := range []string{"verify", "stat", "dump", "adopt"} {
 			clitest.Run(t, "log", verb, dir).Want(t, exit.Refused, "gavel log init "+dir,
@@ -100,6 +105,7 @@ func TestNoLog(t *testing.T) {
 
 // TestStat describes an epoch that ended by a crash, or in order.
 func TestStat(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, "log", "stat", c.Log).Want(t, exit.OK, "epoch     1", "closed in order",
 		"2 segments")
@@ -116,6 +122,7 @@ func TestStat(t *testing.T) {
 
 // TestVerify: an undamaged log is good, beside its coordinator and as a copy too.
 func TestVerify(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, "log", "verify", c.Log).Want(t, exit.OK, "ok: log ")
 	clitest.Run(t, "log", "verify", clitest.Copy(t, c.Log)).Want(t, exit.OK, "is a copy")
@@ -133,6 +140,7 @@ func TestVerify(t *testing.T) {
 
 // TestVerifyFindsDamage: with the file and the offset, and exit code 1.
 func TestVerifyFindsDamage(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	// The first frame begins behind the header's 4096 bytes; 70 is within its payload.
 	name := clitest.Damage(t, c.Log, 4096+70)
@@ -157,6 +165,7 @@ func TestVerifyFindsDamage(t *testing.T) {
 
 // TestDump shows decisions with the names that the databases know, and one transaction alone.
 func TestDump(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, "log", "dump", c.Log).Want(t, exit.OK, "LSN", "OPEN", "RANGE", "RESOURCE",
 		"COMMIT", txn.NameOf(c.Decided, 2).String()+" at bank_b", `"decided"`)
@@ -184,6 +193,7 @@ func TestDump(t *testing.T) {
 
 // TestDumpShowsEveryType: every record has its words, one that cannot be read too.
 func TestDumpShowsEveryType(t *testing.T) {
+	t.Parallel()
 	dir := clitest.Log(t)
 	writeEachType(t, dir)
 	clitest.Run(t, "log", "dump", dir).Want(t, exit.OK, "bank is kv 7/8",
@@ -198,6 +208,7 @@ func TestDumpShowsEveryType(t *testing.T) {
 
 // TestVerifyFindsMissingKeys: the log itself is good, and says what else must be there.
 func TestVerifyFindsMissingKeys(t *testing.T) {
+	t.Parallel()
 	dir := clitest.Log(t)
 	appendTo(t, dir, []txlog.Record{
 		record.Encode(nil, protocol.TableRecord{Number: 9, Keys: 5, Last: 3})})
@@ -251,6 +262,7 @@ func appendTo(t *testing.T, dir string, recs []txlog.Record) {
 // TestAdopt: a copy becomes a log of its own, with the decisions that it knows; what it does not
 // know is left alone by the new log.
 func TestAdopt(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	old := stat(t, c.Log)["log_id"].(string)
 	c.Log = clitest.Copy(t, c.Log)

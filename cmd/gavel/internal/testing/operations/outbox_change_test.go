@@ -3,38 +3,33 @@
 package operations_test
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // startWithDeadMessages starts a coordinator for the resources a, b and bare. Resources a and b
 // each have the dead messages 1 and 2. The function runs a command with the settings file.
 func startWithDeadMessages(t *testing.T, prefix string) func(line string) clitest.Result {
-	text := "data: " + clitest.Log(t) + "\npublish: {other: 'http://" + testmain.RefusingAddr(t) +
-		"'}\nresource:\n"
-	for _, name := range []string{"a", "b", "bare"} {
-		testdb.CreateDatabase(t, outboxServer, prefix+name)
-		text += "  " + name + ": " + clitest.URLAs(outboxServer, "gavel", prefix+name) + "\n"
-		if name != "bare" {
-			testdb.Exec(t, outboxServer, prefix+name, strings.Join(pgbranch.OutboxSchema("gavel"), ";")+`;
-				INSERT INTO gavel.message (topic, attempts, error, dead)
-				SELECT 'paid', 8, 'too large', now() FROM generate_series(1, 2)`)
-		}
+	r := rig.New(t, rig.Config{Databases: []rig.DatabaseConfig{
+		{Name: "a", Database: prefix + "a", Server: srv},
+		{Name: "b", Database: prefix + "b", Server: srv}}})
+	testdb.CreateDatabase(t, srv, prefix+"bare")
+	lines := []string{"data: " + r.Log,
+		"publish: {other: 'http://" + testmain.RefusingAddr(t) + "'}",
+		"resource:", "  bare: " + clitest.URLAs(srv, "gavel", prefix+"bare")}
+	for _, d := range r.Databases {
+		lines = append(lines, "  "+d.Name+": "+d.ResourceURL())
+		rig.Must(t, d.Exec(t.Context(), `INSERT INTO gavel.message (topic, attempts, error, dead)
+			SELECT 'paid', 8, 'too large', now() FROM generate_series(1, 2)`))
 	}
-	file := filepath.Join(t.TempDir(), "gavel.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := writeSettings(t, lines...)
 	s := clitest.Start(t, "coordinator", "--config", file, "--grpc=127.0.0.1:0",
 		"--http=127.0.0.1:0")
 	return func(line string) clitest.Result {
@@ -53,7 +48,7 @@ func TestChangesAtSeveralDatabasesAreAudited(t *testing.T) {
 	run("outbox drop b 99").Want(t, exit.Failure, "b: 0 dropped")
 	run("outbox drop b 1 --reason obsolete").Want(t, exit.OK, "b: 1 dropped")
 	run("outbox retry --all").Want(t, exit.OK, "a: 2 sent again", "b: 1 sent again")
-	t.Setenv("A", outboxServer.TCPDSN("audited_a"))
+	t.Setenv("A", srv.TCPDSN("audited_a"))
 	run("outbox drop 1 --resource other=env:A").Want(t, exit.OK, `no resource "other"`)
 	out := run("audit -o json").Want(t, exit.OK, "obsolete", "failed messages [1]", "1 dropped",
 		"2 sent again").Out
@@ -63,6 +58,7 @@ func TestChangesAtSeveralDatabasesAreAudited(t *testing.T) {
 }
 
 func TestRemovalStrandsNoMessages(t *testing.T) {
+	t.Parallel()
 	run := startWithDeadMessages(t, "removed_")
 	wantRefusal := func(name, text string) {
 		t.Helper()
@@ -78,37 +74,36 @@ func TestRemovalStrandsNoMessages(t *testing.T) {
 	wantRefusal("a", "1 waiting, 1 dead")
 	run("outbox drop a 1 2").Want(t, exit.OK)
 	run("resource rm a --timeout 1m").Want(t, exit.OK)
-	clitest.Eventually(t, "the sessions of the removed resource end", func() bool {
-		return banktest.Scan[int](t, outboxServer, `SELECT count(*) FROM pg_stat_activity
-			WHERE datname = 'removed_a' AND usename = 'gavel'`) == 0
-	})
+	awaitSQL(t, srv, "postgres", `NOT EXISTS (SELECT FROM pg_stat_activity
+		WHERE datname = 'removed_a' AND usename = 'gavel')`)
 
-	testdb.Exec(t, outboxServer, "removed_b", "REVOKE ALL ON gavel.message FROM gavel")
+	testdb.Exec(t, srv, "removed_b", "REVOKE ALL ON gavel.message FROM gavel")
 	wantRefusal("b", "pause it first")
 	run("resource pause b").Want(t, exit.OK)
 	run("resource rm b --timeout 1m").Want(t, exit.OK)
 }
 
 func TestRemovalStrandsNoNotifications(t *testing.T) {
+	t.Parallel()
 	run := startWithDeadMessages(t, "notified_")
 	run("outbox drop a 1 2").Want(t, exit.OK)
-	testdb.Exec(t, outboxServer, "notified_a", `CREATE TABLE pin (id bigint REFERENCES gavel.outbox);
+	testdb.Exec(t, srv, "notified_a", `CREATE TABLE pin (id bigint REFERENCES gavel.outbox);
 		SELECT gavel.pg_notify('paid', ''); INSERT INTO pin SELECT id FROM gavel.outbox`)
 	run("resource rm a --timeout 1m").Want(t, exit.Refused, "unsent notifications")
 
 	// The adapter pauses after a failed delivery, so the removal must send the notification.
-	testdb.Exec(t, outboxServer, "notified_a", "DROP TABLE pin")
+	testdb.Exec(t, srv, "notified_a", "DROP TABLE pin")
 	run("resource rm a --timeout 1m").Want(t, exit.OK)
-	testdb.Exec(t, outboxServer, "notified_a", "DO $$BEGIN ASSERT NOT EXISTS (TABLE gavel.outbox); END$$")
+	testdb.Exec(t, srv, "notified_a", "DO $$BEGIN ASSERT NOT EXISTS (TABLE gavel.outbox); END$$")
 	run("resource rm bare --timeout 1m").Want(t, exit.OK)
 }
 
 func TestFixForUnreadableOutboxCanBePasted(t *testing.T) {
 	run := startWithDeadMessages(t, "pasted_")
-	testdb.Exec(t, outboxServer, "pasted_b", "REVOKE ALL ON gavel.message FROM gavel")
+	testdb.Exec(t, srv, "pasted_b", "REVOKE ALL ON gavel.message FROM gavel")
 	const fix = "gavel init outbox --resource b=env:ADMIN_URL --role gavel --apply"
 	run("resource rm b --timeout 1m").Want(t, exit.Refused, fix)
-	t.Setenv("ADMIN_URL", outboxServer.TCPDSN("pasted_b"))
+	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted_b"))
 	clitest.Run(t, strings.Fields(fix)[1:]...).Want(t, exit.OK)
 	run("resource rm b --timeout 1m").Want(t, exit.Refused, "2 dead")
 }
@@ -117,7 +112,7 @@ func TestFixForUnreadableOutboxCanBePasted(t *testing.T) {
 // application does not know the coordinator's role.
 func TestSetUpWithoutRoleNamesTheCoordinatorsRole(t *testing.T) {
 	run := startWithDeadMessages(t, "unknown_")
-	t.Setenv("ADMIN_URL", outboxServer.TCPDSN("unknown_bare"))
+	t.Setenv("ADMIN_URL", srv.TCPDSN("unknown_bare"))
 	const prefix = "gavel init outbox"
 	fix := shell.SetUp{Part: "outbox", Resource: "bare", Application: "the app"}.String()
 	var said string

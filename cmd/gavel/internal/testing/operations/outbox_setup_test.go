@@ -19,24 +19,24 @@ import (
 // TestSetupSeparatesRoles: what the application writes is sent by the adapter's role, and an
 // application may neither read nor remove what is to be sent.
 func TestSetupSeparatesRoles(t *testing.T) {
-	testdb.CreateDatabase(t, outboxServer, "news")
-	t.Setenv("A", outboxServer.TCPDSN("news"))
+	testdb.CreateDatabase(t, srv, "news")
+	t.Setenv("A", srv.TCPDSN("news"))
 	line := []string{"outbox", "--resource", "a=env:A", "--role", "gavel", "--application",
 		"the app"}
-	testdb.Exec(t, outboxServer, "news", clitest.Run(t, line...).Want(t, exit.OK).Out)
+	testdb.Exec(t, srv, "news", clitest.Run(t, line...).Want(t, exit.OK).Out)
 	for range 2 {
 		clitest.Run(t, append(line, "--apply")...).Want(t, exit.OK, "set up for gavel, the app")
 	}
-	testdb.Exec(t, outboxServer, "news", `SET ROLE "the app";
+	testdb.Exec(t, srv, "news", `SET ROLE "the app";
 		INSERT INTO gavel.outbox (topic, payload) VALUES ('jobs', 'one');
 		SELECT gavel.pg_notify('jobs', 'two')`)
 	for _, forbidden := range []string{"SELECT topic FROM gavel.outbox",
 		"DELETE FROM gavel.outbox"} {
-		if outboxServer.Exec(t.Context(), "news", `SET ROLE "the app"; `+forbidden) == nil {
+		if srv.Exec(t.Context(), "news", `SET ROLE "the app"; `+forbidden) == nil {
 			t.Errorf("the application may run %s", forbidden)
 		}
 	}
-	conn, err := pgx.Connect(t.Context(), outboxServer.DSN("news")+"&user=gavel")
+	conn, err := pgx.Connect(t.Context(), srv.DSN("news")+"&user=gavel")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestSetupSeparatesRoles(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "LISTEN jobs"); err != nil {
 		t.Fatal(err)
 	}
-	sender, err := pgconn.Connect(t.Context(), outboxServer.DSN("news")+"&user=gavel")
+	sender, err := pgconn.Connect(t.Context(), srv.DSN("news")+"&user=gavel")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// TestOutboxCommandLine: a wrong command line is refused before anything is connected to, and shows no
-// password.
+// TestOutboxCommandLine: a wrong command line is refused before anything is connected to, and shows
+// no password.
 func TestOutboxCommandLine(t *testing.T) {
 	t.Setenv("A", "postgres://gavel:hush@db.example/bank?sslmode=disable")
 	for line, want := range map[string]string{
@@ -52,8 +52,7 @@ func TestOutboxCommandLine(t *testing.T) {
 // TestOutbox: what waits is listed, also as JSON and by the coordinator's settings, and dead
 // letters are sent again or dropped.
 func TestOutbox(t *testing.T) {
-	t.Setenv("A", outboxServer.TCPDSN("postgres"))
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	t.Setenv("A", srv.TCPDSN("postgres"))
 	a := []string{"--resource", "a=env:A"}
 	run := func(line string) clitest.Result {
 		t.Helper()
@@ -63,7 +62,7 @@ func TestOutbox(t *testing.T) {
 		"gavel init outbox --resource a=env:ADMIN_URL --role postgres --apply")
 	run("--role gavel --apply").Want(t, exit.OK, "notifications and messages are set up")
 	run("ls").Want(t, exit.OK, "WAITING")
-	testdb.Exec(t, outboxServer, "postgres", `
+	testdb.Exec(t, srv, "postgres", `
 		INSERT INTO gavel.message (topic, key)
 			VALUES ('paid', 'alice'), ('paid', E'\x1b[2J'), ('sent', 'c');
 		UPDATE gavel.message SET attempts = 3, error = 'no route',
@@ -96,16 +95,18 @@ func TestOutbox(t *testing.T) {
 // TestListShowsReadableOutboxes: a database without an outbox is no failure, and one that cannot be
 // read hides no other. gavel doctor warns of a dead message and of a late one.
 func TestListShowsReadableOutboxes(t *testing.T) {
+	t.Parallel()
 	flags := map[string]string{
 		"down": "--resource=down=postgres://" + testmain.RefusingAddr(t) + "/x?sslmode=disable"}
+	testdb.CreateDatabase(t, srv, "bare")
+	rig.New(t, rig.Config{Databases: []rig.DatabaseConfig{
+		{Database: "denied", Server: srv}, {Database: "used", Server: srv}}})
 	for _, name := range []string{"bare", "denied", "used"} {
-		testdb.CreateDatabase(t, outboxServer, name)
-		flags[name] = "--resource=" + name + "=" + clitest.URLAs(outboxServer, "gavel", name)
+		flags[name] = "--resource=" + name + "=" + clitest.URLAs(srv, "gavel", name)
 	}
-	schema := strings.Join(pgbranch.OutboxSchema("gavel"), ";")
-	testdb.Exec(t, outboxServer, "bare", "CREATE SCHEMA gavel")
-	testdb.Exec(t, outboxServer, "denied", schema+"; REVOKE USAGE ON SCHEMA gavel FROM gavel")
-	testdb.Exec(t, outboxServer, "used", schema+`; INSERT INTO gavel.message (topic, written)
+	testdb.Exec(t, srv, "bare", "CREATE SCHEMA gavel")
+	testdb.Exec(t, srv, "denied", "REVOKE USAGE ON SCHEMA gavel FROM gavel")
+	testdb.Exec(t, srv, "used", `INSERT INTO gavel.message (topic, written)
 		VALUES ('paid', now() - interval '1 hour'), ('paid', now())`)
 	list := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"outbox", "ls", "--timeout=1m", flags["bare"],
@@ -126,7 +127,7 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 		t.Errorf("%v: %s", err, r.Out)
 	}
 
-	testdb.Exec(t, outboxServer, "used",
+	testdb.Exec(t, srv, "used",
 		"UPDATE gavel.message SET attempts = 8, error = '', dead = now() WHERE id = 2")
 	list().Want(t, exit.Failure, "dead")
 	r = clitest.Run(t, "doctor", flags["used"], "--call-timeout=1m", "--coordinator",
@@ -140,11 +141,10 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 
 // TestUnansweredDropMayHaveWorked: the command does not say that the message is still there.
 func TestUnansweredDropMayHaveWorked(t *testing.T) {
-	testdb.CreateDatabase(t, outboxServer, "slow")
-	t.Setenv("A", outboxServer.TCPDSN("slow"))
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	testdb.CreateDatabase(t, srv, "slow")
+	t.Setenv("A", srv.TCPDSN("slow"))
 	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
-	testdb.Exec(t, outboxServer, "slow", `CREATE FUNCTION hang() RETURNS trigger
+	testdb.Exec(t, srv, "slow", `CREATE FUNCTION hang() RETURNS trigger
 			LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
 		CREATE TRIGGER hang AFTER DELETE ON gavel.message EXECUTE FUNCTION hang()`)
 	clitest.WantAtTimeout(t, []string{"outbox", "drop", "1", "--resource", "a=env:A", "--timeout"},
@@ -154,8 +154,8 @@ func TestUnansweredDropMayHaveWorked(t *testing.T) {
 // TestServersSend: a coordinator and a participant send the messages of their database, and count
 // them.
 func TestServersSend(t *testing.T) {
-	testdb.CreateDatabase(t, outboxServer, "served")
-	t.Setenv("A", outboxServer.TCPDSN("served"))
+	testdb.CreateDatabase(t, srv, "served")
+	t.Setenv("A", srv.TCPDSN("served"))
 	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
 	got := make(chan string, 10)
 	site := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -169,7 +169,7 @@ func TestServersSend(t *testing.T) {
 	} {
 		line += " --grpc 127.0.0.1:0 --http 127.0.0.1:0 --publish *=env:BROKER"
 		s := clitest.Start(t, append([]string{name}, strings.Fields(line)...)...)
-		testdb.Exec(t, outboxServer, "served",
+		testdb.Exec(t, srv, "served",
 			"INSERT INTO gavel.message (topic) VALUES ('"+name+"')")
 		for !strings.Contains(<-got, name) {
 			// A copy of the other server's message, which ended before it was removed.

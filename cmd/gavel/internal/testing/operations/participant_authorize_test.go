@@ -73,6 +73,7 @@ func wantDenied(t *testing.T, who string, err error, flag string) {
 // TestNamesSayWhoMayDoWhat: a certificate is not enough where names are given. A coordinator may
 // also do what clients may, since it runs SQL for them.
 func TestNamesSayWhoMayDoWhat(t *testing.T) {
+	t.Parallel()
 	certs := certificates(t)
 	for _, c := range []struct {
 		flags []string
@@ -103,6 +104,7 @@ func TestNamesSayWhoMayDoWhat(t *testing.T) {
 
 // TestAddressForClients: it leads to data, and to nothing that a coordinator does.
 func TestAddressForClients(t *testing.T) {
+	t.Parallel()
 	certs := certificates(t)
 	s := clitest.Start(t, "participant", "--name", "stock", "--kv", t.TempDir(), "--client-grpc",
 		"127.0.0.1:0", "--tls", certs+"/sidecar")
@@ -119,6 +121,7 @@ func TestAddressForClients(t *testing.T) {
 
 // TestNamesNeedCertificates, and flags for clients need something that clients can use.
 func TestNamesNeedCertificates(t *testing.T) {
+	t.Parallel()
 	certs := certificates(t)
 	store := []string{"participant", "--name", "a", "--kv", t.TempDir()}
 	database := []string{"participant", "--name", "a", "--postgres", "postgres://h/d", "--data",

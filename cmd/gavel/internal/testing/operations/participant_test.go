@@ -25,6 +25,7 @@ import (
 
 // TestKV: a store serves its data and its branches, shows its health, and ends in order.
 func TestKV(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	s := clitest.Start(t, "participant", "--name", "stock", "--kv", dir)
 	conn, err := grpc.NewClient(s.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -54,6 +55,7 @@ func TestKV(t *testing.T) {
 
 // TestAFullStore is ready, since what is prepared in it must end, and says what to do.
 func TestAFullStore(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "participant", "--name", "stock", "--kv", t.TempDir(),
 		"--kv-max-size", "1KiB")
 	code, body := get(t, "http://"+s.HTTP+"/readyz?verbose")
@@ -65,6 +67,7 @@ func TestAFullStore(t *testing.T) {
 
 // TestFencesOutliveTheProcess: a coordinator that was replaced stays so after a restart.
 func TestFencesOutliveTheProcess(t *testing.T) {
+	t.Parallel()
 	dir, data := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	log, err := txn.NewLogID()
 	if err != nil {
@@ -97,6 +100,7 @@ func TestFencesOutliveTheProcess(t *testing.T) {
 
 // TestADeadDatabase: the process serves, and is not ready; its password is shown nowhere.
 func TestADeadDatabase(t *testing.T) {
+	t.Parallel()
 	const secret = "hunter2"
 	dead := testmain.RefusingAddr(t)
 	for kind, more := range map[string]string{"postgres": "--owner-role=gavel_owner",
@@ -180,6 +184,7 @@ func TestParticipantUsage(t *testing.T) {
 
 // TestRefusals: in the open, a store that is in use, a directory that cannot be made.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	clitest.Run(t, "participant", "--name", "a", "--kv", dir, "--grpc", "0.0.0.0:0").
 		Want(t, exit.Refused, "--insecure")

@@ -3,21 +3,22 @@
 package operations_test
 
 import (
+	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const secret = "hunter2"
 
 // TestParse: a text that is no place is refused with what to write, and is not repeated.
 func TestParse(t *testing.T) {
+	t.Parallel()
 	for _, text := range []string{"etcd://h1,h2:7,[::1]:9/bank", "ETCD://localhost/a/b-c",
 		"etcd://u@h/x?password=env:P&ca=/ca&cert=/c&key=/k", "etcd://h/x?insecure=true"} {
 		if p, err := logstore.Parse(text); err != nil || !logstore.IsShared(p) || p != text {
@@ -51,6 +52,7 @@ func TestParse(t *testing.T) {
 
 // TestConnectionsInPlaintextStayOnThisMachine unless that is said.
 func TestConnectionsInPlaintextStayOnThisMachine(t *testing.T) {
+	t.Parallel()
 	at := "etcd://" + clitest.NonLoopbackAddr(t) + "/bank"
 	_, err := logstore.Connect(t.Context(), at, logstore.Options{})
 	if e := exit.Classify(err); e.Code != exit.Refused || !strings.Contains(e.Do, "?ca=FILE") {
@@ -59,8 +61,9 @@ func TestConnectionsInPlaintextStayOnThisMachine(t *testing.T) {
 }
 
 func TestConnect(t *testing.T) {
-	c := testdb.Etcd(t, etcdhost.Config{})
-	s, err := logstore.Connect(t.Context(), c.URL("bank"), logstore.Options{})
+	t.Parallel()
+	c := rig.SharedEtcd(t)
+	s, err := logstore.Connect(t.Context(), c.URL(rand.Text()), logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

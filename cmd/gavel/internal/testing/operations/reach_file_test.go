@@ -13,9 +13,9 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -23,7 +23,6 @@ import (
 func TestFileWithoutTLSIsAskedInPlaintext(t *testing.T) {
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
 	t.Setenv("GAVEL_TLS", makeCerts(t)+"/env")
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	file := writeSettings(t, "grpc: "+strings.Replace(s.GRPC, "127.0.0.1", "0.0.0.0", 1))
 	clitest.Run(t, "tx", "ls", "--config", file).Want(t, exit.OK)
 	clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC, "--insecure").Want(t, exit.OK)
@@ -31,9 +30,9 @@ func TestFileWithoutTLSIsAskedInPlaintext(t *testing.T) {
 
 // TestSuggestedFixCanBePasted runs what gavel status and the console suggest for a paused resource.
 func TestSuggestedFixCanBePasted(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"a=kv:"+t.TempDir())
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	status := func(args ...string) func() string {
 		return func() string { return clitest.Run(t, append([]string{"status"}, args...)...).Out }
 	}
@@ -68,7 +67,7 @@ func TestSuggestedFixCanBePasted(t *testing.T) {
 // TestSharedLogNamesItsOwner: the coordinator of the settings file is a standby, or down.
 func TestSharedLogNamesItsOwner(t *testing.T) {
 	inPostgres := "env:LOG_URL"
-	t.Setenv("LOG_URL", testdb.StartPostgres(t, pghost.Config{Name: "log"}).DSN("postgres"))
+	t.Setenv("LOG_URL", srv.DSN(testdb.NewDatabase(t, srv)))
 	clitest.Run(t, "log", "init", "--config", writeSettings(t, "data: "+inPostgres)).
 		Want(t, exit.OK)
 	dead := testmain.RefusingAddr(t)
@@ -104,6 +103,7 @@ func TestSharedLogNamesItsOwner(t *testing.T) {
 
 // TestFileNamesLogAndResources for the commands that work without a coordinator.
 func TestFileNamesLogAndResources(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	file := writeSettings(t, "data: "+c.Log, "resource:", "  bank_a: kv:"+c.Stores[0],
 		"  bank_b: kv:"+c.Stores[1])
@@ -138,6 +138,7 @@ func TestFileNamesLogAndResources(t *testing.T) {
 
 // TestFileKeepsALostLogFromBeingReplaced: gavel log init asks the witness of the file.
 func TestFileKeepsALostLogFromBeingReplaced(t *testing.T) {
+	t.Parallel()
 	log, witness := clitest.Log(t), t.TempDir()
 	s := clitest.Start(t, "coordinator", "--data", log, "--witness", witness)
 	clitest.Eventually(t, "it serves", func() bool {
@@ -152,10 +153,9 @@ func TestFileKeepsALostLogFromBeingReplaced(t *testing.T) {
 
 // TestWrongPasswordIsNotATLSError: the server has no TLS, so the driver's first attempt fails.
 func TestWrongPasswordIsNotATLSError(t *testing.T) {
-	server := testdb.StartPostgres(t, pghost.Config{Name: "password"})
+	server := rig.SharedPostgres(t, 0)
 	t.Setenv("RIGHT", server.TCPDSN("postgres"))
 	t.Setenv("WRONG", fmt.Sprintf("postgres://postgres:wrong@127.0.0.1:%d/postgres", server.Port()))
-	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	data := " --data " + clitest.Log(t)
 	const wrong = " --resource a=env:WRONG"
 	for _, line := range []string{"doctor" + wrong, "recover" + data + wrong, "outbox ls" + wrong,
@@ -173,6 +173,7 @@ func TestWrongPasswordIsNotATLSError(t *testing.T) {
 }
 
 func TestGRPCAddressGivenAsHTTPIsNamed(t *testing.T) {
+	t.Parallel()
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
 	const want = "this is the coordinator's gRPC address; give it as --coordinator"
 	clitest.Run(t, "status", "--http", s.GRPC).Want(t, exit.Unreachable, want)

@@ -10,42 +10,25 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
-	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// sharedLog makes an empty log in a new etcd, and returns its place.
+// sharedLog creates an empty log in etcd, and returns its URL.
 func sharedLog(t *testing.T) string {
 	t.Helper()
-	at := testdb.Etcd(t, etcdhost.Config{}).URL("bank")
-	s, err := logstore.Connect(t.Context(), at, logstore.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	id, err := txn.NewLogID()
-	if err == nil {
-		err = s.Create(t.Context(), id, time.Now())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return at
+	name, _ := createEtcdLog(t)
+	return rig.SharedEtcd(t).URL(name)
 }
 
-// addressBook are addresses that stay while coordinators are stopped and started. Only those of running
-// coordinators are dialled.
+// addressBook are addresses that stay while coordinators are stopped and started. Only those of
+// running coordinators are dialled.
 type addressBook struct {
 	mu sync.Mutex
 	at map[string]string
@@ -92,6 +75,7 @@ func commitAll(t *testing.T, c *remote.Client, committed *atomic.Int64, stopped 
 // TestRollingRestart: two coordinators of a log are stopped and started again, one after the other,
 // while 8 callers commit. No transaction fails, and a command finds the owner each time.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	at := sharedLog(t)
 	n := &addressBook{at: map[string]string{}}
 	running := map[string]*clitest.Server{}

@@ -26,8 +26,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
@@ -155,6 +153,7 @@ func makeCerts(t *testing.T) string {
 
 // TestEveryCommandReadsTheSettingsFile: it reports a wrong one before it does anything.
 func TestEveryCommandReadsTheSettingsFile(t *testing.T) {
+	t.Parallel()
 	file := writeSettings(t, "client-token: hunter2")
 	eachCommand(cli.Tree(ui.IO{}), func(_ *cobra.Command, words []string) {
 		if slices.Contains(strings.Fields(standalone), words[0]) {
@@ -189,7 +188,7 @@ func TestEveryCommandFindsItsCoordinatorAlike(t *testing.T) {
 	sources[flags+" --coordinator "+at["flag"].addr] = "flag"
 	sources[file+flags+" --coordinator "+at["flag"].addr] = "flag"
 	sources[file+flags+" --http "+at["flag"].httpAddr] = "flag"
-	t.Setenv("SNAPSHOT_DB", testdb.StartPostgres(t, pghost.Config{Name: "a"}).DSN("postgres"))
+	t.Setenv("SNAPSHOT_DB", srv.DSN("postgres"))
 	tried := 0
 	eachCommand(cli.Tree(ui.IO{}), func(_ *cobra.Command, words []string) {
 		if slices.Contains(strings.Fields(standalone+" "+offline), words[0]) {
@@ -256,6 +255,7 @@ func TestLaterSourceDoesNotChangeWhoActs(t *testing.T) {
 
 // TestTokenOfAnIgnoredGavelTLSIsNotSent: it would reach another coordinator, in plaintext.
 func TestTokenOfAnIgnoredGavelTLSIsNotSent(t *testing.T) {
+	t.Parallel()
 	env := map[string]string{"GAVEL_TLS": t.TempDir(), "GAVEL_TOKEN": "of-production"}
 	var target reach.Target
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant"
 )
 
@@ -19,17 +20,15 @@ import (
 // No new log takes their place but by consent, and only if the databases can prove all that it
 // knows.
 func TestRebuildBesideItsCoordinator(t *testing.T) {
-	t.Setenv("BANK_A", srv.TCPDSN(databases[0]))
-	t.Setenv("BANK_B", srv.TCPDSN(databases[1]))
-	keepMarkers(t)
-	old := clitest.Log(t)
-	co, end := openMute(t, old)
-	delegated(t, co, "marked", true)
+	t.Parallel()
+	r := rig.New(t, rig.Config{Schema: []string{doneSchema}})
+	co := openMute(t, r)
+	delegated(t, r, co, "marked", true)
 	lost := co.LogID().String()
-	resources := []string{"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B"}
+	resources := withResources(r)
 	plan := append([]string{"recover", "--rebuild"}, resources...)
 	clitest.Run(t, plan...).Want(t, exit.Failure,
-		"A coordinator works on log "+lost+": epoch 1 has "+
+		"A coordinator works on log "+lost+": epoch 2 has "+
 			"the right to finish branches at bank_a (session ", "gavel tx ls")
 	place := filepath.Join(t.TempDir(), "new")
 	apply := append(slices.Clone(plan), "--apply", "--replaces", lost, "--log", place)
@@ -41,31 +40,29 @@ func TestRebuildBesideItsCoordinator(t *testing.T) {
 	consent := append(slices.Clone(apply), "--accept-coordinator")
 	clitest.Run(t, consent...).Want(t, exit.OK, "1 finished")
 
-	prepare(t, co, "open")
+	prepareAtAll(t, r, co, insertDone("open"))
 	// A coordinator without its files begins no transaction, so they are deleted only now.
-	if err := os.RemoveAll(old); err != nil {
+	if err := os.RemoveAll(r.Log); err != nil {
 		t.Fatal(err)
 	}
 	clitest.Run(t, consent...).Want(t, exit.Refused, "cannot prove 1 outcome")
 	rollBack := slices.Concat([]string{"recover", "--log", place, "--apply", "--roll-back", lost},
 		resources)
 	clitest.Run(t, rollBack...).Want(t, exit.Refused, "a coordinator still works on log "+lost)
-	end()
+	rig.Must(t, co.Close())
 	clitest.Run(t, rollBack...).Want(t, exit.OK, "2 finished")
 }
 
 // TestOrderStopsTheOldCoordinator: an order about a transaction of a replaced log stops a
 // coordinator that still works on that log, and its dry run says so.
 func TestOrderStopsTheOldCoordinator(t *testing.T) {
-	t.Setenv("BANK_A", srv.TCPDSN(databases[0]))
-	t.Setenv("BANK_B", srv.TCPDSN(databases[1]))
-	old := clitest.Log(t)
-	co, end := openMute(t, old)
-	open, _ := prepare(t, co, "open")
+	t.Parallel()
+	r := rig.New(t, rig.Config{Schema: []string{doneSchema}})
+	co := openMute(t, r)
+	open := prepareAtAll(t, r, co, insertDone("open"))
 	place := filepath.Join(t.TempDir(), "new")
 	clitest.Run(t, "log", "init", "--replaces", co.LogID().String(), place).Want(t, exit.OK)
-	s := clitest.Start(t, "coordinator", "--data", place, "--resource", "bank_a=env:BANK_A",
-		"--resource", "bank_b=env:BANK_B")
+	s := clitest.Start(t, withResources(r, "coordinator", "--data", place)...)
 	order := []string{"tx", "resolve", open.ID.String(), "--abort", "--coordinator", s.GRPC}
 	var shown clitest.Result
 	clitest.Eventually(t, "both branches are listed", func() bool {
@@ -85,17 +82,14 @@ func TestOrderStopsTheOldCoordinator(t *testing.T) {
 	clitest.Eventually(t, "it stops", func() bool {
 		return errors.Is(co.Err(), participant.ErrFenced)
 	})
-	end()
+	rig.Must(t, co.Close())
 }
 
 // TestParticipantKnowsItsCoordinator: a participant tells when it was called last.
 func TestParticipantKnowsItsCoordinator(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
-	var resources []string
-	for i, name := range clitest.Names {
-		s := clitest.Start(t, "participant", "--name", name, "--kv", c.Stores[i])
-		resources = append(resources, "--resource", name+"=grpc://"+s.GRPC)
-	}
+	_, resources := startSidecars(t, c.Stores)
 	clitest.Start(t, append([]string{"coordinator", "--data", c.Log, "--sweep", "100ms"},
 		resources...)...)
 	clitest.Eventually(t, "it is noticed", func() bool {

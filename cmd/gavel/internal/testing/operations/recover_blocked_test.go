@@ -4,19 +4,16 @@ package operations_test
 
 import (
 	"encoding/json"
-	"io"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -24,6 +21,7 @@ import (
 // command lines that somebody may ask about it.
 type blocked struct {
 	t         *testing.T
+	srv       *pghost.Server
 	log       string
 	resources []string
 	server    *clitest.Server
@@ -34,20 +32,19 @@ type blocked struct {
 // and the commit. Whatever an operator looks at says the same about it, with the statement to run.
 // When that was run the transaction is finished by the coordinator that waits for it.
 func TestBlockedBranchHasOneExplanation(t *testing.T) {
-	b := &blocked{t: t, log: clitest.Log(t),
-		resources: []string{"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B"}}
-	admin(t, "postgres", `CREATE ROLE "the app" LOGIN; CREATE ROLE gavel LOGIN`)
-	admin(t, "postgres", `GRANT "the app" TO gavel`)
-	for _, name := range databases {
-		admin(t, name, `TRUNCATE done; GRANT ALL ON done TO "the app"`)
-		t.Setenv(strings.ToUpper(name), dsnAs(t, name, "gavel"))
+	t.Parallel()
+	r, srv := newPrivateRig(t)
+	b := &blocked{t: t, srv: srv, log: r.Log}
+	testdb.Exec(t, srv, "postgres", `CREATE ROLE "the app" LOGIN IN ROLE app ROLE gavel`)
+	for _, d := range r.Databases {
+		b.resources = append(b.resources, "--resource", d.Name+"="+d.FlagURL(rig.CoordinatorRole))
 	}
 	b.start()
 	b.decide()
 	says := b.said()
 	b.everywhere(says)
 	journal := b.server.Stop(t).Err
-	if n := strings.Count(journal, quoted(t, says)); n != len(databases) {
+	if n := strings.Count(journal, quoted(t, says)); n != len(clitest.Names) {
 		t.Errorf("the journal has it %d times, want once for each branch: %s", n, journal)
 	}
 	b.recover().Want(t, exit.Failure, says, "Nothing was changed. Do the manual actions above")
@@ -56,32 +53,15 @@ func TestBlockedBranchHasOneExplanation(t *testing.T) {
 	b.start()
 	b.everywhere(b.said())
 	_, grant, _ := strings.Cut(says, "run: ")
-	admin(t, "postgres", grant)
+	testdb.Exec(t, srv, "postgres", grant)
 	clitest.Eventually(t, "it is committed, without a restart", func() bool {
-		return strings.Contains(b.run("tx", "show", b.id.String()).Out, "state    COMMITTED")
+		shown := runAt(t, b.server, "tx", "show", b.id.String())
+		return strings.Contains(shown.Out, "state    COMMITTED")
 	})
 	b.recover().Want(t, exit.OK, "Nothing is in doubt.")
-	if n := count(t, "SELECT key FROM done WHERE key = 'blocked'"); n != len(databases) {
+	if n := countRows(t, r, "done WHERE name = 'blocked'"); n != len(clitest.Names) {
 		t.Errorf("it is committed in %d databases", n)
 	}
-}
-
-func admin(t *testing.T, database, sql string) {
-	t.Helper()
-	if err := srv.Exec(t.Context(), database, sql); err != nil {
-		t.Fatalf("%s: %v", sql, err)
-	}
-}
-
-// dsnAs is the address of a database as a role.
-func dsnAs(t *testing.T, database, role string) string {
-	t.Helper()
-	u, err := url.Parse(srv.DSN(database))
-	if err != nil {
-		t.Fatal(err)
-	}
-	u.User = url.User(role)
-	return u.String()
 }
 
 func quoted(t *testing.T, s string) string {
@@ -99,22 +79,12 @@ func (b *blocked) start() {
 		"--log-format", "json"}, b.resources)...)
 }
 
-func (b *blocked) dial() *remote.Client {
-	b.t.Helper()
-	c, err := remote.Dial(b.server.GRPC)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return c
-}
-
 // decide commits a transaction whose branches belong to the application's role, as an SDK prepares
 // them that knows of no owner role. The grant is revoked in between.
 func (b *blocked) decide() {
 	b.t.Helper()
-	c := b.dial()
-	defer c.Close()
-	begun, err := c.Begin(b.t.Context(), txn.BeginRequest{Resources: databases[:]})
+	c := dialServer(b.t, b.server)
+	begun, err := c.Begin(b.t.Context(), txn.BeginRequest{Resources: clitest.Names[:]})
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -123,7 +93,7 @@ func (b *blocked) decide() {
 	for _, e := range begun.Branches {
 		votes = append(votes, b.prepare(e))
 	}
-	admin(b.t, "postgres", `REVOKE "the app" FROM gavel`)
+	testdb.Exec(b.t, b.srv, "postgres", `REVOKE "the app" FROM gavel`)
 	r, err := c.Commit(b.t.Context(), txn.CommitRequest{ID: b.id, Votes: votes,
 		Ack: txn.AckDecided})
 	if err != nil || r.Outcome != txn.OutcomeCommitted {
@@ -133,25 +103,10 @@ func (b *blocked) decide() {
 
 func (b *blocked) prepare(e txn.Enlisted) txn.BranchVote {
 	b.t.Helper()
-	conn, err := pgconn.Connect(b.t.Context(), dsnAs(b.t, e.Resource, "the app"))
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer conn.Close(b.t.Context())
-	err = pgbranch.Begin(b.t.Context(), conn, pgbranch.BeginOptions{ID: b.id})
-	if err == nil {
-		_, err = conn.Exec(b.t.Context(), "INSERT INTO done VALUES ('blocked')").ReadAll()
-	}
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	url := clitest.URLAs(b.srv, "the%20app", e.Resource)
+	conn := openBranch(b.t, url, b.id, insertDone("blocked"))
 	v := pgbranch.Prepare(b.t.Context(), conn, e.Name, pgbranch.PrepareOptions{})
 	return txn.BranchVote{Branch: e.Branch, Vote: v.Vote, Evidence: v.Evidence}
-}
-
-func (b *blocked) run(args ...string) clitest.Result {
-	b.t.Helper()
-	return clitest.Run(b.t, append(args, "--coordinator", b.server.GRPC)...)
 }
 
 func (b *blocked) recover(more ...string) clitest.Result {
@@ -163,8 +118,7 @@ func (b *blocked) recover(more ...string) clitest.Result {
 // said is what the API says that both branches wait for, as soon as they do.
 func (b *blocked) said() (says string) {
 	b.t.Helper()
-	c := b.dial()
-	defer c.Close()
+	c := dialServer(b.t, b.server)
 	clitest.Eventually(b.t, "both branches wait for an operator", func() bool {
 		r, err := c.Outcome(b.t.Context(), b.id)
 		if err != nil {
@@ -184,29 +138,15 @@ func (b *blocked) said() (says string) {
 // comes behind the statement that could be copied with it.
 func (b *blocked) everywhere(says string) {
 	b.t.Helper()
-	b.run("tx", "ls").Want(b.t, exit.OK, "bank_a: "+says+"\n")
-	b.run("tx", "show", b.id.String()).Want(b.t, exit.OK, "bank_a: "+says+"\n",
+	runAt(b.t, b.server, "tx", "ls").Want(b.t, exit.OK, "bank_a: "+says+"\n")
+	runAt(b.t, b.server, "tx", "show", b.id.String()).Want(b.t, exit.OK, "bank_a: "+says+"\n",
 		"bank_b: "+says+"\n", "Do what the lines above say")
 	b.recover().Want(b.t, exit.Failure, "@W the log has a commit decision; "+says+"\n",
 		"automatically after the manual actions above")
 	clitest.Eventually(b.t, "/readyz?verbose says it", func() bool {
-		page := b.get("/readyz?verbose")
+		page := getPage(b.t, b.server, "/readyz?verbose")
 		return strings.Contains(page, "+]resource bank_a: postgres, 1 prepared here, 1 pending, "+
 			"1 blocked: "+says+"\n") && strings.Contains(page, "+]resource bank_b: ") &&
-			strings.Count(page, says) == len(databases)
+			strings.Count(page, says) == len(clitest.Names)
 	})
-}
-
-func (b *blocked) get(path string) string {
-	b.t.Helper()
-	r, err := http.Get("http://" + b.server.HTTP + path)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	defer r.Body.Close()
-	page, err := io.ReadAll(r.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return string(page)
 }

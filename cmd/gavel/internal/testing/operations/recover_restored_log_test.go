@@ -12,8 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 const newTimeline = "restore_command = 'false'\n"
@@ -21,14 +20,9 @@ const newTimeline = "restore_command = 'false'\n"
 // writeSettings returns the path of a coordinator's settings file.
 func (b *backups) writeSettings(more string) string {
 	b.t.Helper()
-	b.t.Setenv("BANK_A", b.dsn("bank_a"))
-	b.t.Setenv("BANK_B", b.dsn("bank_b"))
-	path := filepath.Join(b.t.TempDir(), "coordinator.yaml")
-	text := "data: " + b.log + "\nresource: {bank_a: 'env:BANK_A', bank_b: 'env:BANK_B'}\n" + more
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		b.t.Fatal(err)
-	}
-	return path
+	return writeSettings(b.t, "data: "+b.log, "resource:",
+		"  bank_a: "+b.rig.Databases[0].ResourceURL(),
+		"  bank_b: "+b.rig.Databases[1].ResourceURL(), more)
 }
 
 // serve starts a coordinator, and commits transactions through it.
@@ -50,12 +44,10 @@ func (b *backups) wantCannotTell(reason string, flags ...string) {
 }
 
 func TestLogRestoredWithItsServerCannotTell(t *testing.T) {
-	b := newBackups(t)
+	t.Parallel()
+	b := newBackups(t, rig.DatabaseConfig{})
 	b.run("CREATE DATABASE logs")
-	testdb.Exec(t, srv, "bank_a", pgbranch.WitnessSchema("postgres")...)
-	t.Cleanup(func() { testdb.Exec(t, srv, "bank_a", "DROP TABLE gavel.witness") })
-	t.Setenv("LOG_URL", b.srv.TCPDSN("logs"))
-	b.log = "env:LOG_URL"
+	b.log = "file:" + writeFile(t, b.srv.TCPDSN("logs"))
 	clitest.Run(t, "log", "init", b.log).Want(t, exit.OK)
 	settings := b.writeSettings("")
 	b.serve(settings, "one").Stop(t)
@@ -71,7 +63,8 @@ func TestLogRestoredWithItsServerCannotTell(t *testing.T) {
 }
 
 func TestRestoredDirectoryCannotTell(t *testing.T) {
-	b := newBackups(t)
+	t.Parallel()
+	b := newBackups(t, rig.DatabaseConfig{})
 	settings := b.writeSettings("witness: " + t.TempDir())
 	b.serve(settings, "one").Stop(t)
 	b.compare(exit.OK, "--config", settings).Want(t, exit.OK, "lacks 0 transactions")
@@ -91,9 +84,9 @@ func TestRestoredDirectoryCannotTell(t *testing.T) {
 
 // TestRestoreAllDatabases runs the commands of the manual. The backups are from different moments.
 func TestRestoreAllDatabases(t *testing.T) {
-	a, b := newBackups(t), newBackups(t)
-	testdb.CreateDatabase(t, a.srv, "bank_a", "CREATE TABLE done (key text)")
-	b.serverA = a.srv
+	t.Parallel()
+	b := newBackups(t, rig.DatabaseConfig{Private: true})
+	a := &backups{t: t, dir: t.TempDir(), srv: b.rig.Databases[0].Server()}
 	settings := b.writeSettings("witness: " + t.TempDir())
 	b.serve(settings, "at-both").Stop(t)
 	b.copy("noon")

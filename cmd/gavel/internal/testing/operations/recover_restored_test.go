@@ -5,23 +5,16 @@ package operations_test
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -31,18 +24,18 @@ type backups struct {
 	dir string
 	srv *pghost.Server
 	log string
-	// serverA has bank_a.
-	serverA *pghost.Server
+	rig *rig.Rig
 }
 
-func newBackups(t *testing.T) *backups {
+// newBackups puts bank_b on that server. A new log keeps init's trial commit out of the counts.
+func newBackups(t *testing.T, bankA rig.DatabaseConfig) *backups {
 	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "restored-test-")
+	dir, err := os.MkdirTemp("", "restored-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	b := &backups{t: t, dir: dir, log: clitest.Log(t), serverA: srv}
+	b := &backups{t: t, dir: dir, log: clitest.Log(t)}
 	// The server may run as another user.
 	for _, d := range []string{dir, b.archive()} {
 		if err := os.MkdirAll(d, 0o777); err != nil {
@@ -52,21 +45,10 @@ func newBackups(t *testing.T) *backups {
 			t.Fatal(err)
 		}
 	}
-	b.srv, err = pghost.Start(t.Context(), pghost.Config{Name: "restored", Dir: dir + "/pg",
-		Settings: map[string]string{"archive_mode": "on",
-			"archive_command": "cp %p " + b.archive() + "/%f"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if said, err := os.ReadFile(b.srv.LogFile()); err == nil && t.Failed() {
-			t.Logf("%s", said[max(0, len(said)-8000):])
-		}
-		b.srv.Stop(context.Background())
-	})
-	b.run("CREATE DATABASE bank_b")
-	testdb.Exec(t, b.srv, "bank_b", "CREATE TABLE done (key text)")
-	admin(t, "bank_a", "TRUNCATE done")
+	b.rig = rig.New(t, rig.Config{Schema: []string{doneSchema},
+		Databases: []rig.DatabaseConfig{bankA, {Settings: map[string]string{"archive_mode": "on",
+			"archive_command": "cp %p " + b.archive() + "/%f"}}}})
+	b.srv = b.rig.Databases[1].Server()
 	return b
 }
 
@@ -141,46 +123,21 @@ func (b *backups) restore(name, settings string) {
 // transfer commits transactions at both databases, by a coordinator that lives as long.
 func (b *backups) transfer(names ...string) {
 	b.t.Helper()
-	var resources []coordinator.Resource
-	for _, name := range databases {
-		r, err := postgres.New(postgres.Config{Name: name, DSN: b.dsn(name)})
-		if err != nil {
-			b.t.Fatal(err)
-		}
-		defer r.Close()
-		resources = append(resources, coordinator.Resource{Name: name, Manager: r})
-	}
-	co, err := coordinator.Open(b.t.Context(), coordinator.Config{Dir: b.log, Resources: resources,
-		SegmentSize: clitest.SegmentSize, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	co, err := b.rig.OpenEmbedded(b.t.Context(), func(c *coordinator.Config) { c.Dir = b.log })
+	rig.Must(b.t, err)
 	defer co.Close()
 	b.commit(co, names...)
 }
 
-func (b *backups) dsn(name string) string {
-	if name == "bank_b" {
-		return b.srv.TCPDSN(name)
-	}
-	return b.serverA.TCPDSN(name)
-}
-
 func (b *backups) commit(by client.Decider, names ...string) {
 	b.t.Helper()
-	var dbs []*pgxtx.DB
-	for _, name := range databases {
-		pool, err := pgxpool.New(b.t.Context(), b.dsn(name))
-		if err != nil {
-			b.t.Fatal(err)
-		}
-		defer pool.Close()
-		dbs = append(dbs, pgxtx.New(name, pool))
+	for _, d := range b.rig.Databases {
+		d.Pool.Reset() // The server may have restarted.
 	}
 	for _, name := range names {
 		err := client.New(by).InTx(b.t.Context(), func(ctx context.Context) error {
-			for _, db := range dbs {
-				if _, err := db.Exec(ctx, "INSERT INTO done VALUES ($1)", name); err != nil {
+			for _, d := range b.rig.Databases {
+				if _, err := d.Tx.Exec(ctx, insertDone(name)); err != nil {
 					return err
 				}
 			}
@@ -214,9 +171,9 @@ func (l lost) labels() (all []string) {
 
 func (b *backups) compare(code exit.Code, more ...string) clitest.Result {
 	b.t.Helper()
-	b.t.Setenv("BANK_B", b.srv.TCPDSN("bank_b"))
+	resource := "bank_b=" + b.rig.Databases[1].ResourceURL()
 	return clitest.Run(b.t, append([]string{"recover", "--log", b.log, "--resource",
-		"bank_b=env:BANK_B", "--restored", "bank_b"}, more...)...).Want(b.t, code)
+		resource, "--restored", "bank_b"}, more...)...).Want(b.t, code)
 }
 
 func (b *backups) missing(code exit.Code, more ...string) (l lost) {
@@ -231,7 +188,8 @@ func (b *backups) missing(code exit.Code, more ...string) (l lost) {
 // TestRestoredDatabase: the transactions after a backup are listed, also when other ones have their
 // numbers by now; those before it are not.
 func TestRestoredDatabase(t *testing.T) {
-	b := newBackups(t)
+	t.Parallel()
+	b := newBackups(t, rig.DatabaseConfig{})
 	b.copy("base")
 	b.transfer("one", "two")
 	b.run("SELECT pg_create_restore_point('noon'); CREATE TABLE flushed ()")
@@ -239,8 +197,8 @@ func TestRestoredDatabase(t *testing.T) {
 	if l := b.missing(exit.OK, "--accept-no-witness"); l.There != 2 || len(l.Missing) != 0 {
 		t.Errorf("before a restore: %+v", l)
 	}
-	clitest.Run(t, "recover", "--log", b.log, "--resource", "b=env:BANK_B", "--restored", "b").
-		Want(t, exit.Usage, "The log has: bank_a, bank_b")
+	clitest.Run(t, "recover", "--log", b.log, "--resource", "b="+b.rig.Databases[1].ResourceURL(),
+		"--restored", "b").Want(t, exit.Usage, "The log has: bank_a, bank_b")
 	b.transfer("three", "four")
 	b.run("SELECT pg_logical_emit_message(false, 'gap', repeat('x', 1 << 20))")
 	b.transfer("five")
@@ -285,18 +243,12 @@ func TestRestoredDatabase(t *testing.T) {
 // TestRestoreBesideACoordinator does what docs/operations/backup.md says. The other databases go
 // on.
 func TestRestoreBesideACoordinator(t *testing.T) {
-	b := newBackups(t)
+	t.Parallel()
+	b := newBackups(t, rig.DatabaseConfig{})
 	b.transfer("one")
 	b.copy("noon")
-	t.Setenv("BANK_A", b.dsn("bank_a"))
-	t.Setenv("BANK_B", b.dsn("bank_b"))
-	s := clitest.Start(t, "coordinator", "--data", b.log, "--resource", "bank_a=env:BANK_A",
-		"--resource", "bank_b=env:BANK_B")
-	c, err := remote.Dial(s.GRPC)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	s := clitest.Start(t, withResources(b.rig, "coordinator", "--data", b.log)...)
+	c := dialServer(t, s)
 	b.commit(c, "two")
 	clitest.Run(t, "resource", "pause", "bank_b", "--coordinator", s.GRPC).Want(t, exit.OK)
 	b.restore("noon", "restore_command = 'false'\n")

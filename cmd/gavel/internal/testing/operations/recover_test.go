@@ -56,6 +56,7 @@ func recoverArgs(c clitest.Crash, more ...string) []string {
 // TestThePlanIsRight: the decided one is to be committed, the other one to be rolled back, in both
 // stores; and looking changes nothing.
 func TestThePlanIsRight(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	for range 2 {
 		r := clitest.Run(t, recoverArgs(c, "-o", "json")...).Want(t, exit.Failure)
@@ -77,6 +78,7 @@ func TestThePlanIsRight(t *testing.T) {
 // TestApplyDoesIt: afterwards the decided one is in both stores, the other one in none, and nothing
 // is left.
 func TestApplyDoesIt(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	r := clitest.Run(t, recoverArgs(c, "--apply", "-o", "json")...).Want(t, exit.OK)
 	if a := readAnswer(t, r); !a.Applied || len(a.Branches) != 0 {
@@ -94,6 +96,7 @@ func TestApplyDoesIt(t *testing.T) {
 
 // TestApplyTellsWhatItDoes: the plan first, then what was done, and the journal beside it.
 func TestApplyTellsWhatItDoes(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	r := clitest.Run(t, recoverArgs(c, "--apply")...).Want(t, exit.OK, "0 branches remain.")
 	if !strings.Contains(r.Err, "coordinator opened") {
@@ -104,6 +107,7 @@ func TestApplyTellsWhatItDoes(t *testing.T) {
 // TestALivingCoordinatorIsLeftAlone: --apply is refused and names the holder; looking is not, and
 // presumes nothing aborted.
 func TestALivingCoordinatorIsLeftAlone(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	co, err := coordinator.Open(t.Context(), coordinator.Config{Dir: c.Log,
 		SegmentSize: clitest.SegmentSize, Logger: slog.New(slog.DiscardHandler)})
@@ -126,6 +130,7 @@ func TestALivingCoordinatorIsLeftAlone(t *testing.T) {
 
 // TestACopyIsForLooking: what a copy does not know proves nothing.
 func TestACopyIsForLooking(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	c.Log = clitest.Copy(t, c.Log)
 	clitest.Run(t, recoverArgs(c, "--apply")...).Want(t, exit.Refused, "is a copy of a log",
@@ -146,6 +151,7 @@ func TestACopyIsForLooking(t *testing.T) {
 
 // TestAResourceThatCannotBeAsked: its branches stay, and the exit code says so.
 func TestAResourceThatCannotBeAsked(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	args := []string{"recover", "--log", c.Log,
 		"--resource", clitest.Names[0] + "=grpc://" + testmain.RefusingAddr(t),
@@ -159,6 +165,7 @@ func TestAResourceThatCannotBeAsked(t *testing.T) {
 
 // TestInterruptedApplyMayHaveActed: a newer epoch starts while recovery waits for a resource.
 func TestInterruptedApplyMayHaveActed(t *testing.T) {
+	t.Parallel()
 	c, dir := clitest.MakeCrash(t), t.TempDir()
 	info, err := txlog.Stat(vfs.OS(), c.Log)
 	if err != nil {
@@ -186,6 +193,7 @@ func TestInterruptedApplyMayHaveActed(t *testing.T) {
 
 // TestAResourceThatIsNotNamed: an open decision waits for it, so that something is left.
 func TestAResourceThatIsNotNamed(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, "recover", "--log", c.Log, "--resource", c.Resources()[1], "--apply").
 		Want(t, exit.Failure, "bank_b has unfinished decisions", "2 finished, 0 branches remain")
@@ -198,6 +206,7 @@ func TestAResourceThatIsNotNamed(t *testing.T) {
 
 // TestAPersonIsNeeded: a branch that is gone without a trace is nothing that --apply can finish.
 func TestAPersonIsNeeded(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	c.Stores[1] = filepath.Join(t.TempDir(), "another")
 	store, err := kv.Open(kv.Config{Dir: c.Stores[1]})
@@ -229,6 +238,7 @@ func TestAPersonIsNeeded(t *testing.T) {
 
 // TestWhatIsMissing: the command line is checked before anything is opened.
 func TestWhatIsMissing(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for _, args := range [][]string{
 		{"recover"}, {"recover", "--log", dir}, {"recover", "--resource", "a=kv:" + dir},
@@ -244,13 +254,15 @@ func TestWhatIsMissing(t *testing.T) {
 
 // TestUndecidedBranchesOfAnAdoptedLog: they are named, with the command that ends them.
 func TestUndecidedBranchesOfAnAdoptedLog(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	copied := clitest.Copy(t, c.Log)
 	clitest.Run(t, "log", "adopt", copied).Want(t, exit.OK, "gavel recover --data "+copied)
 	old := txn.NameOf(c.Undecided, 1).Log.String()
 	c.Log = copied
-	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "branches of log "+old+", which this one "+
-		"has replaced: 2.", "--data "+copied+" --apply --roll-back "+old)
+	clitest.Run(t, recoverArgs(c)...).
+		Want(t, exit.Failure, "branches of log "+old+", which this one "+
+			"has replaced: 2.", "--data "+copied+" --apply --roll-back "+old)
 	clitest.Run(t, recoverArgs(c, "--apply")...).Want(t, exit.Failure, "2 branches remain")
 	if got := c.Has(t, "decided"); got != [2]bool{true, true} {
 		t.Errorf("the decided transaction is in %v", got)
@@ -286,6 +298,7 @@ func applyInVain(t *testing.T, run func(flags ...string) clitest.Result) (r clit
 // TestTheLostLogHadLaterEpochs: the stores remember an epoch that the adopted backup does not have.
 // They refuse until an operator says that the log is gone.
 func TestTheLostLogHadLaterEpochs(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	backup := clitest.Copy(t, c.Log)
 	old := txn.NameOf(c.Undecided, 1).Log.String()
@@ -306,6 +319,7 @@ func TestTheLostLogHadLaterEpochs(t *testing.T) {
 // TestOneTransactionOfALostLog: the commands that list it name its id, and gavel tx resolve ends
 // it, although the stores remember later epochs than the new log can know of.
 func TestOneTransactionOfALostLog(t *testing.T) {
+	t.Parallel()
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, "recover", "--log", c.Log, "--apply", "--resource", "x=kv:"+t.TempDir())
 	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "Nothing was changed.")

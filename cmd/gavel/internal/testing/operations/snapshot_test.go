@@ -48,11 +48,11 @@ func quoteProgram(t *testing.T, name string) string {
 	return "'" + filepath.Join(in.BinDir, name) + "'"
 }
 
-// TestSnapshotDump: pg_dump sees the moment of the snapshot, although the account has changed since.
+// TestSnapshotDump: pg_dump sees the moment of the snapshot, although the account has changed
+// since.
 func TestSnapshotDump(t *testing.T) {
-	testdb.Exec(t, bank, "postgres", `TRUNCATE acct;
-		INSERT INTO acct VALUES ('alice', 100)`)
-	t.Setenv("A", bank.DSN("postgres"))
+	t.Setenv("A", srv.DSN(testdb.NewDatabase(t, srv, testdb.Accounts,
+		"INSERT INTO acct VALUES ('alice', 100)")))
 	run := func(code exit.Code, script string) clitest.Result {
 		t.Helper()
 		return clitest.Run(t, "snapshot", "--resource", "bank-a=env:A", "--", "sh", "-c",
@@ -68,7 +68,7 @@ func TestSnapshotDump(t *testing.T) {
 
 // TestHeldUntilPipeCloses: a program reads the names, and closes the pipe when it is done.
 func TestHeldUntilPipeCloses(t *testing.T) {
-	t.Setenv("A", bank.DSN("postgres"))
+	t.Setenv("A", srv.DSN("postgres"))
 	in, closes := io.Pipe()
 	out, prints := io.Pipe()
 	code := make(chan exit.Code, 1)
@@ -84,7 +84,7 @@ func TestHeldUntilPipeCloses(t *testing.T) {
 	go func() { _, _ = io.Copy(io.Discard, out) }()
 	use := `BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '` +
 		answer.Snapshots[0].Snapshot + `'; COMMIT`
-	if err := bank.Exec(t.Context(), "postgres", use); err != nil {
+	if err := srv.Exec(t.Context(), "postgres", use); err != nil {
 		t.Error(err)
 	}
 	if err := closes.Close(); err != nil {
@@ -93,7 +93,7 @@ func TestHeldUntilPipeCloses(t *testing.T) {
 	if got := <-code; got != exit.OK {
 		t.Errorf("exit code %d", got)
 	}
-	if err := bank.Exec(t.Context(), "postgres", use); err == nil {
+	if err := srv.Exec(t.Context(), "postgres", use); err == nil {
 		t.Error("the snapshot is still there")
 	}
 	_ = prints.Close()

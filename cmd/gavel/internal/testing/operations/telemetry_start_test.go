@@ -75,12 +75,12 @@ func TestBadReceiverStopsNothing(t *testing.T) {
 			t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "1")
 			t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "2")
 			t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "1")
-			s := newSite(t)
+			s, sidecars := serveStores(t)
 			provider, stop := startExporter(t)
 			for range 20 {
-				s.write(t, oteltx.Trace(provider))
+				putValue(t, s, sidecars, oteltx.Trace(provider))
 			}
-			s.stop(t)
+			stopServers(t, append(sidecars, s))
 			stop()
 		})
 	}

@@ -20,10 +20,10 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/kvtx"
 	"github.com/gavel-tx/gavel/client/oteltx"
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/telemetry"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant/kv"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/txn"
@@ -44,48 +44,32 @@ func (d distant) Apply(
 	return make([]kv.Entry, len(ops)), err
 }
 
-// site is a coordinator with two sidecars.
-type site struct {
-	coordinator *clitest.Server
-	sidecars    []*clitest.Server
-	conn        *remote.Client
-	stores      []*kvtx.DB
+// serveStores starts a coordinator with two sidecars.
+func serveStores(t *testing.T) (s *clitest.Server, sidecars []*clitest.Server) {
+	t.Helper()
+	sidecars, flags := startSidecars(t, [2]string{t.TempDir(), t.TempDir()})
+	return serveHere(t, append(flags, "--data", clitest.Log(t))...), sidecars
 }
 
-func newSite(t *testing.T) *site {
+// putValue commits a value at both, and returns the id of its transaction.
+func putValue(
+	t *testing.T, s *clitest.Server, sidecars []*clitest.Server, opts ...client.Option,
+) (id txn.ID) {
 	t.Helper()
-	s := &site{}
-	args := []string{"coordinator", "--data", clitest.Log(t)}
-	for _, name := range []string{"shelf", "stock"} {
-		sidecar := clitest.Start(t, "participant", "--name", name, "--kv", t.TempDir())
-		conn, err := grpc.NewClient(sidecar.GRPC,
+	var stores []*kvtx.DB
+	for i, name := range clitest.Names {
+		conn, err := grpc.NewClient(sidecars[i].GRPC,
 			grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		args = append(args, "--resource", name+"=grpc://"+sidecar.GRPC)
-		s.sidecars = append(s.sidecars, sidecar)
-		s.stores = append(s.stores, kvtx.New(name, distant{gavelv1.NewKvServiceClient(conn)}))
+		rig.Must(t, err)
+		defer conn.Close()
+		stores = append(stores, kvtx.New(name, distant{gavelv1.NewKvServiceClient(conn)}))
 	}
-	s.coordinator = clitest.Start(t, args...)
-	var err error
-	if s.conn, err = remote.Dial(s.coordinator.GRPC); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.conn.Close() })
-	return s
-}
-
-// write commits a value at both, and returns the id of its transaction.
-func (s *site) write(t *testing.T, opts ...client.Option) (id txn.ID) {
-	t.Helper()
-	c := client.New(s.conn, opts...)
+	c := client.New(dialServer(t, s), opts...)
 	err := c.InTx(t.Context(), func(ctx context.Context) (err error) {
 		if id, err = client.IDFrom(ctx); err != nil {
 			return err
 		}
-		for _, store := range s.stores {
+		for _, store := range stores {
 			if err := store.Put(ctx, "apples", []byte("three")); err != nil {
 				return err
 			}
@@ -98,10 +82,10 @@ func (s *site) write(t *testing.T, opts ...client.Option) (id txn.ID) {
 	return id
 }
 
-// stop ends all processes, which export their last spans.
-func (s *site) stop(t *testing.T) {
+// stopServers ends all processes, which export their last spans.
+func stopServers(t *testing.T, all []*clitest.Server) {
 	t.Helper()
-	for _, one := range append(s.sidecars, s.coordinator) {
+	for _, one := range all {
 		one.Stop(t).Want(t, exit.OK)
 	}
 }
@@ -116,22 +100,22 @@ func startExporter(t *testing.T) (provider *trace.TracerProvider, stop func()) {
 // whose id an operator is shown.
 func TestTransactionIsOneTrace(t *testing.T) {
 	got := receive(t)
-	s := newSite(t)
+	s, sidecars := serveStores(t)
 	provider, stop := startExporter(t)
-	id := s.write(t, oteltx.Trace(provider), client.Name("order"))
+	id := putValue(t, s, sidecars, oteltx.Trace(provider), client.Name("order"))
 	stop()
-	page := clitest.Run(t, "tx", "show", id.String(), "--coordinator", s.coordinator.GRPC)
-	s.stop(t)
+	page := clitest.Run(t, "tx", "show", id.String(), "--coordinator", s.GRPC)
+	stopServers(t, append(sidecars, s))
 	all := got.all()
 	want := []string{
-		"gavel-coordinator: gavel commit shelf", "gavel-coordinator: gavel commit stock",
+		"gavel-coordinator: gavel commit bank_a", "gavel-coordinator: gavel commit bank_b",
 		"gavel-coordinator: gavel coordinator", "gavel-coordinator: gavel log decision",
-		"gavel-coordinator: gavel prepare shelf", "gavel-coordinator: gavel prepare stock",
-		"gavel-participant: gavel participant commit shelf",
-		"gavel-participant: gavel participant commit stock",
-		"gavel-participant: gavel participant prepare shelf",
-		"gavel-participant: gavel participant prepare stock",
-		"shop: gavel decide", "shop: gavel prepare shelf", "shop: gavel prepare stock",
+		"gavel-coordinator: gavel prepare bank_a", "gavel-coordinator: gavel prepare bank_b",
+		"gavel-participant: gavel participant commit bank_a",
+		"gavel-participant: gavel participant commit bank_b",
+		"gavel-participant: gavel participant prepare bank_a",
+		"gavel-participant: gavel participant prepare bank_b",
+		"shop: gavel decide", "shop: gavel prepare bank_a", "shop: gavel prepare bank_b",
 		"shop: gavel transaction",
 	}
 	if diff := cmp.Diff(want, spanNames(all)); diff != "" {
@@ -154,10 +138,10 @@ func TestTransactionIsOneTrace(t *testing.T) {
 // begins, with what the client has measured.
 func TestCoordinatorTracesOtherClients(t *testing.T) {
 	got := receive(t)
-	s := newSite(t)
-	id := s.write(t)
-	page := clitest.Run(t, "tx", "show", id.String(), "--coordinator", s.coordinator.GRPC)
-	s.stop(t)
+	s, sidecars := serveStores(t)
+	id := putValue(t, s, sidecars)
+	page := clitest.Run(t, "tx", "show", id.String(), "--coordinator", s.GRPC)
+	stopServers(t, append(sidecars, s))
 	all := got.all()
 	for _, one := range all {
 		if one.trace() != all[0].trace() {
@@ -165,7 +149,7 @@ func TestCoordinatorTracesOtherClients(t *testing.T) {
 		}
 	}
 	if found := spanNames(all); !slices.Contains(found, "gavel-coordinator: gavel begin") ||
-		!slices.Contains(found, "gavel-participant: gavel participant commit stock") {
+		!slices.Contains(found, "gavel-participant: gavel participant commit bank_b") {
 		t.Errorf("only %q", found)
 	}
 	page.Want(t, exit.OK, "trace    "+all[0].trace())
@@ -174,14 +158,15 @@ func TestCoordinatorTracesOtherClients(t *testing.T) {
 // TestExemplarsLeadToTraces: the histograms name the trace of a transaction, in the format that has
 // exemplars.
 func TestExemplarsLeadToTraces(t *testing.T) {
-	s := newSite(t)
+	s, sidecars := serveStores(t)
 	sent := txn.ParseTrace("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
-	s.write(t, client.Trace(fixed{sent}))
+	putValue(t, s, sidecars, client.Trace(fixed{sent}))
 	exemplar := `# {trace_id="` + sent.TraceID() + `"}`
 	for _, metric := range []string{"gavel_transaction_duration_seconds",
 		"gavel_commit_duration_seconds", "gavel_resource_call_duration_seconds"} {
 		clitest.Eventually(t, metric+" has an exemplar", func() bool {
-			return slices.ContainsFunc(strings.Split(s.metrics(t), "\n"), func(line string) bool {
+			lines := strings.Split(getMetrics(t, s), "\n")
+			return slices.ContainsFunc(lines, func(line string) bool {
 				return strings.HasPrefix(line, metric) && strings.Contains(line, exemplar)
 			})
 		})
@@ -197,10 +182,10 @@ func (f fixed) Start(
 	return txn.WithTrace(ctx, f.Trace), func(client.SpanEnd) {}
 }
 
-func (s *site) metrics(t *testing.T) string {
+func getMetrics(t *testing.T, s *clitest.Server) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
-		"http://"+s.coordinator.HTTP+"/metrics", nil)
+		"http://"+s.HTTP+"/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,39 +3,28 @@
 package operations_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // TestCommandsNameWhatABranchWaitsFor: first its resource is paused, then it is down. The
 // coordinator answers all the time.
 func TestCommandsNameWhatABranchWaitsFor(t *testing.T) {
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "waits"})
-	testdb.Exec(t, srv, "postgres", "CREATE DATABASE other")
-	t.Setenv("DB", srv.DSN("postgres"))
-	t.Setenv("OTHER", srv.DSN("other"))
-	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "db=env:DB",
-		"--resource", "other=env:OTHER", "--sweep", "20ms", "--drain", "100ms")
-	t.Setenv("GAVEL_ADDR", s.GRPC)
-	c, err := remote.Dial(s.GRPC)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	t.Parallel()
+	installation, srv := newPrivateRig(t)
+	s := serveRig(t, installation, "--sweep", "20ms", "--drain", "100ms")
+	c := dialServer(t, s)
 	// After an intent, the answer to a rollback waits until a database confirms the epoch.
 	prepare := func() string {
 		var begun txn.Begun
 		clitest.Eventually(t, "a transaction has an intent", func() bool {
-			begun, err = c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"db", "other"},
+			var err error
+			begun, err = c.Begin(t.Context(), txn.BeginRequest{Resources: installation.Names(),
 				Timeout: time.Hour})
 			if err != nil {
 				return false
@@ -44,28 +33,26 @@ func TestCommandsNameWhatABranchWaitsFor(t *testing.T) {
 			d, err := c.Details(t.Context(), begun.ID)
 			return err == nil && d.Plan == txn.PlanParallel
 		})
-		testdb.Exec(t, srv, "postgres", fmt.Sprintf("BEGIN; PREPARE TRANSACTION '%s'",
-			begun.Branches[0].Name))
+		prepareBranch(t, installation.Databases[0], begun.Branches[0].Name,
+			insertDone(begun.ID.String()))
 		return begun.ID.String()
 	}
 	first, second := prepare(), prepare()
 
-	clitest.Run(t, "resource", "pause", "db", "--timeout", "1m").Want(t, exit.OK)
-	const paused = "db: paused by an operator, until gavel resource resume db"
-	clitest.Run(t, "tx", "show", first, "--timeout", "1m").Want(t, exit.Unknown, paused)
-	clitest.Run(t, "tx", "rollback", first, "--reason", "x", "--timeout", "1m").Want(t, exit.OK)
-	clitest.Run(t, "tx", "show", first, "--timeout", "1m").Want(t, exit.Aborted, paused,
+	runAt(t, s, "resource", "pause", "bank_a", "--timeout", "1m").Want(t, exit.OK)
+	const paused = "bank_a: paused by an operator, until gavel resource resume bank_a"
+	runAt(t, s, "tx", "show", first, "--timeout", "1m").Want(t, exit.Unknown, paused)
+	runAt(t, s, "tx", "rollback", first, "--reason", "x", "--timeout", "1m").Want(t, exit.OK)
+	runAt(t, s, "tx", "show", first, "--timeout", "1m").Want(t, exit.Aborted, paused,
 		"may keep their locks")
-	clitest.Run(t, "audit", "--tx", first[30:], "--timeout", "1m").Want(t, exit.OK, first)
+	runAt(t, s, "audit", "--tx", first[30:], "--timeout", "1m").Want(t, exit.OK, first)
 
-	clitest.Run(t, "resource", "resume", "db", "--timeout", "1m").Want(t, exit.OK)
-	if err := srv.Stop(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	runAt(t, s, "resource", "resume", "bank_a", "--timeout", "1m").Want(t, exit.OK)
+	srv.Kill()
 	var r clitest.Result
 	defer func() { t.Log(r) }()
 	clitest.Eventually(t, "tx rollback names the database", func() bool {
-		r = clitest.Run(t, "tx", "rollback", second, "--reason", "x", "--timeout", "1s")
+		r = runAt(t, s, "tx", "rollback", second, "--reason", "x", "--timeout", "1s")
 		return r.Code == exit.Unreachable && strings.Contains(r.Err, "the coordinator runs, but") &&
 			strings.Contains(r.Err, " is down: ") &&
 			strings.Contains(r.Err, "has decided to roll back")

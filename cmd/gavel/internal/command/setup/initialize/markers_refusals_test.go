@@ -71,8 +71,8 @@ func postgresURL(database, role string) string {
 	return srv.DSN(database) + "&user=" + role
 }
 
-// TestMarkersApplyIsRefused: 4 for who may not, 2 for roles that are not there, 1 for a table that is no
-// place for markers; and nothing of it is done.
+// TestMarkersApplyIsRefused: 4 for who may not, 2 for roles that are not there, 1 for a table that
+// is no place for markers; and nothing of it is done.
 func TestMarkersApplyIsRefused(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "strict")
 	line := func(role string, more ...string) []string {

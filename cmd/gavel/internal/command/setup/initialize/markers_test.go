@@ -54,7 +54,8 @@ func delegate(t *testing.T, database, role string) bool {
 	return d.Delegate
 }
 
-// TestMarkersApply: what is printed, run by hand, and --apply come to the same, as often as they are run.
+// TestMarkersApply: what is printed, run by hand, and --apply come to the same, as often as they
+// are run.
 func TestMarkersApply(t *testing.T) {
 	for i, apply := range []bool{false, true} {
 		database := fmt.Sprintf("bank_%d", i)

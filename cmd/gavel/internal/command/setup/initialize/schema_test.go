@@ -141,7 +141,8 @@ func TestApply(t *testing.T) {
 		if maria.MySQL() { // it changes what the name of a database means in a GRANT
 			execAsRoot(t, fmt.Sprintf("SET GLOBAL partial_revokes = %t", apply))
 		}
-		execAsRoot(t, "DROP DATABASE IF EXISTS gavel", "REVOKE ALL, GRANT OPTION FROM gavel@localhost",
+		execAsRoot(t, "DROP DATABASE IF EXISTS gavel",
+			"REVOKE ALL, GRANT OPTION FROM gavel@localhost",
 			"REVOKE ALL ON my_stock.* FROM `the app`@localhost",
 			"GRANT CREATE, INSERT ON my_stock.* TO `the app`@localhost")
 		if len(faults(t)) == 0 {
