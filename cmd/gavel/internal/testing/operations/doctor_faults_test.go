@@ -225,6 +225,8 @@ func TestDoctorFindsFaultsOfTheLog(t *testing.T) {
 // primary may prepare more.
 func TestFaultsAtAStandby(t *testing.T) {
 	srv := startSoundServer(t)
+	// The standby inherits only the settings of ALTER SYSTEM.
+	execEach(t, srv, "ALTER SYSTEM SET max_prepared_transactions = 20")
 	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	t.Setenv("BANK", standby.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
 	t.Setenv("REPORTS", standby.DSN("postgres")+"&user=gavel&gavel_read_only=true")

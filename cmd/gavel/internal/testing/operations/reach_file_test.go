@@ -173,7 +173,7 @@ func TestWrongPasswordIsNotATLSError(t *testing.T) {
 }
 
 func TestGRPCAddressGivenAsHTTPIsNamed(t *testing.T) {
-	t.Parallel()
+	t.Setenv("GAVEL_ADDR", "")
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
 	const want = "this is the coordinator's gRPC address; give it as --coordinator"
 	clitest.Run(t, "status", "--http", s.GRPC).Want(t, exit.Unreachable, want)
