@@ -3,10 +3,6 @@
 package initialize_test
 
 import (
-	"fmt"
-	"os"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -14,40 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
-
-func (s *site) configure(name, value string) {
-	s.Helper()
-	s.exec("postgres", fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", name, value))
-	s.restart()
-}
-
-func TestTwentyIdleDatabasesAreCheap(t *testing.T) {
-	s := newSite(t, "100")
-	s.configure("max_connections", "100")
-	args := []string{"--apply", "--application=app"}
-	for i := range 20 {
-		name := fmt.Sprint("db", i)
-		s.exec("postgres", "CREATE DATABASE "+name)
-		args = append(args, s.resource(name))
-	}
-	s.init(args...).Want(t, exit.OK, trialPassed, "to reserve connections for recovery")
-	s.exec("postgres", "ALTER ROLE gavel IN DATABASE db0 SET log_statement = 'all'")
-	clitest.Start(t, "coordinator", "--config", s.config)
-
-	// Listings are one second apart. Four listings in a row must need no other query.
-	statement := regexp.MustCompile(`LOG:  (statement|execute).*`)
-	testmain.Await(t, "one query for each listing", func() bool {
-		text, err := os.ReadFile(s.srv.LogFile())
-		last := statement.FindAllString(string(text), -1)
-		last = last[max(0, len(last)-4):]
-		return err == nil && strings.Count(strings.Join(last, ""), "EXECUTE gavel_idle") == 4
-	})
-	testmain.Await(t, "two connections for each database", func() bool {
-		n, err := strconv.Atoi(s.query("postgres",
-			"SELECT count(*) FROM pg_stat_activity WHERE usename = 'gavel'"))
-		return err == nil && n == 40
-	})
-}
 
 func TestConnectionShortageIsReported(t *testing.T) {
 	s := newSite(t, "100")

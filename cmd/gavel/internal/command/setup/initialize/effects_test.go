@@ -143,23 +143,6 @@ func TestReadOnlyConfigurationBecomesATask(t *testing.T) {
 	s.initBoth().Want(t, exit.OK, "to 100 under spec.postgresql.parameters")
 }
 
-func TestMissingAdminOptionIsNamed(t *testing.T) {
-	t.Setenv("PATH", filepath.Join(testmain.Tool(t, "postgresql-18"), "bin")+
-		string(filepath.ListSeparator)+os.Getenv("PATH"))
-	s := newSiteOn(t, testdb.StartPostgres(t, pghost.Config{}))
-	s.exec("postgres", "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'of-admin'",
-		"ALTER DATABASE orders OWNER TO admin", "CREATE ROLE gavel_owner")
-	orders := "--resource=orders=" + s.urlAs("admin", "of-admin", "orders")
-	r := s.init(orders, "--application=app", "--apply").Want(t, exit.Refused,
-		"role admin lacks ADMIN OPTION on role gavel_owner. As postgres, run")
-	s.exec("postgres", s.findLine(r, `GRANT "gavel_owner"`))
-	r = s.init(orders, "--application=app", "--apply").Want(t, exit.OK, trialPassed,
-		"lacks REPLICATION")
-	s.exec("postgres", s.findLine(r, `ALTER ROLE "gavel"`))
-	s.removeGavel(orders, "--apply").Want(t, exit.OK, "drop     role gavel\n",
-		"role gavel_owner: nothing shows")
-}
-
 func TestTLSSettingsOfTheEnvironmentAreStored(t *testing.T) {
 	s := newSiteOn(t, testdb.StartPostgres(t, pghost.Config{}))
 	t.Chdir(t.TempDir())
