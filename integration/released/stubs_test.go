@@ -236,6 +236,9 @@ func (s *stubber) need(t types.Type, seen map[types.Type]bool) {
 			s.need(f.Type(), seen)
 		}
 	case *types.Interface:
+		for embedded := range t.EmbeddedTypes() {
+			s.need(embedded, seen)
+		}
 		for m := range t.Methods() {
 			s.need(m.Type(), seen)
 		}

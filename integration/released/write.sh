@@ -2,6 +2,7 @@
 # Records a release, for the comparison with later trees. Add it to internal/testutil/releases, and
 # then run:
 #
+#   make tools
 #   integration/released/write.sh VERSION
 #
 # The release's own code writes the record, in a temporary clone that gets this package and its
@@ -26,6 +27,8 @@ for part in integration/released $list proto/tools proto/buf.yaml; do
   rm -rf "${clone:?}/$part"
   cp -r "$part" "$clone/$part"
 done
+mkdir "$clone/build"
+ln -s "$PWD"/build/{_tools,_clients} "$clone/build/"
 
 (cd "$clone" && go test -tags integration -vet=off -count=1 -timeout 30m ./integration/released \
   -write "$version")
