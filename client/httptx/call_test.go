@@ -74,10 +74,10 @@ func TestARequestIsPartOfTheTransaction(t *testing.T) {
 		"nothing": {answersNothing, http.StatusNoContent, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			url := w.serve(tc.shape(credits(bankB(t))), nil)
+			w := banktest.New(t)
+			url := serveHTTP(w, tc.shape(credits(bankB(t))), nil)
 			err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-				answer, text, err := w.transfer(ctx, url)
+				answer, text, err := transferByHTTP(ctx, w, url)
 				if err == nil && (answer.StatusCode != tc.code || text != tc.says) {
 					t.Errorf("%s: %d bytes", answer.Status, len(text))
 				}
@@ -184,11 +184,11 @@ func without(h http.Handler) http.Handler { return with("")(h) }
 func TestAFailedRequestRollsBack(t *testing.T) {
 	for _, tc := range failures() {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t)
-			url := w.serve(tc.handle(bankB(t)), tc.around)
+			w := banktest.New(t)
+			url := serveHTTP(w, tc.handle(bankB(t)), tc.around)
 			for _, way := range []func(error) error{returned, swallowed} {
 				err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-					answer, text, err := w.transfer(ctx, url)
+					answer, text, err := transferByHTTP(ctx, w, url)
 					switch {
 					case tc.code != 0 && (err != nil || answer.StatusCode != tc.code ||
 						!strings.Contains(text, tc.says)):
@@ -207,10 +207,10 @@ func TestAFailedRequestRollsBack(t *testing.T) {
 
 // A service that is no part of it makes all roll back, also if it has nothing to do.
 func TestAServiceWithoutTheHandler(t *testing.T) {
-	w := newWorld(t)
-	url := w.listen(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	w := banktest.New(t)
+	url := listenHTTP(w, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		_, _, err := w.transfer(ctx, url)
+		_, _, err := transferByHTTP(ctx, w, url)
 		return swallowed(err)
 	})
 	if banktest.WantAborted(t, err); !errors.Is(err, httptx.ErrNoVotes) {
@@ -222,17 +222,17 @@ func TestAServiceWithoutTheHandler(t *testing.T) {
 // TestRefusalOfServiceWithoutHandler: its statement has failed for want of a transaction. The
 // caller sees a status, which does not say that.
 func TestRefusalOfServiceWithoutHandler(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	const hint = "it needs one"
 	for url, hinted := range map[string]bool{
-		w.listen(credits(b)): true,
-		w.serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		listenHTTP(w, credits(b)): true,
+		serveHTTP(w, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "no", http.StatusConflict)
 		}), nil): false,
 	} {
 		err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-			_, _, err := w.transfer(ctx, url)
+			_, _, err := transferByHTTP(ctx, w, url)
 			return err
 		})
 		_, ok := errors.AsType[*httptx.StatusError](err)
@@ -257,8 +257,8 @@ func TestABodyThatIsLeft(t *testing.T) {
 			"not finished when"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			url := w.serve(tc.shape(credits(bankB(t))), nil)
+			w := banktest.New(t)
+			url := serveHTTP(w, tc.shape(credits(bankB(t))), nil)
 			err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 				r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 				if err != nil {
@@ -287,9 +287,9 @@ func TestABodyThatIsLeft(t *testing.T) {
 }
 
 func TestARequestOutsideOfATransaction(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var got http.Header
-	url := w.serve(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	url := serveHTTP(w, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		got = r.Header
 	}), nil)
 	var late context.Context
@@ -330,8 +330,8 @@ func TestARequestOutsideOfATransaction(t *testing.T) {
 
 // What cannot be right is refused, and what comes too late does nothing.
 func TestRequestsThatComeByHand(t *testing.T) {
-	w := newWorld(t)
-	url := w.serve(credits(bankB(t)), nil)
+	w := banktest.New(t)
+	url := serveHTTP(w, credits(bankB(t)), nil)
 	begun, err := w.Coord.Begin(t.Context(), txn.BeginRequest{})
 	if err == nil {
 		_, err = w.Coord.Rollback(t.Context(), begun.ID, "by a test")
@@ -361,10 +361,10 @@ func TestRequestsThatComeByHand(t *testing.T) {
 
 // A service calls another one, and a body that the caller sends arrives.
 func TestARequestWithinARequest(t *testing.T) {
-	w := newWorld(t)
-	last := w.serve(credits(bankB(t)), nil)
+	w := banktest.New(t)
+	last := serveHTTP(w, credits(bankB(t)), nil)
 	var sent []byte
-	url := w.serve(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+	url := serveHTTP(w, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		sent, _ = io.ReadAll(r.Body)
 		if _, _, err := call(r.Context(), http.MethodPost, last); err != nil {
 			http.Error(out, err.Error(), http.StatusBadGateway)
@@ -393,8 +393,8 @@ func TestARequestOverHTTP2(t *testing.T) {
 		"short": asIs, "long": answersLong,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			web, url := w.serveTLS(t, shape(credits(bankB(t))), nil)
+			w := banktest.New(t)
+			web, url := serveHTTPS(w, t, shape(credits(bankB(t))), nil)
 			err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 				r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
 				if err != nil {
@@ -452,8 +452,8 @@ func TestACachedAnswerHasTheVotesOfAnother(t *testing.T) {
 	} {
 		for _, makes := range []func(error) error{returned, swallowed} {
 			t.Run(name, func(t *testing.T) {
-				w := newWorld(t)
-				url := w.serve(shape(credits(bankB(t))), nil)
+				w := banktest.New(t)
+				url := serveHTTP(w, shape(credits(bankB(t))), nil)
 				cached := &cache{}
 				web := &http.Client{Transport: httptx.Transport(cached)}
 				transfer := func(ctx context.Context) error {

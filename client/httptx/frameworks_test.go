@@ -3,6 +3,7 @@
 package httptx_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 type (
@@ -66,7 +68,7 @@ func TestConnect(t *testing.T) {
 		err = s.Err()
 		return errors.Join(err, s.Close())
 	}
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	refusal := connect.NewError(connect.CodeFailedPrecondition, errors.New("too much: 100 %"))
 	for name, option := range map[string]connect.ClientOption{
@@ -78,7 +80,7 @@ func TestConnect(t *testing.T) {
 		} {
 			for how, after := range map[string]error{"fine": nil, "refused": refusal} {
 				t.Run(name+" "+calls+" "+how, func(t *testing.T) {
-					web, url := w.serveTLS(t, rpc(b, after), nil)
+					web, url := serveHTTPS(w, t, rpc(b, after), nil)
 					c := connect.NewClient[text, text](web, url+"/test/"+calls, option)
 					w.CheckTransfer(t, after == nil, func(ctx context.Context) error {
 						err := errors.Join(w.Debit(ctx), call(ctx, c))
@@ -97,33 +99,18 @@ func TestConnect(t *testing.T) {
 	}
 }
 
-// bank is a service of grpc-go.
-type bank struct {
-	testpb.UnimplementedTestServiceServer
-	db    *pgxtx.DB
-	after error
-}
-
-func (b *bank) UnaryCall(
-	ctx context.Context, _ *testpb.SimpleRequest,
-) (*testpb.SimpleResponse, error) {
-	if _, err := b.db.Exec(ctx, credit, 30); err != nil {
-		return nil, err
-	}
-	return &testpb.SimpleResponse{}, b.after
-}
-
 // A grpc.Server is a handler too, and writes its status as a trailer that it announces.
 func TestAServerOfGRPC(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	for name, after := range map[string]error{
 		"fine": nil, "refused": status.Error(codes.FailedPrecondition, "too much"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			srv := grpc.NewServer()
-			testpb.RegisterTestServiceServer(srv, &bank{db: b, after: after})
-			web, url := w.serveTLS(t, srv, nil)
+			handle := func(ctx context.Context) error { return cmp.Or(creditByGRPC(b)(ctx), after) }
+			testpb.RegisterTestServiceServer(srv, &service{handle: handle})
+			web, url := serveHTTPS(w, t, srv, nil)
 			c := connect.NewClient[testpb.SimpleRequest, testpb.SimpleResponse](web,
 				url+testpb.TestService_UnaryCall_FullMethodName, connect.WithGRPC())
 			w.CheckTransfer(t, after == nil, func(ctx context.Context) error {

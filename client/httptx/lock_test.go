@@ -16,9 +16,9 @@ import (
 // TestRequestForOneRow: a service waits for a row that its caller has changed. It cannot get it,
 // which the error says, whatever the caller makes of the answer.
 func TestRequestForOneRow(t *testing.T) {
-	w := newWorld(t)
-	db := pgxtx.New("bank_a", banktest.Pool(t, banktest.A))
-	url := w.serve(http.HandlerFunc(func(answer http.ResponseWriter, r *http.Request) {
+	w := banktest.New(t)
+	db := pgxtx.New("bank_a", banktest.AppPool(t, banktest.A))
+	url := serveHTTP(w, http.HandlerFunc(func(answer http.ResponseWriter, r *http.Request) {
 		if _, err := db.Exec(r.Context(), debit, 30); err != nil {
 			http.Error(answer, "no", http.StatusConflict)
 		}

@@ -10,7 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
+// The files grpc_* and connect_* test grpctx and connecttx. The three transports call each other's
+// services, so they share this binary.
 func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(),
+	testmain.Run(m, append(banktest.Servers(), banktest.ShareCoordinator(),
 		testmain.After(http.DefaultClient.CloseIdleConnections))...)
 }

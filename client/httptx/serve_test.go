@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/httptx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 var errShut = errors.New("the shop is shut")
@@ -58,7 +59,7 @@ func (f *first) Write(b []byte) (int, error) {
 // TestReturnedErrorRollsBack: a handler has answered 200, and returns an error. The framework still
 // answers it, and if it does not, the caller gets an error anyway.
 func TestReturnedErrorRollsBack(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b, c := bankB(t), client.New(w.Coord)
 	fails := func(w http.ResponseWriter, r *http.Request) error {
 		credits(b)(w, r)
@@ -87,9 +88,9 @@ func TestReturnedErrorRollsBack(t *testing.T) {
 			"without the votes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url := w.listen(tc.service)
+			url := listenHTTP(w, tc.service)
 			w.CheckTransfer(t, false, func(ctx context.Context) error {
-				answer, text, err := w.transfer(ctx, url)
+				answer, text, err := transferByHTTP(ctx, w, url)
 				if err != nil {
 					answer, text = &http.Response{}, err.Error()
 				}
@@ -140,7 +141,7 @@ func (l *later) Write(b []byte) (int, error) {
 // TestStatusThatIsReplaced: only the last status counts that a handler of gin sets before it
 // writes.
 func TestStatusThatIsReplaced(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b, c := bankB(t), client.New(w.Coord)
 	for name, tc := range map[string]struct {
 		then func(http.ResponseWriter, *http.Request)
@@ -161,7 +162,7 @@ func TestStatusThatIsReplaced(t *testing.T) {
 		}, http.StatusConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url := w.listen(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+			url := listenHTTP(w, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 				gin := &later{ResponseWriter: out, status: http.StatusOK, size: -1}
 				defer gin.WriteHeaderNow()
 				_ = httptx.Serve(c, gin, r, func(w http.ResponseWriter, r *http.Request) error {
@@ -171,7 +172,7 @@ func TestStatusThatIsReplaced(t *testing.T) {
 				})
 			}))
 			w.CheckTransfer(t, tc.code < 400, func(ctx context.Context) error {
-				answer, text, err := w.transfer(ctx, url)
+				answer, text, err := transferByHTTP(ctx, w, url)
 				if err != nil || answer.StatusCode != tc.code {
 					t.Errorf("%v: %s, error %v", answer, text, err)
 				}
@@ -182,7 +183,7 @@ func TestStatusThatIsReplaced(t *testing.T) {
 }
 
 func TestCallerWithoutTrailersGetsVotesInHeader(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	askForHeader := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			r.Header.Set("Gavel-Votes-In", "header")
@@ -190,14 +191,14 @@ func TestCallerWithoutTrailersGetsVotesInHeader(t *testing.T) {
 		})
 	}
 	for size, wantHeader := range map[int]bool{16 << 20: true, 16<<20 + 1: false} {
-		url := w.serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		url := serveHTTP(w, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, err := w.Write(make([]byte, size))
 			if err := errors.Join(err, http.NewResponseController(w).Flush()); err != nil {
 				t.Error(err)
 			}
 		}), askForHeader)
 		err := client.New(w.Coord).InTx(t.Context(), func(ctx context.Context) error {
-			response, body, err := w.transfer(ctx, url)
+			response, body, err := transferByHTTP(ctx, w, url)
 			if err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/httptx"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 // silent pays 30 to bob, and writes nothing about it.
@@ -41,7 +42,7 @@ func TestAStatusThatIsWrittenLater(t *testing.T) {
 	status := func(code int) func(http.Handler) http.Handler {
 		return then(func(w http.ResponseWriter) { w.WriteHeader(code) })
 	}
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	for name, tc := range map[string]struct {
 		around func(http.Handler) http.Handler
@@ -52,9 +53,9 @@ func TestAStatusThatIsWrittenLater(t *testing.T) {
 		"by a framework, an error": {status(http.StatusConflict), http.StatusConflict},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url := w.serve(silent(b), tc.around)
+			url := serveHTTP(w, silent(b), tc.around)
 			w.CheckTransfer(t, tc.code < 400, func(ctx context.Context) error {
-				answer, _, err := w.transfer(ctx, url)
+				answer, _, err := transferByHTTP(ctx, w, url)
 				if err != nil || answer.StatusCode != tc.code {
 					t.Errorf("%v, error %v", answer, err)
 				}
@@ -90,7 +91,7 @@ func (onlyEnds) Value(any) any { return nil }
 
 // A server of another kind may still have a handler that writes nothing.
 func TestAnAdaptorOfAnotherServer(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	for name, tc := range map[string]struct {
 		handle func(*pgxtx.DB) http.HandlerFunc
@@ -102,9 +103,9 @@ func TestAnAdaptorOfAnotherServer(t *testing.T) {
 			"call the real handler later"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url := w.serve(tc.handle(b), elsewhere)
+			url := serveHTTP(w, tc.handle(b), elsewhere)
 			w.CheckTransfer(t, tc.says == "", func(ctx context.Context) error {
-				_, text, err := w.transfer(ctx, url)
+				_, text, err := transferByHTTP(ctx, w, url)
 				if !strings.Contains(text, tc.says) {
 					t.Errorf("the answer is %q", text)
 				}
@@ -117,10 +118,10 @@ func TestAnAdaptorOfAnotherServer(t *testing.T) {
 func nothing(http.ResponseWriter, *http.Request) {}
 
 // handsOn has another service credit bob, at length, and then does what is left to do.
-func (w *world) handsOn(
-	db *pgxtx.DB, by http.RoundTripper, last func(*http.Request),
+func handsOn(
+	w *banktest.World, db *pgxtx.DB, by http.RoundTripper, last func(*http.Request),
 ) http.HandlerFunc {
-	next, err := url.Parse(w.serve(answersLong(credits(db)), nil))
+	next, err := url.Parse(serveHTTP(w, answersLong(credits(db)), nil))
 	if err != nil {
 		w.T.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func panics(r *http.Request) { panic("oops") }
 // Votes are those of httptx.Handler, whatever its handler copies, and a refusal has none that could
 // be taken for a Yes.
 func TestARefusalThatIsHidden(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	for name, tc := range map[string]struct {
 		handle http.HandlerFunc
@@ -155,11 +156,11 @@ func TestARefusalThatIsHidden(t *testing.T) {
 			silent(b)(w, r)
 			_, _, _ = http.NewResponseController(w).Hijack()
 		}, nil},
-		"behind the votes of another service": {w.handsOn(b, nil, fails), nil},
-		"a panic behind them":                 {w.handsOn(b, nil, panics), recovers},
+		"behind the votes of another service": {handsOn(w, b, nil, fails), nil},
+		"a panic behind them":                 {handsOn(w, b, nil, panics), recovers},
 	} {
 		t.Run(name, func(t *testing.T) {
-			web, url := w.serveTLS(t, tc.handle, tc.around)
+			web, url := serveHTTPS(w, t, tc.handle, tc.around)
 			w.CheckTransfer(t, false, func(ctx context.Context) error {
 				_, _, err := callBy(ctx, web, http.MethodPost, url)
 				return errors.Join(w.Debit(ctx), swallowed(err))
@@ -170,10 +171,10 @@ func TestARefusalThatIsHidden(t *testing.T) {
 
 // A proxy takes part if its own requests take the transaction along.
 func TestAReverseProxy(t *testing.T) {
-	w := newWorld(t)
-	url := w.serve(w.handsOn(bankB(t), httptx.Transport(nil), func(*http.Request) {}), nil)
+	w := banktest.New(t)
+	url := serveHTTP(w, handsOn(w, bankB(t), httptx.Transport(nil), func(*http.Request) {}), nil)
 	w.CheckTransfer(t, true, func(ctx context.Context) error {
-		_, _, err := w.transfer(ctx, url)
+		_, _, err := transferByHTTP(ctx, w, url)
 		return err
 	})
 }
@@ -198,7 +199,7 @@ func TestATimeoutHandler(t *testing.T) {
 			<-r.Context().Done()
 		}
 	}
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
 	for name, inside := range map[string]bool{"inside": true, "outside": false} {
 		t.Run(name, func(t *testing.T) {
@@ -207,9 +208,9 @@ func TestATimeoutHandler(t *testing.T) {
 			if inside {
 				h, around = limits(h), nil
 			}
-			url := w.serve(h, around)
+			url := serveHTTP(w, h, around)
 			w.CheckTransfer(t, false, func(ctx context.Context) error {
-				answer, text, err := w.transfer(ctx, url)
+				answer, text, err := transferByHTTP(ctx, w, url)
 				if err != nil || answer.StatusCode != http.StatusServiceUnavailable {
 					t.Errorf("%q, error %v", text, err)
 				}

@@ -3,7 +3,6 @@ package pgxtx_test
 import (
 	"context"
 	"errors"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -42,34 +42,34 @@ func (s *barrierSpy) AwaitCommits(ctx context.Context, b txn.Barrier) error {
 }
 
 // readBobUnder takes a lock at bank_a, and then reads at bank_b.
-func (bk *bank) readBobUnder(lock string, bob *int) func(context.Context) error {
+func readBobUnder(bk *banktest.World, lock string, bob *int) func(context.Context) error {
 	return func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, lock); err != nil {
+		if _, err := bk.A.Exec(ctx, lock); err != nil {
 			return err
 		}
-		return bk.b.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'bob'`).Scan(bob)
+		return bk.B.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'bob'`).Scan(bob)
 	}
 }
 
 // awaitOnlyBLags passes a barrier at bank_a, which may lag too on a busy machine.
-func (bk *laggingBank) awaitOnlyBLags() {
-	bk.t.Helper()
-	err := bk.client.InTx(bk.t.Context(), guarded(bk.b, `SELECT 1`, bk.a, `SELECT 1`),
+func awaitOnlyBLags(bk *banktest.World) {
+	bk.T.Helper()
+	err := bk.Client.InTx(bk.T.Context(), guarded(bk.B, `SELECT 1`, bk.A, `SELECT 1`),
 		readCommitted(), client.Retry(10))
 	if err != nil {
-		bk.t.Fatal(err)
+		bk.T.Fatal(err)
 	}
 }
 
 // wantLagRefused checks a transaction that reads at bank_b while that lags.
-func (bk *laggingBank) wantLagRefused(fn func(context.Context) error) {
-	bk.t.Helper()
-	bk.awaitOnlyBLags()
-	hasty := client.New(&barrierSpy{Coordinator: bk.coord, isHasty: true}, readCommitted())
-	a := wantAborted(bk.t, hasty.InTx(bk.t.Context(), fn))
+func wantLagRefused(bk *banktest.World, fn func(context.Context) error) {
+	bk.T.Helper()
+	awaitOnlyBLags(bk)
+	hasty := client.New(&barrierSpy{Coordinator: bk.Coord, isHasty: true}, readCommitted())
+	a := wantAborted(bk.T, hasty.InTx(bk.T.Context(), fn))
 	if !a.Retryable || a.SQLState != "40001" || a.Resource != "bank_b" ||
 		!strings.Contains(a.Error(), `"bank_b" has not applied the commit`) {
-		bk.t.Errorf("%+v", *a)
+		bk.T.Errorf("%+v", *a)
 	}
 }
 
@@ -77,23 +77,23 @@ func TestNextHolderOfLockSeesOtherDatabase(t *testing.T) {
 	for _, lock := range []string{advisoryLock, `UPDATE acct SET bal = bal WHERE id = 'alice'`,
 		`SELECT FROM acct WHERE id = 'alice' FOR UPDATE`, `LOCK TABLE once`} {
 		t.Run(lock, func(t *testing.T) {
-			bk := newLaggingBank(t)
-			err := bk.client.InTx(t.Context(), guarded(bk.a, lock, bk.b, creditBob),
+			bk, _, catchUp := newLaggingBank(t)
+			err := bk.Client.InTx(t.Context(), guarded(bk.A, lock, bk.B, creditBob),
 				readCommitted(), client.Ack(txn.AckDecided))
 			if err != nil {
 				t.Fatal(err)
 			}
 			var bob int
-			read := bk.readBobUnder(lock, &bob)
-			if err := bk.client.InTx(t.Context(), read); err != nil || bob != 100 {
+			read := readBobUnder(bk, lock, &bob)
+			if err := bk.Client.InTx(t.Context(), read); err != nil || bob != 100 {
 				t.Fatalf("without the option: %d, %v", bob, err)
 			}
-			bk.wantLagRefused(read)
-			bk.wantLagRefused(func(ctx context.Context) error {
+			wantLagRefused(bk, read)
+			wantLagRefused(bk, func(ctx context.Context) error {
 				return errors.New(read(ctx).Error())
 			})
-			result := inBackground(t, bk.client, read, readCommitted(), client.Retry(10))
-			bk.catchUp()
+			result := inBackground(t, bk.Client, read, readCommitted(), client.Retry(10))
+			catchUp()
 			if err := result(); err != nil || bob != 130 {
 				t.Errorf("read %d, %v", bob, err)
 			}
@@ -102,21 +102,21 @@ func TestNextHolderOfLockSeesOtherDatabase(t *testing.T) {
 }
 
 func TestEveryKindOfStatementWaits(t *testing.T) {
-	bk := newLaggingBank(t)
-	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
+	bk, _, _ := newLaggingBank(t)
+	if err := bk.Client.InTx(t.Context(), bk.Transfer, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
 	const sql = `DELETE FROM once`
 	for name, run := range map[string]func(context.Context, pgx.Tx){
-		"Exec":  func(ctx context.Context, _ pgx.Tx) { _, _ = bk.b.Exec(ctx, sql) },
-		"Queue": func(ctx context.Context, _ pgx.Tx) { _ = bk.b.Queue(ctx, sql) },
-		"Tx":    func(ctx context.Context, _ pgx.Tx) { _, _ = bk.b.Tx(ctx) },
+		"Exec":  func(ctx context.Context, _ pgx.Tx) { _, _ = bk.B.Exec(ctx, sql) },
+		"Queue": func(ctx context.Context, _ pgx.Tx) { _ = bk.B.Queue(ctx, sql) },
+		"Tx":    func(ctx context.Context, _ pgx.Tx) { _, _ = bk.B.Tx(ctx) },
 		"SendBatch": func(ctx context.Context, _ pgx.Tx) {
 			batch := &pgx.Batch{QueuedQueries: []*pgx.QueuedQuery{{SQL: sql}}}
-			_ = bk.b.SendBatch(ctx, batch).Close()
+			_ = bk.B.SendBatch(ctx, batch).Close()
 		},
 		"CopyFrom": func(ctx context.Context, _ pgx.Tx) {
-			_, _ = bk.b.CopyFrom(ctx, pgx.Identifier{"once"}, []string{"id"}, pgx.CopyFromRows(nil))
+			_, _ = bk.B.CopyFrom(ctx, pgx.Identifier{"once"}, []string{"id"}, pgx.CopyFromRows(nil))
 		},
 		"a savepoint, with another context": func(_ context.Context, savepoint pgx.Tx) {
 			_, _ = savepoint.Exec(t.Context(), sql)
@@ -124,8 +124,8 @@ func TestEveryKindOfStatementWaits(t *testing.T) {
 		},
 	} {
 		t.Log(name)
-		bk.wantLagRefused(func(ctx context.Context) error {
-			tx, err := bk.b.Tx(ctx)
+		wantLagRefused(bk, func(ctx context.Context) error {
+			tx, err := bk.B.Tx(ctx)
 			if err != nil {
 				return err
 			}
@@ -133,7 +133,7 @@ func TestEveryKindOfStatementWaits(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			_, err = bk.a.Exec(ctx, advisoryLock)
+			_, err = bk.A.Exec(ctx, advisoryLock)
 			run(ctx, savepoint) // Its error is ignored.
 			return err
 		})
@@ -150,7 +150,7 @@ func TestBarrierIsAskedOnlyAfterWorkElsewhere(t *testing.T) {
 	} {
 		spy := &barrierSpy{Coordinator: coord}
 		err := client.New(spy, readCommitted()).InTx(t.Context(), func(ctx context.Context) error {
-			return bk.playSteps(ctx, steps)
+			return playSteps(ctx, bk, steps)
 		})
 		if err != nil || !slices.Equal(spy.branches, want) {
 			t.Errorf("%s: barriers %v, want %v: %v", steps, spy.branches, want, err)
@@ -158,8 +158,8 @@ func TestBarrierIsAskedOnlyAfterWorkElsewhere(t *testing.T) {
 	}
 }
 
-func (bk *bank) playSteps(ctx context.Context, steps string) (err error) {
-	dbs := map[rune]*pgxtx.DB{'a': bk.a, 'A': bk.a, 'b': bk.b, 'B': bk.b}
+func playSteps(ctx context.Context, bk *banktest.World, steps string) (err error) {
+	dbs := map[rune]*pgxtx.DB{'a': bk.A, 'A': bk.A, 'b': bk.B, 'B': bk.B}
 	var rows pgx.Rows
 	for _, step := range steps {
 		switch step {
@@ -168,12 +168,12 @@ func (bk *bank) playSteps(ctx context.Context, steps string) (err error) {
 		case 'A', 'B':
 			err = dbs[step].Queue(ctx, `DELETE FROM once`)
 		case '(':
-			rows, err = bk.a.Query(ctx, `SELECT * FROM acct FOR UPDATE`)
+			rows, err = bk.A.Query(ctx, `SELECT * FROM acct FOR UPDATE`)
 		case ')':
 			rows.Close()
 		case 'c':
 			var tx pgx.Tx
-			if tx, err = bk.a.Tx(ctx); err == nil {
+			if tx, err = bk.A.Tx(ctx); err == nil {
 				tx.Conn()
 			}
 		}
@@ -187,13 +187,13 @@ func (bk *bank) playSteps(ctx context.Context, steps string) (err error) {
 func TestLockHolderIsPreparedWithReadCommitted(t *testing.T) {
 	bk, _ := realBank(t)
 	var r txn.Result
-	err := bk.client.InTx(t.Context(), guarded(bk.a, advisoryLock, bk.b, creditBob),
+	err := bk.Client.InTx(t.Context(), guarded(bk.A, advisoryLock, bk.B, creditBob),
 		readCommitted(), client.Report(&r))
 	if err != nil || len(r.Branches) != 2 || r.Branches[0].State != txn.BranchCommitted {
 		t.Errorf("%+v: %v", r, err)
 	}
 	var bob int
-	err = bk.client.InTx(t.Context(), bk.readBobUnder(advisoryLock, &bob), readCommitted(),
+	err = bk.Client.InTx(t.Context(), readBobUnder(bk, advisoryLock, &bob), readCommitted(),
 		client.Report(&r))
 	if err != nil || r.Plan != txn.PlanNone {
 		t.Errorf("without a writer: %+v: %v", r, err)
@@ -202,10 +202,10 @@ func TestLockHolderIsPreparedWithReadCommitted(t *testing.T) {
 
 func TestReadCommittedOverridesDefaultOfSession(t *testing.T) {
 	bk, _ := realBank(t, singleSession)
-	_, err := bk.poolA.Exec(t.Context(), `SET default_transaction_isolation = 'repeatable read'`)
+	_, err := bk.PoolA.Exec(t.Context(), `SET default_transaction_isolation = 'repeatable read'`)
 	var level string
-	err = errors.Join(err, bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return bk.a.QueryRow(ctx, `SHOW transaction_isolation`).Scan(&level)
+	err = errors.Join(err, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return bk.A.QueryRow(ctx, `SHOW transaction_isolation`).Scan(&level)
 	}, readCommitted()))
 	if err != nil || level != "read committed" {
 		t.Errorf("%q: %v", level, err)
@@ -217,21 +217,21 @@ func TestBarrierDoesNotWaitForUncommittedDelegate(t *testing.T) {
 	bk, _ := realBank(t)
 	var other func() error
 	var bob int
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 1); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 1); err != nil {
 			return err
 		}
-		other = inBackground(t, bk.client, bk.payLater, client.Delegate("bank_a"))
+		other = inBackground(t, bk.Client, bk.QueueTransfer, client.Delegate("bank_a"))
 		awaitLockWait(t, srvA)
 		eventually(t, "bank_b is prepared", func() bool {
 			return scan[bool](t, srvB, "SELECT count(*) > 0 FROM "+preparedWork)
 		})
-		return bk.readBobUnder(`SELECT 1`, &bob)(ctx)
+		return readBobUnder(bk, `SELECT 1`, &bob)(ctx)
 	}, readCommitted())
 	if err := errors.Join(err, other()); err != nil || bob != 100 {
 		t.Errorf("read %d, %v", bob, err)
 	}
-	bk.want(69, 130)
+	bk.WantNow(69, 130)
 }
 
 // silentClient never gets its Commit to the coordinator.
@@ -247,14 +247,14 @@ func (silentClient) Outcome(context.Context, txn.ID) (txn.Result, error) {
 
 func TestBarrierFinishesDelegateOfDeadClient(t *testing.T) {
 	bk, coord := realBank(t)
-	err := client.New(silentClient{coord}).InTx(t.Context(), bk.pay, client.Delegate("bank_a"),
+	err := client.New(silentClient{coord}).InTx(t.Context(), bk.Transfer, client.Delegate("bank_a"),
 		client.Timeout(time.Hour))
 	if !errors.Is(err, client.ErrInDoubt) {
 		t.Fatal(err)
 	}
-	bk.want(70, 100)
+	bk.WantNow(70, 100)
 	var bob int
-	err = bk.client.InTx(t.Context(), bk.readBobUnder(advisoryLock, &bob), readCommitted(),
+	err = bk.Client.InTx(t.Context(), readBobUnder(bk, advisoryLock, &bob), readCommitted(),
 		client.Retry(10))
 	if err != nil || bob != 130 {
 		t.Errorf("read %d, %v", bob, err)
@@ -271,8 +271,8 @@ func call(ctx context.Context, service *client.Client, fn func(context.Context) 
 }
 
 func TestBarrierCoversCalledProcesses(t *testing.T) {
-	bk := newLaggingBank(t)
-	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
+	bk, _, catchUp := newLaggingBank(t)
+	if err := bk.Client.InTx(t.Context(), bk.Transfer, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
 	read := func(db *pgxtx.DB) func(context.Context) error {
@@ -281,61 +281,55 @@ func TestBarrierCoversCalledProcesses(t *testing.T) {
 			return err
 		}
 	}
-	service := client.New(bk.coord, readCommitted())
-	bk.wantLagRefused(func(ctx context.Context) error {
-		return errors.Join(call(ctx, service, read(bk.a)), read(bk.b)(ctx))
+	service := client.New(bk.Coord, readCommitted())
+	wantLagRefused(bk, func(ctx context.Context) error {
+		return errors.Join(call(ctx, service, read(bk.A)), read(bk.B)(ctx))
 	})
-	hasty := client.New(&barrierSpy{Coordinator: bk.coord, isHasty: true}, readCommitted())
-	bk.wantLagRefused(func(ctx context.Context) error {
-		return errors.Join(read(bk.a)(ctx), call(ctx, hasty, read(bk.b)))
+	hasty := client.New(&barrierSpy{Coordinator: bk.Coord, isHasty: true}, readCommitted())
+	wantLagRefused(bk, func(ctx context.Context) error {
+		return errors.Join(read(bk.A)(ctx), call(ctx, hasty, read(bk.B)))
 	})
 	a := wantAborted(t, service.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(read(bk.a)(ctx), call(ctx, bk.client, read(bk.b)))
+		return errors.Join(read(bk.A)(ctx), call(ctx, bk.Client, read(bk.B)))
 	}))
 	if a.Retryable || !strings.Contains(a.Error(), "give its client.New the option") {
 		t.Errorf("a called process without the option: %+v", *a)
 	}
-	bk.catchUp()
+	catchUp()
 	if err := service.InTx(t.Context(), func(ctx context.Context) error {
-		return call(ctx, service, bk.pay)
+		return call(ctx, service, bk.Transfer)
 	}, client.Retry(10)); err != nil {
 		t.Error(err)
 	}
-	bk.want(40, 160)
+	bk.WantNow(40, 160)
 }
 
 func TestBarrierRefusesSecondLog(t *testing.T) {
 	bk, _ := realBank(t)
-	other, err := openCoordinator(t.Context(), t.TempDir(), nil, func(c io.Closer) {
-		t.Cleanup(func() { _ = c.Close() })
-	})
-	if err != nil {
+	other := banktest.OpenCoordinator(t)
+	if err := client.New(other).InTx(t.Context(), bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
-	awaitResources(t, other)
-	if err := client.New(other).InTx(t.Context(), bk.pay); err != nil {
-		t.Fatal(err)
-	}
-	a := wantAborted(t, bk.client.InTx(t.Context(), bk.pay, readCommitted()))
+	a := wantAborted(t, bk.Client.InTx(t.Context(), bk.Transfer, readCommitted()))
 	if txn.ReasonOf(a) != txn.ReasonOtherLog || a.Retryable {
 		t.Errorf("%+v", *a)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestReadCommittedRefusesWhatCannotWait(t *testing.T) {
 	bk := newBank(t)
 	for want, fn := range map[string]func(context.Context) error{
-		"does not implement CommitAwaiter": bk.pay,
+		"does not implement CommitAwaiter": bk.Transfer,
 		"does not implement IsolatedBranch": func(ctx context.Context) error {
 			_, err := client.Join(ctx, "other", stranger)
 			return err
 		},
 	} {
-		err := bk.client.InTx(t.Context(), fn, readCommitted())
+		err := bk.Client.InTx(t.Context(), fn, readCommitted())
 		if !errors.Is(err, client.ErrOption) || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
 		}
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -67,7 +68,7 @@ func TestTransferTakesFourPacketsAndFourteenStatements(t *testing.T) {
 	for range 3 {
 		p.all.Store(0)
 		p.executes.Store(0)
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -87,18 +88,18 @@ func TestBeginTravelsWithTheFirstStatement(t *testing.T) {
 		var p packets
 		bk := newBank(t, p.into(mode))
 		for range 2 {
-			if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+			if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 				t.Fatal(err)
 			}
 		}
 		before := p.all.Load()
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 		if got := p.all.Load() - before; got != 2*want {
 			t.Errorf("%v: %d packets for two branches, want %d", mode, got, 2*want)
 		}
-		bk.want(10, 190)
+		bk.WantNow(10, 190)
 	}
 }
 
@@ -111,14 +112,14 @@ func TestOneDatabaseCostsNoMoreThanWithoutGavel(t *testing.T) {
 		work func(context.Context) error
 		want int64
 	}{
-		"a write":            {bk.creditOnly, 2},
-		"a read and a write": {bk.lookAndCredit, 5},
-		"two writes":         {bk.twice, 3},
+		"a write":            {bk.Credit, 2},
+		"a read and a write": {lookAndCredit(bk), 5},
+		"two writes":         {creditTwice(bk), 3},
 	} {
 		var before int64
 		for range 3 {
 			before = p.all.Load()
-			if err := bk.client.InTx(t.Context(), c.work); err != nil {
+			if err := bk.Client.InTx(t.Context(), c.work); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -128,16 +129,18 @@ func TestOneDatabaseCostsNoMoreThanWithoutGavel(t *testing.T) {
 	}
 }
 
-func (bk *bank) twice(ctx context.Context) error {
-	return errors.Join(bk.creditOnly(ctx), bk.creditOnly(ctx))
+func creditTwice(bk *banktest.World) func(context.Context) error {
+	return func(ctx context.Context) error {
+		return errors.Join(bk.Credit(ctx), bk.Credit(ctx))
+	}
 }
 
 // TestAWriteAtAStandbySaysSo: what asks for a number with the first write must not be what fails.
 func TestAWriteAtAStandbySaysSo(t *testing.T) {
 	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srvB})
 	bk := newBank(t)
-	bk.b = pgxtx.New("bank_b", newPool(t, standby))
-	if err := bk.client.InTx(t.Context(), bk.creditOnly); pgbranch.SQLState(err) != "25006" {
+	bk.B = pgxtx.New("bank_b", newPool(t, standby))
+	if err := bk.Client.InTx(t.Context(), bk.Credit); pgbranch.SQLState(err) != "25006" {
 		t.Errorf("error %v", err)
 	}
 }
@@ -230,8 +233,8 @@ func TestEveryFirstStatementBegins(t *testing.T) {
 	all := firsts()
 	maps.Copy(all, firstBatches())
 	for name, first := range all {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			if err := first(ctx, bk.b); err != nil {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			if err := first(ctx, bk.B); err != nil {
 				return err
 			}
 			return errPoor
@@ -239,15 +242,15 @@ func TestEveryFirstStatementBegins(t *testing.T) {
 		if !errors.Is(err, errPoor) {
 			t.Errorf("%s: %v", name, err)
 		}
-		bk.want(100, bob)
-		err = bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			return first(ctx, bk.b)
+		bk.WantNow(100, bob)
+		err = bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			return first(ctx, bk.B)
 		})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		bob += 30
-		bk.want(100, bob)
+		bk.WantNow(100, bob)
 	}
 }
 
@@ -266,14 +269,14 @@ func TestAFirstStatementThatFails(t *testing.T) {
 	} {
 		bk := newBank(t)
 		var second error
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 				return err
 			}
-			if _, err := bk.b.Exec(ctx, c.sql, c.arg); err == nil {
+			if _, err := bk.B.Exec(ctx, c.sql, c.arg); err == nil {
 				t.Errorf("%s: no error", name)
 			}
-			_, second = bk.b.Exec(ctx, credit, 30)
+			_, second = bk.B.Exec(ctx, credit, 30)
 			return nil
 		})
 		if second == nil {
@@ -283,7 +286,7 @@ func TestAFirstStatementThatFails(t *testing.T) {
 		if e.Resource != "bank_b" || e.SQLState != c.code {
 			t.Errorf("%s: %+v", name, e)
 		}
-		bk.want(100, 100)
+		bk.WantNow(100, 100)
 	}
 }
 
@@ -297,27 +300,27 @@ func TestABeginInParts(t *testing.T) {
 	}
 	defer blocker.Close(context.Background())
 	// The tag of the second branch waits for this, and not for long.
-	tag := int32(bk.judge.log & (1<<31 - 1))
+	tag := int32(judgeOf(bk).log & (1<<31 - 1))
 	if _, err := blocker.Exec(t.Context(), "SELECT pg_advisory_lock($1::int, 1)", tag); err != nil {
 		t.Fatal(err)
 	}
 	impatient := func(c *pgxpool.Config) { c.ConnConfig.RuntimeParams["lock_timeout"] = "100ms" }
-	bk.b = pgxtx.New("bank_b", newPool(t, srvB, impatient))
-	err = bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	bk.B = pgxtx.New("bank_b", newPool(t, srvB, impatient))
+	err = bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
 		// With the id in hand the next branch takes its tag when it begins.
 		if _, err := client.IDFrom(ctx); err != nil {
 			return err
 		}
-		_, err := bk.b.Exec(ctx, `UPDATE acct SET bal = bal`)
+		_, err := bk.B.Exec(ctx, `UPDATE acct SET bal = bal`)
 		return err
 	})
 	if e := wantAborted(t, err); !strings.Contains(e.Error(), "lock timeout") {
 		t.Errorf("%v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // TestStatementsThatTheServerForgot: whoever deallocates all statements costs two transactions for
@@ -325,17 +328,17 @@ func TestABeginInParts(t *testing.T) {
 func TestStatementsThatTheServerForgot(t *testing.T) {
 	bk := newBank(t)
 	testdb.Exec(t, srvA, "postgres", `UPDATE acct SET bal = 1000`)
-	if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
-	for _, pool := range []*pgxpool.Pool{bk.poolA, bk.poolB} {
+	for _, pool := range []*pgxpool.Pool{bk.PoolA, bk.PoolB} {
 		if _, err := pool.Exec(t.Context(), "DEALLOCATE ALL"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	failed := 0
 	for range 9 {
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			wantAborted(t, err)
 			failed++
 		}
@@ -348,18 +351,18 @@ func TestStatementsThatTheServerForgot(t *testing.T) {
 // TestABranchWithoutAStatement does nothing and stands in nobody's way.
 func TestABranchWithoutAStatement(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.b.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"},
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.B.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"},
 			pgx.CopyFromRows(nil)); err != nil {
 			return err
 		}
-		_, err := bk.a.Exec(ctx, debit, 30)
+		_, err := bk.A.Exec(ctx, debit, 30)
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 100)
+	bk.WantNow(70, 100)
 }
 
 // tracer remembers the texts of queries, one by one.
@@ -378,15 +381,15 @@ func (tracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {
 func TestTracedQueriesStaySingle(t *testing.T) {
 	var texts []string
 	bk := newBank(t, func(c *pgxpool.Config) { c.ConnConfig.Tracer = tracer{&texts} })
-	if err := bk.client.InTx(t.Context(), bk.creditOnly); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.Credit); err != nil {
 		t.Fatal(err)
 	}
 	if len(texts) < 2 || !strings.HasPrefix(texts[0], "BEGIN") || texts[1] != credit {
 		t.Errorf("traced %q", texts)
 	}
 	var refused *pgconn.PgError
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := bk.b.Exec(ctx, `SELECT 1/$1::int`, 0)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := bk.B.Exec(ctx, `SELECT 1/$1::int`, 0)
 		return err
 	})
 	if !errors.As(err, &refused) || refused.Code != "22012" || !errors.As(err,

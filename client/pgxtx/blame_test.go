@@ -9,36 +9,38 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 // TestErrorNamesResource: whatever a function makes of the error of a statement, the transaction's
 // error says at which database it was, and tells the code once.
 func TestErrorNamesResource(t *testing.T) {
 	const tooMuch = 200
-	overdraw := func(ctx context.Context, bk *bank) error {
-		_, err := bk.b.Exec(ctx, credit, -tooMuch)
+	overdraw := func(ctx context.Context, bk *banktest.World) error {
+		_, err := bk.B.Exec(ctx, credit, -tooMuch)
 		return err
 	}
 	for _, tc := range []struct {
 		name string
-		end  func(ctx context.Context, bk *bank) error
+		end  func(ctx context.Context, bk *banktest.World) error
 		// lost: the driver's error is not in the function's.
 		lost bool
 	}{
 		{"returned", overdraw, false},
-		{"wrapped", func(ctx context.Context, bk *bank) error {
+		{"wrapped", func(ctx context.Context, bk *banktest.World) error {
 			return fmt.Errorf("pay: %w", overdraw(ctx, bk))
 		}, false},
-		{"in other words", func(ctx context.Context, bk *bank) error {
+		{"in other words", func(ctx context.Context, bk *banktest.World) error {
 			_ = overdraw(ctx, bk)
 			return errors.New("payment failed")
 		}, true},
-		{"ignored", func(ctx context.Context, bk *bank) error {
+		{"ignored", func(ctx context.Context, bk *banktest.World) error {
 			_ = overdraw(ctx, bk)
 			return nil
 		}, false},
-		{"from below a savepoint", func(ctx context.Context, bk *bank) error {
-			tx, err := bk.b.Tx(ctx)
+		{"from below a savepoint", func(ctx context.Context, bk *banktest.World) error {
+			tx, err := bk.B.Tx(ctx)
 			if err != nil {
 				return err
 			}
@@ -47,16 +49,16 @@ func TestErrorNamesResource(t *testing.T) {
 				return err
 			})
 		}, false},
-		{"of a queued statement", func(ctx context.Context, bk *bank) error {
-			return bk.b.Queue(ctx, credit, -tooMuch)
+		{"of a queued statement", func(ctx context.Context, bk *banktest.World) error {
+			return bk.B.Queue(ctx, credit, -tooMuch)
 		}, false},
 	} {
 		for _, alone := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/alone=%v", tc.name, alone), func(t *testing.T) {
 				bk := newBank(t)
-				err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+				err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 					if !alone {
-						if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+						if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 							return err
 						}
 					}
@@ -72,7 +74,7 @@ func TestErrorNamesResource(t *testing.T) {
 				if text := err.Error(); strings.Count(text, "23514") != 1 {
 					t.Errorf("the code is not told once: %s", text)
 				}
-				bk.want(100, 100)
+				bk.WantNow(100, 100)
 			})
 		}
 	}
@@ -82,8 +84,8 @@ func TestErrorNamesResource(t *testing.T) {
 func TestErrorOfFunctionAloneNamesNoResource(t *testing.T) {
 	bk := newBank(t)
 	poor := errors.New("balance too low")
-	a := wantAborted(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.pay(ctx); err != nil {
+	a := wantAborted(t, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Transfer(ctx); err != nil {
 			return err
 		}
 		return poor
@@ -96,10 +98,10 @@ func TestErrorOfFunctionAloneNamesNoResource(t *testing.T) {
 // TestErrorOfPoolNamesResource: no branch was opened there.
 func TestErrorOfPoolNamesResource(t *testing.T) {
 	bk := newBank(t)
-	bk.poolB.Close()
-	a := wantAborted(t, bk.client.InTx(t.Context(), bk.pay))
+	bk.PoolB.Close()
+	a := wantAborted(t, bk.Client.InTx(t.Context(), bk.Transfer))
 	if a.Resource != "bank_b" || a.ID.IsZero() {
 		t.Errorf("%+v", a)
 	}
-	bk.poolB = newPool(t, srvB)
+	bk.PoolB = newPool(t, srvB)
 }

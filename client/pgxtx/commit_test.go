@@ -10,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -29,13 +30,13 @@ var _ dbtx = (*pgxtx.DB)(nil)
 func TestATransferCommitsOnBothSides(t *testing.T) {
 	bk := newBank(t)
 	for range 3 { // on connections that have prepared before
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 	}
-	bk.want(10, 190)
-	bk.wantVotes(txn.VoteYes, txn.VoteYes)
-	for _, v := range bk.judge.commits[0].Votes {
+	bk.WantNow(10, 190)
+	wantVotes(bk, txn.VoteYes, txn.VoteYes)
+	for _, v := range judgeOf(bk).commits[0].Votes {
 		if e := v.Evidence; e.System == 0 || e.Database == 0 || e.XID == 0 || e.LSN == 0 {
 			t.Errorf("incomplete evidence %+v", e)
 		}
@@ -52,68 +53,71 @@ func TestEveryWayToSendSQL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bk := newBank(t, func(c *pgxpool.Config) { c.ConnConfig.DefaultQueryExecMode = mode })
 			for range 2 {
-				if err := bk.client.InTx(t.Context(), bk.everything); err != nil {
+				if err := bk.Client.InTx(t.Context(), useEveryMethod(bk)); err != nil {
 					t.Fatal(err)
 				}
 				exec(t, srvA, `DELETE FROM acct WHERE id LIKE 'new%'`)
 			}
-			bk.want(100-2*15, 100+2*15)
+			bk.WantNow(100-2*15, 100+2*15)
 		})
 	}
 }
 
-// everything moves 15 in many ways.
-func (bk *bank) everything(ctx context.Context) error {
-	var bal int
-	err := bk.a.QueryRow(ctx, `UPDATE acct SET bal = bal - $1 WHERE id = 'alice' RETURNING bal`, 5).
-		Scan(&bal)
-	if err != nil {
+// useEveryMethod moves 15 in many ways.
+func useEveryMethod(bk *banktest.World) func(context.Context) error {
+	return func(ctx context.Context) error {
+		var bal int
+		err := bk.A.QueryRow(ctx,
+			`UPDATE acct SET bal = bal - $1 WHERE id = 'alice' RETURNING bal`, 5).
+			Scan(&bal)
+		if err != nil {
+			return err
+		}
+		rows, err := bk.A.Query(ctx, `SELECT bal FROM acct WHERE id = $1`, "alice")
+		if err != nil {
+			return err
+		}
+		seen, err := pgx.CollectExactlyOneRow(rows, pgx.RowTo[int])
+		if err != nil {
+			return err
+		}
+		if seen != bal {
+			bk.T.Errorf("the transaction reads %d after it wrote %d", seen, bal)
+		}
+		var batch pgx.Batch
+		batch.Queue(debit, 4)
+		batch.Queue(debit, 6)
+		batch.Queue(`SELECT bal FROM acct WHERE id = 'alice'`).QueryRow(func(row pgx.Row) error {
+			return row.Scan(&seen)
+		})
+		if err := bk.A.SendBatch(ctx, &batch).Close(); err != nil {
+			return err
+		}
+		if seen != bal-10 {
+			bk.T.Errorf("the batch read %d, want %d", seen, bal-10)
+		}
+		n, err := bk.A.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"},
+			pgx.CopyFromRows([][]any{{"new1", int64(1)}, {"new2", int64(2)}}))
+		if err != nil || n != 2 {
+			bk.T.Errorf("copied %d: %v", n, err)
+			return err
+		}
+		_, err = bk.B.Exec(ctx, credit, 15)
 		return err
 	}
-	rows, err := bk.a.Query(ctx, `SELECT bal FROM acct WHERE id = $1`, "alice")
-	if err != nil {
-		return err
-	}
-	seen, err := pgx.CollectExactlyOneRow(rows, pgx.RowTo[int])
-	if err != nil {
-		return err
-	}
-	if seen != bal {
-		bk.t.Errorf("the transaction reads %d after it wrote %d", seen, bal)
-	}
-	var batch pgx.Batch
-	batch.Queue(debit, 4)
-	batch.Queue(debit, 6)
-	batch.Queue(`SELECT bal FROM acct WHERE id = 'alice'`).QueryRow(func(row pgx.Row) error {
-		return row.Scan(&seen)
-	})
-	if err := bk.a.SendBatch(ctx, &batch).Close(); err != nil {
-		return err
-	}
-	if seen != bal-10 {
-		bk.t.Errorf("the batch read %d, want %d", seen, bal-10)
-	}
-	n, err := bk.a.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"},
-		pgx.CopyFromRows([][]any{{"new1", int64(1)}, {"new2", int64(2)}}))
-	if err != nil || n != 2 {
-		bk.t.Errorf("copied %d: %v", n, err)
-		return err
-	}
-	_, err = bk.b.Exec(ctx, credit, 15)
-	return err
 }
 
 func TestOneDatabaseNeedsNoCoordinator(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := bk.a.Exec(ctx, debit, 30)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := bk.A.Exec(ctx, debit, 30)
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 100)
-	if bk.judge.seq != 0 {
+	bk.WantNow(70, 100)
+	if judgeOf(bk).seq != 0 {
 		t.Error("the coordinator was called")
 	}
 }
@@ -139,18 +143,18 @@ func TestReadersAreFound(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 					return err
 				}
-				_, err := bk.b.Exec(ctx, tc.sql)
+				_, err := bk.B.Exec(ctx, tc.sql)
 				return err
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			bk.want(70, tc.bob)
-			bk.wantVotes(tc.votes...)
+			bk.WantNow(70, tc.bob)
+			wantVotes(bk, tc.votes...)
 		})
 	}
 }
@@ -160,17 +164,17 @@ func TestADatabaseThatCallsOutHasNoReaders(t *testing.T) {
 	exec(t, srvB, `CREATE FOREIGN DATA WRAPPER elsewhere`)
 	defer exec(t, srvB, `DROP FOREIGN DATA WRAPPER elsewhere`)
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
 		var n int
-		return bk.b.QueryRow(ctx, `SELECT count(*) FROM acct`).Scan(&n)
+		return bk.B.QueryRow(ctx, `SELECT count(*) FROM acct`).Scan(&n)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.wantVotes(txn.VoteYes, txn.VoteYes)
+	wantVotes(bk, txn.VoteYes, txn.VoteYes)
 }
 
 func TestIsolationAndReadOnlyReachTheDatabases(t *testing.T) {
@@ -179,8 +183,8 @@ func TestIsolationAndReadOnlyReachTheDatabases(t *testing.T) {
 		"": "read committed", client.RepeatableRead: "repeatable read",
 		client.Serializable: "serializable",
 	} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			for _, db := range []*pgxtx.DB{bk.a, bk.b} {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			for _, db := range []*pgxtx.DB{bk.A, bk.B} {
 				var got, readOnly, idle string
 				err := db.QueryRow(ctx, `SELECT current_setting('transaction_isolation'),
 					current_setting('transaction_read_only'),
@@ -216,16 +220,16 @@ func TestTheOwnerRoleOwnsWhatIsPrepared(t *testing.T) {
 func testOwnerRole(t *testing.T, opts []pgxtx.Option) {
 	asApp := func(c *pgxpool.Config) { c.ConnConfig.User = "app" }
 	bk := newBank(t, asApp)
-	bk.judge.owner, bk.judge.silent = "gavel_owner", len(opts) > 0
-	bk.a = pgxtx.New("bank_a", bk.poolA, opts...)
-	bk.b = pgxtx.New("bank_b", bk.poolB, opts...)
-	if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+	judgeOf(bk).owner, judgeOf(bk).silent = "gavel_owner", len(opts) > 0
+	bk.A = pgxtx.New("bank_a", bk.PoolA, opts...)
+	bk.B = pgxtx.New("bank_b", bk.PoolB, opts...)
+	if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 	// The role was local to the branch.
 	var role string
-	if err := bk.poolA.QueryRow(t.Context(), `SELECT current_user`).Scan(&role); err != nil {
+	if err := bk.PoolA.QueryRow(t.Context(), `SELECT current_user`).Scan(&role); err != nil {
 		t.Fatal(err)
 	}
 	if role != "app" {
@@ -235,18 +239,18 @@ func testOwnerRole(t *testing.T, opts []pgxtx.Option) {
 
 func TestExpectRefusesAnotherDatabase(t *testing.T) {
 	bk := newBank(t)
-	bk.b = pgxtx.New("bank_b", bk.poolB, pgxtx.Expect(txn.Identity{System: 1, Database: 1}))
-	err := bk.client.InTx(t.Context(), bk.pay)
+	bk.B = pgxtx.New("bank_b", bk.PoolB, pgxtx.Expect(txn.Identity{System: 1, Database: 1}))
+	err := bk.Client.InTx(t.Context(), bk.Transfer)
 	if e := wantAborted(t, err); e.Resource != "bank_b" {
 		t.Errorf("%+v", e)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestOutsideOfATransaction(t *testing.T) {
 	bk := newBank(t)
 	ctx := t.Context()
-	free := pgxtx.New("bank_a", bk.poolA, pgxtx.AllowAutocommit())
+	free := pgxtx.New("bank_a", bk.PoolA, pgxtx.AllowAutocommit())
 	for name, f := range map[string]func(*pgxtx.DB) error{
 		"Exec": func(db *pgxtx.DB) error { _, err := db.Exec(ctx, `SELECT 1`); return err },
 		"Query": func(db *pgxtx.DB) error {
@@ -272,7 +276,7 @@ func TestOutsideOfATransaction(t *testing.T) {
 			return err
 		},
 	} {
-		if err := f(bk.a); err != client.ErrNoTransaction {
+		if err := f(bk.A); err != client.ErrNoTransaction {
 			t.Errorf("%s: error %v, want ErrNoTransaction", name, err)
 		}
 		if err := f(free); err != nil {
@@ -289,26 +293,26 @@ func TestOutsideOfATransaction(t *testing.T) {
 
 func TestAutocommitIsNoWayOutOfATransactionThatIsOver(t *testing.T) {
 	bk := newBank(t)
-	free := pgxtx.New("bank_a", bk.poolA, pgxtx.AllowAutocommit())
+	free := pgxtx.New("bank_a", bk.PoolA, pgxtx.AllowAutocommit())
 	var kept context.Context
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error { kept = ctx; return nil })
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error { kept = ctx; return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := free.Exec(context.WithoutCancel(kept), debit, 30); err == nil {
 		t.Error("a statement of a finished transaction was sent")
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestABranchIsTaggedWhereTheTransactionIsKnown(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		id, err := client.IDFrom(ctx)
 		if err != nil {
 			return err
 		}
-		if err := bk.pay(ctx); err != nil {
+		if err := bk.Transfer(ctx); err != nil {
 			return err
 		}
 		n := scan[int](t, srvA, `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'
@@ -321,15 +325,15 @@ func TestABranchIsTaggedWhereTheTransactionIsKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestTheNeedsOfAPoolAreOneConnection(t *testing.T) {
 	bk := newBank(t, func(c *pgxpool.Config) { c.MaxConns = 1 })
 	for range 2 {
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 	}
-	bk.want(40, 160)
+	bk.WantNow(40, 160)
 }

@@ -13,22 +13,23 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // cross runs two transactions that pay in opposite directions. Each holds its first row when both
 // go on to the second.
 func cross(
-	t *testing.T, bk *bank, second func(context.Context, *pgxtx.DB, string) error,
+	t *testing.T, bk *banktest.World, second func(context.Context, *pgxtx.DB, string) error,
 	opts ...client.Option,
 ) (errs [2]error) {
 	t.Helper()
-	return crossAs(t, bk, [2]*client.Client{bk.client, bk.client}, second, opts...)
+	return crossAs(t, bk, [2]*client.Client{bk.Client, bk.Client}, second, opts...)
 }
 
 // crossAs is cross for two clients.
 func crossAs(
-	t *testing.T, bk *bank, clients [2]*client.Client,
+	t *testing.T, bk *banktest.World, clients [2]*client.Client,
 	second func(context.Context, *pgxtx.DB, string) error, opts ...client.Option,
 ) (errs [2]error) {
 	t.Helper()
@@ -37,7 +38,7 @@ func crossAs(
 	for i, order := range [][]struct {
 		db  *pgxtx.DB
 		sql string
-	}{{{bk.a, debit}, {bk.b, credit}}, {{bk.b, credit}, {bk.a, debit}}} {
+	}{{{bk.A, debit}, {bk.B, credit}}, {{bk.B, credit}, {bk.A, debit}}} {
 		both.Go(func() {
 			meet := sync.OnceFunc(func() { first.Done(); first.Wait() })
 			errs[i] = clients[i].InTx(t.Context(), func(ctx context.Context) error {
@@ -82,7 +83,7 @@ func TestDeadlockOverDatabasesEnds(t *testing.T) {
 					t.Errorf("%+v", a)
 				}
 			}
-			bk.want(90, 110)
+			bk.WantNow(90, 110)
 		})
 	}
 }
@@ -91,8 +92,8 @@ func TestDeadlockOverDatabasesEnds(t *testing.T) {
 func TestDeadlockOverDatabasesWithoutAFreeConnection(t *testing.T) {
 	bk, _ := realBank(t)
 	narrow := func(c *pgxpool.Config) { c.MaxConns = 2 }
-	bk.a = pgxtx.New("bank_a", newPool(t, srvA, narrow))
-	bk.b = pgxtx.New("bank_b", newPool(t, srvB, narrow))
+	bk.A = pgxtx.New("bank_a", newPool(t, srvA, narrow))
+	bk.B = pgxtx.New("bank_b", newPool(t, srvB, narrow))
 	errs := cross(t, bk, func(ctx context.Context, db *pgxtx.DB, sql string) error {
 		_, err := db.Exec(ctx, sql, 10)
 		return err
@@ -100,7 +101,7 @@ func TestDeadlockOverDatabasesWithoutAFreeConnection(t *testing.T) {
 	if (errs[0] == nil) == (errs[1] == nil) {
 		t.Fatalf("want one that gives way: %v", errs)
 	}
-	bk.want(90, 110)
+	bk.WantNow(90, 110)
 }
 
 // forgetful is a coordinator that restarts after the first report of each transaction.
@@ -119,7 +120,7 @@ func (f *forgetful) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Dea
 // It is found also if the first reports were lost.
 func TestDeadlockOverDatabasesIsToldAgain(t *testing.T) {
 	bk, coord := realBank(t)
-	bk.client = client.New(&forgetful{Coordinator: coord})
+	bk.Client = client.New(&forgetful{Coordinator: coord})
 	errs := cross(t, bk, func(ctx context.Context, db *pgxtx.DB, sql string) error {
 		_, err := db.Exec(ctx, sql, 10)
 		return err
@@ -130,7 +131,7 @@ func TestDeadlockOverDatabasesIsToldAgain(t *testing.T) {
 	if _, ok := errors.AsType[*txn.Deadlock](errors.Join(errs[:]...)); !ok {
 		t.Errorf("no deadlock was found: %v", errs)
 	}
-	bk.want(90, 110)
+	bk.WantNow(90, 110)
 }
 
 // The SDK repeats what gave way.
@@ -143,7 +144,7 @@ func TestDeadlockOverDatabasesIsRetried(t *testing.T) {
 	if err := errors.Join(errs[:]...); err != nil {
 		t.Error(err)
 	}
-	bk.want(80, 120)
+	bk.WantNow(80, 120)
 }
 
 // as is a coordinator as one of several clients meets it that it separates.
@@ -184,7 +185,7 @@ func TestDeadlockOfSeparateClientsEnds(t *testing.T) {
 	if !ok || d.Waits[0].Lock == "" || d.Waits[1].Lock != "" || d.Waits[1].Sessions != nil {
 		t.Errorf("%+v", d)
 	}
-	bk.want(90, 110)
+	bk.WantNow(90, 110)
 }
 
 // Called processes wait as well, or have prepared their branches, while the session of the caller
@@ -214,5 +215,5 @@ func TestDeadlockOfCalledProcessesEnds(t *testing.T) {
 		!strings.Contains(a.Error(), "deadlock over several databases; ") {
 		t.Errorf("%+v", a)
 	}
-	bk.want(90, 110)
+	bk.WantNow(90, 110)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -24,11 +25,11 @@ import (
 
 // delegatingBank is a bank with a real coordinator whose transactions leave their decision to
 // bank_a, which has the schema of the markers; bank_b has not.
-func delegatingBank(t *testing.T) (*bank, *coordinator.Coordinator) {
+func delegatingBank(t *testing.T) (*banktest.World, *coordinator.Coordinator) {
 	t.Helper()
 	exec(t, srvA, `TRUNCATE gavel.marker`)
 	bk, coord := realBank(t)
-	bk.client = client.New(coord, client.Delegate("bank_a"))
+	bk.Client = client.New(coord, client.Delegate("bank_a"))
 	return bk, coord
 }
 
@@ -64,11 +65,11 @@ func (g *gate) into(c *pgxpool.Config) {
 // decision is a text of the packet that decides.
 const decision = "gavel.marker"
 
-// through has the delegate's connections pass by way of change.
-func (bk *bank) through(change func(*pgxpool.Config)) {
-	bk.poolA.Close()
-	bk.poolA = newPool(bk.t, srvA, change)
-	bk.a = pgxtx.New("bank_a", bk.poolA)
+// replacePoolA has the delegate's connections pass by way of change.
+func replacePoolA(bk *banktest.World, change func(*pgxpool.Config)) {
+	bk.PoolA.Close()
+	bk.PoolA = newPool(bk.T, srvA, change)
+	bk.A = pgxtx.New("bank_a", bk.PoolA)
 }
 
 // TestTheDelegateIsNotPrepared, in whatever manner its connection is used.
@@ -78,16 +79,16 @@ func TestTheDelegateIsNotPrepared(t *testing.T) {
 	} {
 		bk, coord := delegatingBank(t)
 		prepares := gate{text: "PREPARE TRANSACTION"}
-		bk.through(func(c *pgxpool.Config) {
+		replacePoolA(bk, func(c *pgxpool.Config) {
 			c.ConnConfig.DefaultQueryExecMode = mode
 			prepares.into(c)
 		})
-		for i, f := range []func(context.Context) error{bk.pay, bk.payLater} {
+		for i, f := range []func(context.Context) error{bk.Transfer, bk.QueueTransfer} {
 			var r txn.Result
-			if err := bk.client.InTx(t.Context(), f, client.Report(&r)); err != nil {
+			if err := bk.Client.InTx(t.Context(), f, client.Report(&r)); err != nil {
 				t.Fatal(err)
 			}
-			bk.want(70-30*i, 130+30*i)
+			bk.WantNow(70-30*i, 130+30*i)
 			if r.Plan != txn.PlanDelegate || r.Outcome != txn.OutcomeCommitted ||
 				len(r.Pending()) != 0 {
 				t.Errorf("%v: reported %+v", mode, r)
@@ -109,15 +110,15 @@ func TestAQueuedDelegateIsOnePacket(t *testing.T) {
 	for _, rows := range []int64{-1, 1} {
 		var p packets
 		bk, _ := delegatingBank(t)
-		bk.through(p.into(pgx.QueryExecModeCacheStatement))
+		replacePoolA(bk, p.into(pgx.QueryExecModeCacheStatement))
 		pay := func(ctx context.Context) error {
 			if rows > 0 {
-				return bk.payLater(ctx)
+				return bk.QueueTransfer(ctx)
 			}
-			return errors.Join(bk.a.Queue(ctx, debit, 30), bk.b.Queue(ctx, credit, 30))
+			return errors.Join(bk.A.Queue(ctx, debit, 30), bk.B.Queue(ctx, credit, 30))
 		}
 		for range 2 {
-			if err := bk.client.InTx(t.Context(), pay); err != nil {
+			if err := bk.Client.InTx(t.Context(), pay); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -125,13 +126,13 @@ func TestAQueuedDelegateIsOnePacket(t *testing.T) {
 		if rows > 0 {
 			want++
 		}
-		if err := bk.client.InTx(t.Context(), pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), pay); err != nil {
 			t.Fatal(err)
 		}
 		if n := p.all.Load() - before; n != want {
 			t.Errorf("counted %v: %d packets, want %d", rows > 0, n, want)
 		}
-		bk.want(10, 190)
+		bk.WantNow(10, 190)
 	}
 }
 
@@ -139,44 +140,48 @@ func TestAQueuedDelegateIsOnePacket(t *testing.T) {
 func TestADelegatedTransactionRollsBack(t *testing.T) {
 	const debitNobody = `UPDATE acct SET bal = bal - $1 WHERE id = 'nobody'`
 	for name, tc := range map[string]struct {
-		f     func(context.Context, *bank) error
+		f     func(context.Context, *banktest.World) error
 		at    string
 		state string
 		err   error
 	}{
-		"an error that the delegate ignored": {func(ctx context.Context, bk *bank) error {
-			_ = bk.pay(ctx)
-			_, _ = bk.a.Exec(ctx, `INSERT INTO acct VALUES ('alice', 0)`)
+		"an error that the delegate ignored": {func(ctx context.Context, bk *banktest.World) error {
+			_ = bk.Transfer(ctx)
+			_, _ = bk.A.Exec(ctx, `INSERT INTO acct VALUES ('alice', 0)`)
 			return nil
 		}, "bank_a", "23505", nil},
-		"an error that another ignored": {func(ctx context.Context, bk *bank) error {
-			_ = bk.pay(ctx)
-			return credits(ctx, bk.b)
+		"an error that another ignored": {func(ctx context.Context, bk *banktest.World) error {
+			_ = bk.Transfer(ctx)
+			return credits(ctx, bk.B)
 		}, "bank_b", "23505", nil},
-		"a queued statement of the delegate": {func(ctx context.Context, bk *bank) error {
-			return errors.Join(bk.a.Queue(ctx, debit, 1000), bk.b.Queue(ctx, credit, 1000))
+		"a queued statement of the delegate": {func(ctx context.Context, bk *banktest.World) error {
+			return errors.Join(bk.A.Queue(ctx, debit, 1000), bk.B.Queue(ctx, credit, 1000))
 		}, "bank_a", "23514", nil},
-		"rows of the delegate": {func(ctx context.Context, bk *bank) error {
-			return errors.Join(bk.a.QueueExactly(ctx, 1, debitNobody, 30),
-				bk.b.Queue(ctx, credit, 30))
+		"rows of the delegate": {func(ctx context.Context, bk *banktest.World) error {
+			return errors.Join(bk.A.QueueExactly(ctx, 1, debitNobody, 30),
+				bk.B.Queue(ctx, credit, 30))
 		}, "bank_a", "", pgxtx.ErrRows},
-		"rows of the delegate, which has begun before": {func(ctx context.Context, bk *bank) error {
-			_, err := bk.a.Exec(ctx, debit, 10)
-			return errors.Join(err, bk.a.QueueExactly(ctx, 1, debitNobody, 30),
-				bk.b.Queue(ctx, credit, 30))
+		"rows of the delegate, which has begun before": {func(
+			ctx context.Context, bk *banktest.World,
+		) error {
+			_, err := bk.A.Exec(ctx, debit, 10)
+			return errors.Join(err, bk.A.QueueExactly(ctx, 1, debitNobody, 30),
+				bk.B.Queue(ctx, credit, 30))
 		}, "bank_a", "", pgxtx.ErrRows},
-		"rows of another": {func(ctx context.Context, bk *bank) error {
-			return errors.Join(bk.a.QueueExactly(ctx, 1, debit, 30),
-				bk.b.QueueExactly(ctx, 1, creditNobody, 30))
+		"rows of another": {func(ctx context.Context, bk *banktest.World) error {
+			return errors.Join(bk.A.QueueExactly(ctx, 1, debit, 30),
+				bk.B.QueueExactly(ctx, 1, creditNobody, 30))
 		}, "bank_b", "", pgxtx.ErrRows},
-		"a deferred constraint of the delegate": {func(ctx context.Context, bk *bank) error {
-			_, err := bk.a.Exec(ctx, `INSERT INTO once VALUES (1), (1)`)
-			return errors.Join(err, bk.pay(ctx))
+		"a deferred constraint of the delegate": {func(
+			ctx context.Context, bk *banktest.World,
+		) error {
+			_, err := bk.A.Exec(ctx, `INSERT INTO once VALUES (1), (1)`)
+			return errors.Join(err, bk.Transfer(ctx))
 		}, "bank_a", "23505", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk, coord := delegatingBank(t)
-			e := wantAborted(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
+			e := wantAborted(t, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 				return tc.f(ctx, bk)
 			}))
 			if e.Resource != tc.at || e.SQLState != tc.state || !errors.Is(e, tc.err) &&
@@ -190,8 +195,8 @@ func TestADelegatedTransactionRollsBack(t *testing.T) {
 			if n := markers(t, "true"); n != 0 {
 				t.Errorf("%d markers: nobody had to look for one", n)
 			}
-			bk.rolledBack()
-			bk.want(100, 100)
+			awaitNothingPrepared(bk)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -222,9 +227,9 @@ func TestADelegateFailsWhileTheOthersPrepare(t *testing.T) {
 			}
 			var join sync.WaitGroup
 			join.Go(tc.meanwhile)
-			e := wantAborted(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				_, err := bk.a.Exec(ctx, `SET LOCAL lock_timeout = '`+tc.timeout+`'`)
-				return errors.Join(err, bk.payLater(ctx))
+			e := wantAborted(t, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				_, err := bk.A.Exec(ctx, `SET LOCAL lock_timeout = '`+tc.timeout+`'`)
+				return errors.Join(err, bk.QueueTransfer(ctx))
 			}))
 			join.Wait()
 			if e.Resource != "bank_a" || e.SQLState != tc.state ||
@@ -234,8 +239,8 @@ func TestADelegateFailsWhileTheOthersPrepare(t *testing.T) {
 			if err := other.Rollback(t.Context()); err != nil {
 				t.Error(err)
 			}
-			bk.rolledBack()
-			bk.want(100, 100)
+			awaitNothingPrepared(bk)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -255,8 +260,8 @@ func TestALostDecision(t *testing.T) {
 		for _, ack := range []txn.AckLevel{txn.AckApplied, txn.AckDecided} {
 			bk, _ := delegatingBank(t)
 			f := &fault{text: decision, delivered: delivered}
-			bk.through(f.into)
-			err := bk.client.InTx(t.Context(), bk.payLater, client.Ack(ack))
+			replacePoolA(bk, f.into)
+			err := bk.Client.InTx(t.Context(), bk.QueueTransfer, client.Ack(ack))
 			if !f.used.Load() {
 				t.Error("the line was not cut")
 			}
@@ -265,12 +270,12 @@ func TestALostDecision(t *testing.T) {
 			}
 			if !delivered {
 				wantAborted(t, err)
-				bk.rolledBack()
-				bk.want(100, 100)
+				awaitNothingPrepared(bk)
+				bk.WantNow(100, 100)
 				continue
 			}
-			bk.rolledBack() // or rather committed: nothing is left prepared
-			bk.want(70, 130)
+			awaitNothingPrepared(bk) // or rather committed: nothing is left prepared
+			bk.WantNow(70, 130)
 		}
 	}
 }
@@ -301,11 +306,11 @@ func TestADecisionThatComesTooLate(t *testing.T) {
 			bk, coord := delegatingBank(t)
 			var id txn.ID
 			g := &gate{text: decision, before: func() { tc.before(t, coord, id) }}
-			bk.through(g.into)
+			replacePoolA(bk, g.into)
 			var err error
 			testmain.StageExpiry(t, tc.timeout, func(limit time.Duration) bool {
-				err = bk.client.InTx(t.Context(), func(ctx context.Context) (err error) {
-					if err := bk.payLater(ctx); err != nil {
+				err = bk.Client.InTx(t.Context(), func(ctx context.Context) (err error) {
+					if err := bk.QueueTransfer(ctx); err != nil {
 						return err
 					}
 					id, err = client.IDFrom(ctx)
@@ -322,8 +327,8 @@ func TestADecisionThatComesTooLate(t *testing.T) {
 			if n := markers(t, saysNever(id)); n != 1 {
 				t.Errorf("%d markers say never", n)
 			}
-			bk.rolledBack()
-			bk.want(100, 100)
+			awaitNothingPrepared(bk)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -332,16 +337,18 @@ func TestADecisionThatComesTooLate(t *testing.T) {
 func TestADelegateElsewhere(t *testing.T) {
 	stranger := txn.Identity{System: 1, Database: 2}
 	t.Cleanup(func() { exec(t, srvB, `DROP TABLE gavel.marker`) })
-	for name, db := range map[string]func(bk *bank) *pgxtx.DB{
-		"another database": func(bk *bank) *pgxtx.DB { return pgxtx.New("bank_a", bk.poolB) },
-		"not the expected one": func(bk *bank) *pgxtx.DB {
-			return pgxtx.New("bank_a", bk.poolA, pgxtx.Expect(stranger))
+	for name, db := range map[string]func(bk *banktest.World) *pgxtx.DB{
+		"another database": func(bk *banktest.World) *pgxtx.DB {
+			return pgxtx.New("bank_a", bk.PoolB)
+		},
+		"not the expected one": func(bk *banktest.World) *pgxtx.DB {
+			return pgxtx.New("bank_a", bk.PoolA, pgxtx.Expect(stranger))
 		},
 	} {
 		bk, _ := delegatingBank(t)
 		exec(t, srvB, strings.Join(pgbranch.MarkerSchema("gavel_owner", "app"), ";"))
-		bk.a = db(bk)
-		err := bk.client.InTx(t.Context(), bk.pay)
+		bk.A = db(bk)
+		err := bk.Client.InTx(t.Context(), bk.Transfer)
 		e := wantAborted(t, err)
 		if e.Resource != "bank_a" || !errors.Is(err, pgbranch.ErrIdentity) {
 			t.Errorf("%s: %+v", name, e)
@@ -349,8 +356,8 @@ func TestADelegateElsewhere(t *testing.T) {
 		if n := scan[int](t, srvB, `SELECT count(*) FROM gavel.marker`); n != 0 {
 			t.Errorf("%s: %d markers where nobody looks for them", name, n)
 		}
-		bk.rolledBack()
-		bk.want(100, 100)
+		awaitNothingPrepared(bk)
+		bk.WantNow(100, 100)
 	}
 }
 
@@ -371,24 +378,24 @@ func (d elsewhen) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, err
 // have its marker.
 func TestADelegateOnAnotherTimeline(t *testing.T) {
 	bk, coord := delegatingBank(t)
-	bk.client = client.New(elsewhen{coord}, client.Delegate("bank_a"))
-	err := bk.client.InTx(t.Context(), bk.pay)
+	bk.Client = client.New(elsewhen{coord}, client.Delegate("bank_a"))
+	err := bk.Client.InTx(t.Context(), bk.Transfer)
 	if e := wantAborted(t, err); e.Resource != "bank_a" || !errors.Is(err, pgbranch.ErrTimeline) {
 		t.Errorf("%+v", e)
 	}
-	bk.rolledBack()
-	bk.want(100, 100)
+	awaitNothingPrepared(bk)
+	bk.WantNow(100, 100)
 }
 
 // TestWithoutMarkersTheCoordinatorDecides, as if nobody had asked it to leave the decision.
 func TestWithoutMarkersTheCoordinatorDecides(t *testing.T) {
 	bk, _ := delegatingBank(t)
 	var r txn.Result
-	err := bk.client.InTx(t.Context(), bk.pay, client.Delegate("bank_b"), client.Report(&r))
+	err := bk.Client.InTx(t.Context(), bk.Transfer, client.Delegate("bank_b"), client.Report(&r))
 	if err != nil || r.Plan != txn.PlanClassic {
 		t.Errorf("reported plan %s: %v", r.Plan, err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 // TestADelegateThatOnlyRead decides all the same, and so does one that used what PostgreSQL cannot
@@ -399,14 +406,14 @@ func TestADelegateThatOnlyRead(t *testing.T) {
 	} {
 		bk, _ := delegatingBank(t)
 		var r txn.Result
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			_, err := bk.a.Exec(ctx, sql)
-			return errors.Join(err, bk.creditOnly(ctx))
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			_, err := bk.A.Exec(ctx, sql)
+			return errors.Join(err, bk.Credit(ctx))
 		}, client.Report(&r))
 		if err != nil || r.Plan != txn.PlanDelegate {
 			t.Errorf("%s: reported plan %s: %v", name, r.Plan, err)
 		}
-		bk.want(100, 130)
+		bk.WantNow(100, 130)
 	}
 }
 
@@ -414,34 +421,34 @@ func TestADelegateThatOnlyRead(t *testing.T) {
 // and is replaced.
 func TestADelegateThatTheServerForgot(t *testing.T) {
 	bk, _ := delegatingBank(t)
-	if err := bk.client.InTx(t.Context(), bk.payLater); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.QueueTransfer); err != nil {
 		t.Fatal(err)
 	}
-	for _, conn := range bk.poolA.AcquireAllIdle(t.Context()) {
+	for _, conn := range bk.PoolA.AcquireAllIdle(t.Context()) {
 		_, err := conn.Conn().PgConn().Exec(t.Context(), "DEALLOCATE ALL").ReadAll()
 		if err != nil {
 			t.Error(err)
 		}
 		conn.Release()
 	}
-	if e := wantAborted(t, bk.client.InTx(t.Context(), bk.payLater)); e.SQLState != "26000" {
+	if e := wantAborted(t, bk.Client.InTx(t.Context(), bk.QueueTransfer)); e.SQLState != "26000" {
 		t.Errorf("%v", e)
 	}
-	if err := bk.client.InTx(t.Context(), bk.payLater); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.QueueTransfer); err != nil {
 		t.Error(err)
 	}
-	bk.want(40, 160)
+	bk.WantNow(40, 160)
 }
 
 // TestPreparedElsewhere: a branch at the wrong database fails before the delegate decides.
 func TestPreparedElsewhere(t *testing.T) {
 	bk, _ := delegatingBank(t)
-	bk.b = pgxtx.New("bank_b", bk.poolA)
-	err := bk.client.InTx(t.Context(), bk.pay)
+	bk.B = pgxtx.New("bank_b", bk.PoolA)
+	err := bk.Client.InTx(t.Context(), bk.Transfer)
 	if e := wantAborted(t, err); e.Resource != "bank_b" || e.Cause != txn.CauseIdentity {
 		t.Errorf("%+v", e)
 	}
-	bk.rolledBack()
+	awaitNothingPrepared(bk)
 	if n := scan[int](t, srvA, `SELECT sum(bal) FROM acct`); n != 200 {
 		t.Errorf("the accounts of one bank sum up to %d", n)
 	}

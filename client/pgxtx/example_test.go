@@ -4,72 +4,34 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/txn"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // exampleBank opens what the examples need: two pools, and a coordinator within this process.
 func exampleBank() (poolA, poolB *pgxpool.Pool, c *client.Client, done func()) {
 	ctx := context.Background()
-	var closers []io.Closer
-	dir, err := os.MkdirTemp("", "gavel-example-")
+	a, b := banktest.Rig.Databases[0], banktest.Rig.Databases[1]
+	coord, err := banktest.Rig.OpenEmbedded(ctx)
 	if err != nil {
 		panic(err)
 	}
-	coord, err := openCoordinator(ctx, dir, nil, func(c io.Closer) { closers = append(closers, c) })
+	const refill = `TRUNCATE acct; INSERT INTO acct VALUES ('alice', 100), ('bob', 100)`
+	err = errors.Join(a.Exec(ctx, refill), b.Exec(ctx, refill),
+		rig.AwaitResources(ctx, coord, a.Name, b.Name))
 	if err != nil {
 		panic(err)
 	}
-	for _, db := range []struct {
-		dsn string
-		to  **pgxpool.Pool
-	}{{srvA.DSN("postgres"), &poolA}, {srvB.DSN("postgres"), &poolB}} {
-		if *db.to, err = pgxpool.New(ctx, db.dsn); err != nil {
+	return a.Pool, b.Pool, client.New(coord), func() {
+		if err := coord.Close(); err != nil {
 			panic(err)
 		}
-		_, err := (*db.to).Exec(ctx, `TRUNCATE acct;
-			INSERT INTO acct VALUES ('alice', 100), ('bob', 100)`)
-		if err != nil {
-			panic(err)
-		}
-	}
-	c = client.New(coord)
-	awaitRegistration(c)
-	return poolA, poolB, c, func() {
-		poolA.Close()
-		poolB.Close()
-		for _, x := range slices.Backward(closers) {
-			x.Close()
-		}
-		os.RemoveAll(dir)
-	}
-}
-
-// awaitRegistration waits until the coordinator has met its databases.
-func awaitRegistration(c *client.Client) {
-	again := time.NewTicker(time.Millisecond)
-	defer again.Stop()
-	for {
-		err := c.InTx(context.Background(), func(ctx context.Context) error {
-			a := pgxtx.New("bank_a", nil)
-			_, _ = client.Join(ctx, a.Resource(), stranger)
-			_, _ = client.Join(ctx, "bank_b", stranger)
-			_, err := client.IDFrom(ctx)
-			return errors.Join(err, errPoor)
-		})
-		if txn.ReasonOf(err) == "" {
-			return
-		}
-		<-again.C
 	}
 }
 

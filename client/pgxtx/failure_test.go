@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -25,12 +26,12 @@ func TestAPanicRollsBackBothSides(t *testing.T) {
 				t.Errorf("recovered %v", p)
 			}
 		}()
-		_ = bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			_ = bk.pay(ctx)
+		_ = bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			_ = bk.Transfer(ctx)
 			panic("boom")
 		})
 	}()
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // bomb panics when it is used by pgx, in the middle of a statement.
@@ -59,16 +60,16 @@ func TestAPanicWithinAStatementCostsTheTransactionAndNoConnection(t *testing.T) 
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if err := bk.pay(ctx); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := bk.Transfer(ctx); err != nil {
 					return err
 				}
 				defer func() { _ = recover() }()
-				use(ctx, bk.b)
+				use(ctx, bk.B)
 				return nil
 			})
 			wantAborted(t, err)
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -76,32 +77,32 @@ func TestAPanicWithinAStatementCostsTheTransactionAndNoConnection(t *testing.T) 
 func TestTheEndOfTheContextRollsBackBothSides(t *testing.T) {
 	bk := newBank(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	err := bk.client.InTx(ctx, func(ctx context.Context) error {
+	err := bk.Client.InTx(ctx, func(ctx context.Context) error {
 		defer cancel()
-		return bk.pay(ctx)
+		return bk.Transfer(ctx)
 	})
 	wantAborted(t, err)
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestACancelledStatementRollsBackEvenIfItsErrorIsIgnored(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.pay(ctx); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Transfer(ctx); err != nil {
 			return err
 		}
 		short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
 		defer cancel()
-		if _, err := bk.b.Exec(short, `SELECT pg_sleep(60)`); err == nil {
+		if _, err := bk.B.Exec(short, `SELECT pg_sleep(60)`); err == nil {
 			t.Error("the statement was not cancelled")
 		}
 		return nil
 	})
 	wantAborted(t, err)
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // signal tells of every statement that pgx begins.
@@ -129,16 +130,16 @@ func TestAStatementThatStillRunsRollsBack(t *testing.T) {
 	started, traced := withSignal()
 	bk := newBank(t, traced)
 	var join sync.WaitGroup
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.pay(ctx); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Transfer(ctx); err != nil {
 			return err
 		}
 		join.Go(func() {
-			_, err := bk.b.Exec(context.WithoutCancel(ctx), `/* signal */ SELECT pg_sleep(60)`)
+			_, err := bk.B.Exec(context.WithoutCancel(ctx), `/* signal */ SELECT pg_sleep(60)`)
 			if err == nil {
 				t.Error("the statement went on after the end")
 			}
-			if _, err := bk.b.Exec(ctx, credit, 30); !errors.Is(err, client.ErrFinished) {
+			if _, err := bk.B.Exec(ctx, credit, 30); !errors.Is(err, client.ErrFinished) {
 				t.Errorf("a statement after the end: %v", err)
 			}
 		})
@@ -152,7 +153,7 @@ func TestAStatementThatStillRunsRollsBack(t *testing.T) {
 	})
 	wantAborted(t, err)
 	join.Wait()
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestRowsThatAreReadAfterTheEndAreOver(t *testing.T) {
@@ -160,16 +161,16 @@ func TestRowsThatAreReadAfterTheEndAreOver(t *testing.T) {
 	var rows pgx.Rows
 	var row pgx.Row
 	var results pgx.BatchResults
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) (err error) {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) (err error) {
 		var b pgx.Batch
 		b.Queue(`SELECT 1`)
-		results = bk.b.SendBatch(ctx, &b)
-		row = bk.a.QueryRow(ctx, `SELECT 1`)
+		results = bk.B.SendBatch(ctx, &b)
+		row = bk.A.QueryRow(ctx, `SELECT 1`)
 		return nil
 	})
 	wantAborted(t, err)
-	err = bk.client.InTx(t.Context(), func(ctx context.Context) (err error) {
-		rows, err = bk.a.Query(ctx, `SELECT generate_series(1, 3)`)
+	err = bk.Client.InTx(t.Context(), func(ctx context.Context) (err error) {
+		rows, err = bk.A.Query(ctx, `SELECT generate_series(1, 3)`)
 		rows.Next()
 		return err
 	})
@@ -201,8 +202,8 @@ func TestRowsThatAreReadAfterTheEndAreOver(t *testing.T) {
 
 func TestTwoGoroutinesAtOneDatabase(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.pay(ctx); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Transfer(ctx); err != nil {
 			return err
 		}
 		copying, refused := make(chan struct{}), make(chan struct{})
@@ -213,13 +214,13 @@ func TestTwoGoroutinesAtOneDatabase(t *testing.T) {
 				<-refused
 				return nil, nil
 			})
-			_, err := bk.b.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"}, src)
+			_, err := bk.B.CopyFrom(ctx, pgx.Identifier{"acct"}, []string{"id", "bal"}, src)
 			if err != nil {
 				t.Errorf("the first statement: %v", err)
 			}
 		})
 		<-copying
-		if _, err := bk.b.Exec(ctx, `SELECT 1`); !errors.Is(err, pgxtx.ErrBusy) {
+		if _, err := bk.B.Exec(ctx, `SELECT 1`); !errors.Is(err, pgxtx.ErrBusy) {
 			t.Errorf("the second statement: %v", err)
 		}
 		close(refused)
@@ -230,38 +231,38 @@ func TestTwoGoroutinesAtOneDatabase(t *testing.T) {
 	if !errors.Is(err, pgxtx.ErrBusy) {
 		t.Errorf("error %v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestTwoGoroutinesAtTwoDatabases(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		var errA, errB error
 		var join sync.WaitGroup
-		join.Go(func() { _, errA = bk.a.Exec(ctx, debit, 30) })
-		join.Go(func() { _, errB = bk.b.Exec(ctx, credit, 30) })
+		join.Go(func() { _, errA = bk.A.Exec(ctx, debit, 30) })
+		join.Go(func() { _, errB = bk.B.Exec(ctx, credit, 30) })
 		join.Wait()
 		return errors.Join(errA, errB)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestNestedInTxWorksOnTheSameBranches(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.client.InTx(ctx, bk.pay); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Client.InTx(ctx, bk.Transfer); err != nil {
 			return err
 		}
-		bk.want(100, 100)
-		return bk.client.InTx(ctx, bk.pay)
+		bk.WantNow(100, 100)
+		return bk.Client.InTx(ctx, bk.Transfer)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(40, 160)
+	bk.WantNow(40, 160)
 }
 
 // A deferred constraint speaks at PREPARE, or at COMMIT where one database decides.
@@ -269,33 +270,35 @@ func TestADeferredConstraint(t *testing.T) {
 	for _, n := range []int{1, 2} {
 		t.Run(fmt.Sprintf("%d databases", n), func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 				if n == 2 {
-					if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+					if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 						return err
 					}
 				}
-				_, err := bk.b.Exec(ctx, `INSERT INTO once VALUES (1), (1)`)
+				_, err := bk.B.Exec(ctx, `INSERT INTO once VALUES (1), (1)`)
 				return err
 			})
 			e := wantAborted(t, err)
 			if e.SQLState != "23505" || e.Resource != "bank_b" || e.Retryable {
 				t.Errorf("%+v", e)
 			}
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }
 
 // failsOnce makes the first attempt of a function fail, by what somebody outside does at the wrong
 // moment.
-func failsOnce(t *testing.T, bk *bank, level client.Level, fail func(context.Context) error) {
+func failsOnce(
+	t *testing.T, bk *banktest.World, level client.Level, fail func(context.Context,
+	) error) {
 	t.Helper()
 	tries := 0
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		tries++
 		var n int
-		err := bk.a.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&n)
+		err := bk.A.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&n)
 		if err != nil {
 			return err
 		}
@@ -304,7 +307,7 @@ func failsOnce(t *testing.T, bk *bank, level client.Level, fail func(context.Con
 				return err
 			}
 		}
-		return bk.pay(ctx)
+		return bk.Transfer(ctx)
 	}, client.Isolation(level), client.Retry(2))
 	if err != nil || tries != 2 {
 		t.Errorf("error %v after %d tries", err, tries)
@@ -317,7 +320,7 @@ func TestASerializationFailureIsRetried(t *testing.T) {
 		exec(t, srvA, `UPDATE acct SET bal = bal + 1 WHERE id = 'alice'`)
 		return nil
 	})
-	bk.want(71, 130)
+	bk.WantNow(71, 130)
 }
 
 func TestALockThatIsNotFreeIsRetried(t *testing.T) {
@@ -328,10 +331,10 @@ func TestALockThatIsNotFreeIsRetried(t *testing.T) {
 		t.Fatal(err)
 	}
 	failsOnce(t, bk, "", func(ctx context.Context) error {
-		_, err := bk.a.Exec(ctx, `SELECT FROM acct WHERE id = 'bob' FOR UPDATE NOWAIT`)
+		_, err := bk.A.Exec(ctx, `SELECT FROM acct WHERE id = 'bob' FOR UPDATE NOWAIT`)
 		return err
 	})
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestADeadlockIsRetried(t *testing.T) {
@@ -343,7 +346,7 @@ func TestADeadlockIsRetried(t *testing.T) {
 	}
 	var join sync.WaitGroup
 	failsOnce(t, bk, "", func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
 		join.Go(func() {
@@ -360,39 +363,39 @@ func TestADeadlockIsRetried(t *testing.T) {
 		eventually(t, "the other side waits", func() bool {
 			return scan[int](t, srvA, waiting) > 0
 		})
-		_, err := bk.a.Exec(ctx, bob)
+		_, err := bk.A.Exec(ctx, bob)
 		return err
 	})
 	join.Wait()
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestASessionThatTheServerEnds(t *testing.T) {
-	for name, last := range map[string]func(context.Context, *bank) error{
-		"before a statement": func(ctx context.Context, bk *bank) error {
-			_, err := bk.b.Exec(ctx, `SELECT 1`)
+	for name, last := range map[string]func(context.Context, *banktest.World) error{
+		"before a statement": func(ctx context.Context, bk *banktest.World) error {
+			_, err := bk.B.Exec(ctx, `SELECT 1`)
 			if err == nil {
-				bk.t.Error("a statement on a session that was ended")
+				bk.T.Error("a statement on a session that was ended")
 			}
 			return nil
 		},
-		"before PREPARE": func(context.Context, *bank) error { return nil },
+		"before PREPARE": func(context.Context, *banktest.World) error { return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if err := bk.pay(ctx); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := bk.Transfer(ctx); err != nil {
 					return err
 				}
 				var pid int
-				if err := bk.b.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&pid); err != nil {
+				if err := bk.B.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&pid); err != nil {
 					return err
 				}
 				exec(t, srvB, fmt.Sprintf(`SELECT pg_terminate_backend(%d, 5000)`, pid))
 				return last(ctx, bk)
 			})
 			wantAborted(t, err)
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -408,33 +411,33 @@ func TestAPoolThatCannotConnect(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pool.Close()
-	bk.b = pgxtx.New("bank_b", pool)
-	err = bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_ = bk.pay(ctx)
+	bk.B = pgxtx.New("bank_b", pool)
+	err = bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_ = bk.Transfer(ctx)
 		return nil
 	})
 	if e := wantAborted(t, err); !strings.Contains(e.Error(), "bank_b: get a connection") {
 		t.Errorf("%v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestABeginOnAConnectionThatIsDead(t *testing.T) {
 	bk := newBank(t)
-	conn, err := bk.poolB.Acquire(t.Context())
+	conn, err := bk.PoolB.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	pid := conn.Conn().PgConn().PID()
 	conn.Release()
 	exec(t, srvB, fmt.Sprintf(`SELECT pg_terminate_backend(%d, 5000)`, pid))
-	err = bk.client.InTx(t.Context(), bk.pay)
+	err = bk.Client.InTx(t.Context(), bk.Transfer)
 	if e := wantAborted(t, err); !strings.Contains(e.Error(), "bank_b: begin a branch") {
 		t.Errorf("%v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 	if n := sessions(t, srvB); n != 0 {
 		t.Errorf("%d sessions are left in a transaction", n)
 	}
-	bk.wantVotes(txn.VoteNo, txn.VoteNo)
+	wantVotes(bk, txn.VoteNo, txn.VoteNo)
 }

@@ -7,11 +7,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -86,13 +84,13 @@ func (j *judge) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, er
 }
 
 func (j *judge) finish(ctx context.Context, b txn.Enlisted, commit bool, v txn.Vote) {
-	conn, err := pgx.Connect(ctx, serverOf(b.Resource).DSN("postgres"))
+	conn, err := banktest.Rig.Database(b.Resource).Admin.Acquire(ctx)
 	if err != nil {
 		j.t.Errorf("finish %s: %v", b.Resource, err)
 		return
 	}
-	defer conn.Close(context.Background())
-	done := pgbranch.Finish(ctx, conn.PgConn(), j.owner, commit, []txn.Name{b.Name})
+	defer conn.Release()
+	done := pgbranch.Finish(ctx, conn.Conn().PgConn(), j.owner, commit, []txn.Name{b.Name})
 	missing := v == txn.VoteUnknown && done[0].Result == pgbranch.FinishMissing
 	if done[0].Result != pgbranch.FinishDone && !missing {
 		j.t.Errorf("finish %s: %s: %v", b.Resource, done[0].Result, done[0].Err)
@@ -116,101 +114,51 @@ func (j *judge) votes() []txn.Vote {
 	return votes
 }
 
-func serverOf(resource string) *pghost.Server {
-	if resource == "bank_a" {
-		return srvA
-	}
-	return srvB
-}
-
-// bank is two databases with 100 on each side, and a client for them.
-type bank struct {
-	t      testing.TB
-	judge  *judge
-	client *client.Client
-	a, b   *pgxtx.DB
-	poolA  *pgxpool.Pool
-	poolB  *pgxpool.Pool
-}
-
-// newBank makes pools by the standard configuration, changed by the test.
-func newBank(t testing.TB, change ...func(*pgxpool.Config)) *bank {
+// newBank returns a world whose decider is a judge.
+func newBank(t testing.TB, change ...func(*pgxpool.Config)) *banktest.World {
 	t.Helper()
-	bk := &bank{t: t, judge: newJudge(t)}
-	bk.client = client.New(bk.judge)
-	bk.poolA, bk.poolB = newPool(t, srvA, change...), newPool(t, srvB, change...)
-	bk.a, bk.b = pgxtx.New("bank_a", bk.poolA), pgxtx.New("bank_b", bk.poolB)
-	for _, s := range []*pghost.Server{srvA, srvB} {
-		exec(t, s, `TRUNCATE acct, once; INSERT INTO acct VALUES ('alice', 100), ('bob', 100)`)
-	}
-	t.Cleanup(func() { bk.wantClean() })
+	bk := banktest.NewWithoutCoordinator(t, change...)
+	bk.SetDecider(newJudge(t))
+	t.Cleanup(func() { wantClean(bk) })
 	return bk
 }
 
-func newPool(
-	t testing.TB, s *pghost.Server, change ...func(*pgxpool.Config),
-) *pgxpool.Pool {
-	t.Helper()
-	conf, err := pgxpool.ParseConfig(s.DSN("postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range change {
-		f(conf)
-	}
-	pool, err := pgxpool.NewWithConfig(context.Background(), conf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	return pool
-}
+func judgeOf(bk *banktest.World) *judge { return bk.Decider.(*judge) }
 
-func exec(t testing.TB, s *pghost.Server, sql string) {
-	t.Helper()
-	if err := s.Exec(context.Background(), "postgres", sql); err != nil {
-		t.Fatal(err)
-	}
-}
+// Short names for the most frequent calls.
+var (
+	newPool     = banktest.AppPool
+	exec        = banktest.Exec
+	wantAborted = banktest.WantAborted
+)
 
-// scan asks a server on a connection of its own, as somebody outside of every transaction.
 func scan[T any](t testing.TB, s *pghost.Server, sql string) T {
 	t.Helper()
-	ctx := context.Background()
-	conn, err := pgx.Connect(ctx, s.DSN("postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(ctx)
-	var v T
-	if err := conn.QueryRow(ctx, sql).Scan(&v); err != nil {
-		t.Fatalf("%s: %v", sql, err)
-	}
-	return v
+	return banktest.Scan[T](t, s, sql)
 }
 
 // wantClean: no connection of the pools is left in use or in a transaction, and nothing stays
 // prepared.
-func (bk *bank) wantClean() {
-	bk.t.Helper()
-	for _, p := range []*pgxpool.Pool{bk.poolA, bk.poolB} {
+func wantClean(bk *banktest.World) {
+	bk.T.Helper()
+	for _, p := range []*pgxpool.Pool{bk.PoolA, bk.PoolB} {
 		// A pool closes broken connections in the background.
-		eventually(bk.t, "every connection is given back", func() bool {
+		eventually(bk.T, "every connection is given back", func() bool {
 			return p.Stat().AcquiredConns() == 0
 		})
 		for _, conn := range p.AcquireAllIdle(context.Background()) {
 			if s := conn.Conn().PgConn().TxStatus(); s != 'I' {
-				bk.t.Errorf("a connection came back in status %c", s)
+				bk.T.Errorf("a connection came back in status %c", s)
 			}
 			conn.Release()
 		}
 	}
 	for _, s := range []*pghost.Server{srvA, srvB} {
-		for _, gid := range scan[[]string](bk.t, s,
+		for _, gid := range scan[[]string](bk.T, s,
 			"SELECT array(SELECT quote_literal(gid) FROM "+preparedWork+")") {
-			bk.t.Errorf("%s: %s is left prepared", s.Name(), gid)
+			bk.T.Errorf("%s: %s is left prepared", s.Name(), gid)
 			// Its locks would make the next test wait indefinitely.
-			exec(bk.t, s, "ROLLBACK PREPARED "+gid)
+			exec(bk.T, s, "ROLLBACK PREPARED "+gid)
 		}
 	}
 }
@@ -220,43 +168,15 @@ const preparedWork = "pg_prepared_xacts WHERE gid NOT LIKE 'gavelprobe.%'"
 
 var eventually = testmain.Await
 
-// want compares the books: alice's account is in bank_a, bob's in bank_b.
-func (bk *bank) want(alice, bob int) {
-	bk.t.Helper()
-	a := scan[int](bk.t, srvA, `SELECT bal FROM acct WHERE id = 'alice'`)
-	b := scan[int](bk.t, srvB, `SELECT bal FROM acct WHERE id = 'bob'`)
-	if a != alice || b != bob {
-		bk.t.Errorf("alice has %d and bob %d, want %d and %d", a, b, alice, bob)
-	}
-}
-
 const (
-	debit  = `UPDATE acct SET bal = bal - $1 WHERE id = 'alice'`
-	credit = `UPDATE acct SET bal = bal + $1 WHERE id = 'bob'`
+	debit  = banktest.Debit
+	credit = banktest.Credit
 )
 
-// pay moves 30 from alice to bob.
-func (bk *bank) pay(ctx context.Context) error {
-	if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
-		return err
-	}
-	_, err := bk.b.Exec(ctx, credit, 30)
-	return err
-}
-
-func wantAborted(t testing.TB, err error) *client.AbortedError {
-	t.Helper()
-	a, ok := errors.AsType[*client.AbortedError](err)
-	if !ok {
-		t.Fatalf("error %v (%T), want an AbortedError", err, err)
-	}
-	return a
-}
-
-func (bk *bank) wantVotes(want ...txn.Vote) {
-	bk.t.Helper()
-	if got := bk.judge.votes(); !slices.Equal(got, want) {
-		bk.t.Errorf("votes %v, want %v", got, want)
+func wantVotes(bk *banktest.World, want ...txn.Vote) {
+	bk.T.Helper()
+	if got := judgeOf(bk).votes(); !slices.Equal(got, want) {
+		bk.T.Errorf("votes %v, want %v", got, want)
 	}
 }
 

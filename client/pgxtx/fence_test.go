@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -48,20 +49,22 @@ func wantLost(t *testing.T, err error) {
 // TestPausedHolderChangesNothing: the older holder has worked, and is paused before its next
 // transaction. The new one works, and the older one goes on, in every way to begin a branch.
 func TestPausedHolderChangesNothing(t *testing.T) {
-	exactly := func(bk *bank) func(ctx context.Context) error {
+	exactly := func(bk *banktest.World) func(ctx context.Context) error {
 		return func(ctx context.Context) error {
-			return errors.Join(bk.a.QueueExactly(ctx, 1, debit, 30),
-				bk.b.QueueExactly(ctx, 1, credit, 30))
+			return errors.Join(bk.A.QueueExactly(ctx, 1, debit, 30),
+				bk.B.QueueExactly(ctx, 1, credit, 30))
 		}
 	}
-	ways := map[string]func(*bank) func(context.Context) error{
-		"two databases": func(bk *bank) func(context.Context) error { return bk.pay },
-		"one database":  func(bk *bank) func(context.Context) error { return bk.creditOnly },
-		"queued":        exactly,
-		"a read first":  func(bk *bank) func(context.Context) error { return bk.lookAndCredit },
-		"a savepoint": func(bk *bank) func(context.Context) error {
+	ways := map[string]func(*banktest.World) func(context.Context) error{
+		"two databases": func(bk *banktest.World) func(context.Context) error {
+			return bk.Transfer
+		},
+		"one database": func(bk *banktest.World) func(context.Context) error { return bk.Credit },
+		"queued":       exactly,
+		"a read first": lookAndCredit,
+		"a savepoint": func(bk *banktest.World) func(context.Context) error {
 			return func(ctx context.Context) error {
-				branch, err := bk.a.Tx(ctx)
+				branch, err := bk.A.Tx(ctx)
 				if err != nil {
 					return err
 				}
@@ -69,7 +72,7 @@ func TestPausedHolderChangesNothing(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				return errors.Join(inner.Rollback(ctx), bk.pay(ctx))
+				return errors.Join(inner.Rollback(ctx), bk.Transfer(ctx))
 			}
 		},
 	}
@@ -79,15 +82,15 @@ func TestPausedHolderChangesNothing(t *testing.T) {
 				bk := newBank(t)
 				older, newer := holders(t)
 				run := func(ctx context.Context, f func(context.Context) error) error {
-					return bk.client.InTx(ctx, f, client.Isolation(level))
+					return bk.Client.InTx(ctx, f, client.Isolation(level))
 				}
-				if err := errors.Join(run(older, way(bk)), run(newer, bk.pay)); err != nil {
+				if err := errors.Join(run(older, way(bk)), run(newer, bk.Transfer)); err != nil {
 					t.Fatal(err)
 				}
-				before := bk.books()
+				before := bk.Balances()
 				wantLost(t, run(older, way(bk)))
 				wantLost(t, run(older, way(bk)))
-				if after := bk.books(); after != before {
+				if after := bk.Balances(); after != before {
 					t.Errorf("the books were %v and are %v", before, after)
 				}
 				if err := run(newer, way(bk)); err != nil {
@@ -96,11 +99,6 @@ func TestPausedHolderChangesNothing(t *testing.T) {
 			})
 		}
 	}
-}
-
-func (bk *bank) books() [2]int {
-	return [2]int{scan[int](bk.t, srvA, `SELECT bal FROM acct WHERE id = 'alice'`),
-		scan[int](bk.t, srvB, `SELECT bal FROM acct WHERE id = 'bob'`)}
 }
 
 // waits waits until a raise waits for older holders.
@@ -112,14 +110,16 @@ func waits(t *testing.T) {
 	})
 }
 
-// balance reads what alice has, and takes n.
-func (bk *bank) balance(ctx context.Context, level client.Level, n int) (found int, err error) {
-	err = bk.client.InTx(ctx, func(ctx context.Context) error {
-		err := bk.a.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&found)
+// debitAtLevel reads what alice has, and takes n.
+func debitAtLevel(
+	ctx context.Context, bk *banktest.World, level client.Level, n int,
+) (found int, err error) {
+	err = bk.Client.InTx(ctx, func(ctx context.Context) error {
+		err := bk.A.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&found)
 		if err != nil {
 			return err
 		}
-		_, err = bk.a.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = 'alice'`, found-n)
+		_, err = bk.A.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = 'alice'`, found-n)
 		return err
 	}, client.Isolation(level))
 	return found, err
@@ -134,15 +134,15 @@ func TestNewHolderSeesWhatOlderOneCommits(t *testing.T) {
 				bk := newBank(t)
 				older, newer := holders(t)
 				seen := make(chan int, 1)
-				if _, err := bk.balance(older, level, 0); err != nil {
+				if _, err := debitAtLevel(older, bk, level, 0); err != nil {
 					t.Fatal(err)
 				}
-				err := bk.client.InTx(older, func(ctx context.Context) error {
-					if _, err := bk.a.Exec(ctx, `SELECT 1`); err != nil {
+				err := bk.Client.InTx(older, func(ctx context.Context) error {
+					if _, err := bk.A.Exec(ctx, `SELECT 1`); err != nil {
 						return err
 					}
 					go func() {
-						found, err := bk.balance(newer, level, 1)
+						found, err := debitAtLevel(newer, bk, level, 1)
 						if err != nil {
 							t.Errorf("the new holder: %v", err)
 						}
@@ -150,10 +150,10 @@ func TestNewHolderSeesWhatOlderOneCommits(t *testing.T) {
 					}()
 					waits(t)
 					if alone {
-						_, err := bk.a.Exec(ctx, debit, 30)
+						_, err := bk.A.Exec(ctx, debit, 30)
 						return err
 					}
-					return bk.pay(ctx)
+					return bk.Transfer(ctx)
 				}, client.Isolation(level))
 				if err != nil {
 					t.Errorf("the older holder: %v", err)
@@ -161,7 +161,7 @@ func TestNewHolderSeesWhatOlderOneCommits(t *testing.T) {
 				if found := <-seen; found != 70 {
 					t.Errorf("the new holder has seen %d, want 70", found)
 				}
-				if got := bk.books()[0]; got != 69 {
+				if got := bk.Balances()[0]; got != 69 {
 					t.Errorf("alice has %d, want 69", got)
 				}
 			})
@@ -187,12 +187,12 @@ func TestNewHolderWaitsForPreparedBranches(t *testing.T) {
 		t.Run(string(level), func(t *testing.T) {
 			bk := newBank(t)
 			older, newer := holders(t)
-			held := heldJudge{bk.judge, make(chan struct{}), make(chan struct{})}
+			held := heldJudge{judgeOf(bk), make(chan struct{}), make(chan struct{})}
 			paid, seen := make(chan error, 1), make(chan int, 1)
-			go func() { paid <- client.New(held).InTx(older, bk.pay) }()
+			go func() { paid <- client.New(held).InTx(older, bk.Transfer) }()
 			<-held.reached
 			go func() {
-				found, err := bk.balance(newer, level, 1)
+				found, err := debitAtLevel(newer, bk, level, 1)
 				if err != nil {
 					t.Errorf("the new holder: %v", err)
 				}
@@ -220,24 +220,24 @@ func TestPausedHolderIsEnded(t *testing.T) {
 			hasRead := false
 			paused := func(ctx context.Context) error {
 				var found int
-				err := bk.a.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&found)
+				err := bk.A.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&found)
 				if err != nil {
 					return err
 				}
 				hasRead = true
-				if _, err := bk.balance(newer, level, 1); err != nil {
+				if _, err := debitAtLevel(newer, bk, level, 1); err != nil {
 					t.Errorf("the new holder: %v", err)
 				}
-				_, err = bk.a.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = 'alice'`, found-30)
+				_, err = bk.A.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = 'alice'`, found-30)
 				return err
 			}
 			var err error
 			testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
-				err = bk.client.InTx(older, paused, client.Isolation(level), client.Timeout(limit))
+				err = bk.Client.InTx(older, paused, client.Isolation(level), client.Timeout(limit))
 				return hasRead
 			})
 			wantAborted(t, err)
-			bk.want(99, 100)
+			bk.WantNow(99, 100)
 		})
 	}
 }
@@ -247,12 +247,12 @@ func TestPausedHolderIsEnded(t *testing.T) {
 func TestProcessesOfOneHolderDoNotWait(t *testing.T) {
 	bk := newBank(t)
 	holder, _ := holders(t)
-	other := pgxtx.New("bank_a", bk.poolA)
-	err := bk.client.InTx(holder, func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, `SELECT 1`); err != nil {
+	other := pgxtx.New("bank_a", bk.PoolA)
+	err := bk.Client.InTx(holder, func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, `SELECT 1`); err != nil {
 			return err
 		}
-		return bk.client.InTx(holder, func(ctx context.Context) error {
+		return bk.Client.InTx(holder, func(ctx context.Context) error {
 			_, err := other.Exec(ctx, debit, 30)
 			return err
 		}, client.Timeout(testmain.Timeout))
@@ -260,7 +260,7 @@ func TestProcessesOfOneHolderDoNotWait(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	bk.want(70, 100)
+	bk.WantNow(70, 100)
 }
 
 // TestRaiseThatIsGoneIsRepeated: a failover may lose it. The transaction that notices is worth
@@ -269,20 +269,20 @@ func TestRaiseThatIsGoneIsRepeated(t *testing.T) {
 	bk := newBank(t)
 	older, newer := holders(t)
 	for _, holder := range []context.Context{older, newer} {
-		if err := bk.client.InTx(holder, bk.pay); err != nil {
+		if err := bk.Client.InTx(holder, bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 	}
 	exec(t, srvA, `UPDATE gavel.fence SET token = token - 1`)
-	a := wantAborted(t, bk.client.InTx(newer, bk.pay))
+	a := wantAborted(t, bk.Client.InTx(newer, bk.Transfer))
 	if !a.Retryable || errors.Is(a, client.ErrLockLost) {
 		t.Errorf("%+v, want one to repeat", a)
 	}
 	exec(t, srvA, `DELETE FROM gavel.fence`)
-	if err := bk.client.InTx(newer, bk.pay, client.Retry(1)); err != nil {
+	if err := bk.Client.InTx(newer, bk.Transfer, client.Retry(1)); err != nil {
 		t.Error(err)
 	}
-	wantLost(t, bk.client.InTx(older, bk.pay))
+	wantLost(t, bk.Client.InTx(older, bk.Transfer))
 }
 
 // TestLockWithoutFence names the command that is missing, also for a role without rights.
@@ -296,7 +296,7 @@ func TestLockWithoutFence(t *testing.T) {
 	stranger := newPool(t, srvA, func(c *pgxpool.Config) { c.ConnConfig.User = "stranger" })
 	for name, pool := range map[string]*pgxpool.Pool{"no table": bare, "no right": stranger} {
 		db := pgxtx.New("bank_a", pool)
-		err := bk.client.InTx(older, func(ctx context.Context) error {
+		err := bk.Client.InTx(older, func(ctx context.Context) error {
 			_, err := db.Exec(ctx, `SELECT 1`)
 			return err
 		})
@@ -315,12 +315,12 @@ func TestStandbyUnderLock(t *testing.T) {
 	older, newer := holders(t)
 	db := pgxtx.New("bank_b", newPool(t, standby), pgxtx.ReadOnly())
 	read := func(ctx context.Context) error {
-		return bk.client.InTx(ctx, func(ctx context.Context) error {
+		return bk.Client.InTx(ctx, func(ctx context.Context) error {
 			_, err := db.Exec(ctx, `SELECT 1`)
 			return err
 		})
 	}
-	if err := errors.Join(read(older), bk.client.InTx(newer, bk.creditOnly)); err != nil {
+	if err := errors.Join(read(older), bk.Client.InTx(newer, bk.Credit)); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the standby refuses the older holder", func() bool {
@@ -335,11 +335,11 @@ func TestStandbyUnderLock(t *testing.T) {
 func TestAutocommitUnderLock(t *testing.T) {
 	bk := newBank(t)
 	older, _ := holders(t)
-	db := pgxtx.New("bank_a", bk.poolA, pgxtx.AllowAutocommit())
+	db := pgxtx.New("bank_a", bk.PoolA, pgxtx.AllowAutocommit())
 	if _, err := db.Exec(older, debit, 30); err == nil {
 		t.Error("it was sent")
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // TestFenceCostsNoRoundTrip after the first transaction of a holder.
@@ -348,12 +348,12 @@ func TestFenceCostsNoRoundTrip(t *testing.T) {
 	bk := newBank(t, p.into(pgx.QueryExecModeCacheStatement))
 	older, _ := holders(t)
 	for range 2 {
-		if err := bk.client.InTx(older, bk.pay); err != nil {
+		if err := bk.Client.InTx(older, bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 	}
 	before := p.all.Load()
-	if err := bk.client.InTx(older, bk.pay); err != nil {
+	if err := bk.Client.InTx(older, bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.all.Load() - before; got != 4 {

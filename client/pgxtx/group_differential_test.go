@@ -95,7 +95,7 @@ func formatRows(rows pgx.Rows) (string, error) {
 }
 
 func (m *shopMember) runInGroup(ctx context.Context, g groupBank) {
-	dbs, ticks := []*pgxtx.DB{g.a, g.b}, [2]int{}
+	dbs, ticks := []*pgxtx.DB{g.A, g.B}, [2]int{}
 	var member pgxtx.Member
 	for i, db := range dbs {
 		member.Queue(db, `UPDATE clock SET n = n + 1 RETURNING n`).Scan(&ticks[i])
@@ -107,7 +107,7 @@ func (m *shopMember) runInGroup(ctx context.Context, g groupBank) {
 		})
 	}
 	m.err = g.Do(ctx, &member)
-	if m.tick = ticks[0]; m.err != nil && wantAborted(g.t, m.err).Resource == "bank_b" {
+	if m.tick = ticks[0]; m.err != nil && wantAborted(g.T, m.err).Resource == "bank_b" {
 		m.tick = ticks[1]
 	}
 }
@@ -180,7 +180,7 @@ func compareWithPlain(t *testing.T, groups int, opts ...client.Option) {
 	g := newGroupBank(t, func(c *pgxpool.Config) {
 		c.ConnConfig.User, c.ConnConfig.RuntimeParams["search_path"] = "app", "shop"
 	})
-	g.client = client.New(g.coord, opts...)
+	g.Client = client.New(g.Coord, opts...)
 	random, members := testmain.NewRand(), make([]*shopMember, callers*callsEach)
 	for i := range members {
 		members[i] = drawShopMember(random)
@@ -207,7 +207,7 @@ func compareWithPlain(t *testing.T, groups int, opts ...client.Option) {
 	plainly := withShop(t, func() {
 		for _, m := range members {
 			if !t.Failed() {
-				m.replay(t, g.poolA, g.poolB)
+				m.replay(t, g.PoolA, g.PoolB)
 			}
 		}
 	})

@@ -32,19 +32,19 @@ func (s failureSpy) ReportFailures(_ context.Context, r txn.FailureReport) error
 
 func TestFailedMemberIsReportedButMissingRowIsNot(t *testing.T) {
 	g := newGroupBank(t)
-	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	spy := failureSpy{g.Coord, make(chan txn.Failure, 10)}
 	c := client.New(spy)
 	err := c.InTx(t.Context(), func(ctx context.Context) error {
-		return g.a.QueryRow(ctx, "SELECT 1 WHERE false").Scan(new(int))
+		return g.A.QueryRow(ctx, "SELECT 1 WHERE false").Scan(new(int))
 	})
 	if !errors.Is(err, pgx.ErrNoRows) || len(spy.failures) != 0 {
 		t.Fatalf("%d failures after %v", len(spy.failures), err)
 	}
-	group := pgxtx.NewGroup(c, []*pgxtx.DB{g.a, g.b}, pgxtx.GroupConfig{Timeout: testmain.Timeout})
+	group := pgxtx.NewGroup(c, []*pgxtx.DB{g.A, g.B}, pgxtx.GroupConfig{Timeout: testmain.Timeout})
 	if err := group.Do(t.Context(), g.transfer(1e6)); err == nil || len(spy.failures) != 0 {
 		t.Fatalf("%d failures after an uncovered transfer: %v", len(spy.failures), err)
 	}
-	err = group.Do(t.Context(), g.transferAnd(1, g.b, "SELECT * FROM missing"))
+	err = group.Do(t.Context(), g.transferAnd(1, g.B, "SELECT * FROM missing"))
 	if len(spy.failures) != 1 {
 		t.Fatalf("%d failures after %v", len(spy.failures), err)
 	}
@@ -55,12 +55,12 @@ func TestFailedMemberIsReportedButMissingRowIsNot(t *testing.T) {
 
 func TestOwnRollbacksAreNotReported(t *testing.T) {
 	g := newGroupBank(t)
-	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	spy := failureSpy{g.Coord, make(chan txn.Failure, 10)}
 	const noRow = "DELETE FROM acct WHERE false"
 	for name, fn := range map[string]func(context.Context) error{
-		"row count": func(ctx context.Context) error { return g.a.QueueExactly(ctx, 1, noRow) },
+		"row count": func(ctx context.Context) error { return g.A.QueueExactly(ctx, 1, noRow) },
 		"Rollback": func(ctx context.Context) error {
-			tx, err := g.a.Tx(ctx)
+			tx, err := g.A.Tx(ctx)
 			if err != nil {
 				return err
 			}
@@ -71,13 +71,13 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 			batch.Queue("SELECT 1 WHERE false").QueryRow(func(row pgx.Row) error {
 				return row.Scan(new(int))
 			})
-			return g.a.SendBatch(ctx, &batch).Close()
+			return g.A.SendBatch(ctx, &batch).Close()
 		},
 		"cancelled statement": func(ctx context.Context) error {
-			_, err := g.a.Exec(ctx, noRow)
+			_, err := g.A.Exec(ctx, noRow)
 			ctx, cancel := context.WithCancel(ctx)
 			cancel()
-			_, _ = g.a.Exec(ctx, noRow)
+			_, _ = g.A.Exec(ctx, noRow)
 			return errors.Join(err, errors.New("sold out"))
 		},
 	} {
@@ -88,7 +88,7 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 	}
 	var r txn.Result
 	err := client.New(spy).InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(g.a.Queue(ctx, noRow), g.b.QueueExactly(ctx, 1, noRow))
+		return errors.Join(g.A.Queue(ctx, noRow), g.B.QueueExactly(ctx, 1, noRow))
 	}, client.Report(&r))
 	if !errors.Is(err, pgxtx.ErrRows) || r.SQLState != "23000" {
 		t.Errorf("the coordinator has SQLSTATE %q after %v, want a violation", r.SQLState, err)
@@ -98,8 +98,8 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 func TestBlockedMembersAreReportedWhenTheyTimeOut(t *testing.T) {
 	g := newGroupBank(t)
 	defer lockAliceAtB(t)()
-	spy := failureSpy{g.coord, make(chan txn.Failure, 1000)}
-	group := pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.a, g.b},
+	spy := failureSpy{g.Coord, make(chan txn.Failure, 1000)}
+	group := pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.A, g.B},
 		pgxtx.GroupConfig{Timeout: testmain.Timeout})
 	const members = 3
 	var blocked atomic.Int32
@@ -110,7 +110,7 @@ func TestBlockedMembersAreReportedWhenTheyTimeOut(t *testing.T) {
 		var callers sync.WaitGroup
 		for range members {
 			callers.Go(func() {
-				err := group.Do(ctx, g.transferAnd(1, g.b, touchAlice))
+				err := group.Do(ctx, g.transferAnd(1, g.B, touchAlice))
 				if a, ok := errors.AsType[*client.AbortedError](err); ok && a.Resource == "bank_b" {
 					blocked.Add(1)
 				}
@@ -133,11 +133,11 @@ func TestBlockedMembersAreReportedWhenTheyTimeOut(t *testing.T) {
 func TestTimeoutIsNotReportedIfAnotherMemberCommitted(t *testing.T) {
 	g := newGroupBank(t)
 	defer lockAliceAtB(t)()
-	spy := failureSpy{g.coord, make(chan txn.Failure, 1000)}
-	g.Group = pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.a, g.b},
+	spy := failureSpy{g.Coord, make(chan txn.Failure, 1000)}
+	g.Group = pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.A, g.B},
 		pgxtx.GroupConfig{Timeout: 5 * time.Minute})
 	ctx, expire := context.WithCancelCause(t.Context())
-	wait := g.start(ctx, g.transferAnd(1, g.b, touchAlice))
+	wait := g.start(ctx, g.transferAnd(1, g.B, touchAlice))
 	g.awaitWaiting(0, 1)
 	wantNoErrors(t, g.Do(t.Context(), g.transfer(1)))
 	expire(context.DeadlineExceeded)

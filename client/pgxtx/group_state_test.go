@@ -24,7 +24,8 @@ import (
 // createApp runs SQL in the new schema app, which is dropped with the test.
 func createApp(t *testing.T, srv *pghost.Server, sql string) {
 	t.Helper()
-	testdb.Exec(t, srv, "postgres", "CREATE SCHEMA app; SET search_path = app, public; "+sql)
+	testdb.Exec(t, srv, "postgres",
+		"CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; SET search_path = app, public; "+sql)
 	t.Cleanup(func() { testdb.Exec(t, srv, "postgres", "DROP SCHEMA app CASCADE") })
 }
 
@@ -56,6 +57,7 @@ func TestSettingsEndWithTheirMember(t *testing.T) {
 	} {
 		t.Run(body, func(t *testing.T) {
 			g := newGroupBank(t, func(c *pgxpool.Config) {
+				c.ConnConfig.User = "postgres" // session_replication_role needs a superuser.
 				c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 					_, err := conn.Exec(ctx, `SET app.tenant = guest; SET app.region = north`)
 					return err
@@ -65,14 +67,14 @@ func TestSettingsEndWithTheirMember(t *testing.T) {
 				app.region, timezone, search_path, role, session_replication_role,
 				transaction_read_only}'::text[]) n`
 			var before, within, after, later string
-			wantNoErrors(t, g.Do(t.Context(), newMember(g.a, show, &before)))
+			wantNoErrors(t, g.Do(t.Context(), newMember(g.A, show, &before)))
 			createApp(t, srvA, `
 				CREATE PROCEDURE change() LANGUAGE plpgsql AS $$BEGIN `+body+`; END$$;
 				CREATE PROCEDURE sign_in() LANGUAGE plpgsql AS 'BEGIN CALL app.change(); END'`)
-			first, second := newMember(g.a, `CALL app.sign_in()`), newMember(g.a, show, &after)
-			first.Queue(g.a, show).Scan(&within)
+			first, second := newMember(g.A, `CALL app.sign_in()`), newMember(g.A, show, &after)
+			first.Queue(g.A, show).Scan(&within)
 			wantNoErrors(t, g.doTogether(first, second)...)
-			wantNoErrors(t, g.Do(t.Context(), newMember(g.a, show, &later)))
+			wantNoErrors(t, g.Do(t.Context(), newMember(g.A, show, &later)))
 			if !strings.HasPrefix(before, "guest north") || within == before || after != before ||
 				later != before {
 				t.Errorf("wrong settings: %q", []string{before, within, after, later})
@@ -89,7 +91,7 @@ func TestMemberSeesNoTimeBeforeItsCall(t *testing.T) {
 	release := g.hold(t.Context())
 	var now time.Time
 	called := scan[time.Time](t, srvA, `SELECT now()`)
-	wait := g.start(t.Context(), newMember(g.a, `SELECT now()`, &now))
+	wait := g.start(t.Context(), newMember(g.A, `SELECT now()`, &now))
 	g.awaitWaiting(1, 0)
 	if wantNoErrors(t, release(), wait()); now.Before(called) {
 		t.Errorf("now() is %v before the call", called.Sub(now))
@@ -102,7 +104,7 @@ func TestMemberThatReadsTheNumberHasItsOwnTransaction(t *testing.T) {
 	for _, version := range []string{"XMIN", "pg_current_xact_id()", "app.stamp()"} {
 		var x, y string
 		sql := touchAlice + " RETURNING " + version + "::text"
-		first, second := newMember(g.a, sql, &x), newMember(g.a, sql, &y)
+		first, second := newMember(g.A, sql, &x), newMember(g.A, sql, &y)
 		wantNoErrors(t, g.doTogether(g.transfer(1), first, second)...)
 		if x == y || second.Position() <= first.Position() {
 			t.Errorf("two members have the versions %s and %s by %s", x, y, version)
@@ -122,7 +124,10 @@ func TestGroupWarnsOnce(t *testing.T) {
 		CREATE TABLE y (n int CONSTRAINT twin REFERENCES p INITIALLY DEFERRED)`: "the name twin",
 	} {
 		t.Run(says, func(t *testing.T) {
-			g := newGroupBank(t)
+			// The default path includes the schema app, because the role has that name.
+			g := newGroupBank(t, func(c *pgxpool.Config) {
+				c.ConnConfig.RuntimeParams["search_path"] = "public"
+			})
 			createApp(t, srvA, sql)
 			var log testmain.Buffer
 			defer slog.SetDefault(slog.Default())
@@ -149,10 +154,10 @@ func TestHandlerDoesNotSwallowTheEndOfAWait(t *testing.T) {
 						UPDATE acct SET bal = bal + 1 WHERE id = 'alice'; RETURN 1;
 					EXCEPTION WHEN `+condition+` THEN RETURN 0; END$$`)
 				const balance = `SELECT bal FROM acct WHERE id = 'alice'`
-				wantNoErrors(t, g.Do(t.Context(), newMember(g.b, sql)))
+				wantNoErrors(t, g.Do(t.Context(), newMember(g.B, sql)))
 				before, unlock := scan[int](t, srvB, balance), lockAliceAtB(t)
 				done := make(chan error, 1)
-				go func() { done <- g.Do(t.Context(), newMember(g.b, sql)) }()
+				go func() { done <- g.Do(t.Context(), newMember(g.B, sql)) }()
 				testmain.Await(t, "the end of the first wait", func() bool {
 					_, parked := g.Waiting()
 					return parked+len(done) > 0
@@ -170,7 +175,7 @@ func TestHandlerDoesNotSwallowTheEndOfAWait(t *testing.T) {
 func TestStarvingMemberKeepsItsPlaceInTheQueue(t *testing.T) {
 	g := newGroupBank(t).with(pgxtx.GroupConfig{Timeout: time.Hour})
 	unlock := lockAliceAtB(t)
-	wait := g.start(t.Context(), g.transferAnd(1, g.b, touchAlice))
+	wait := g.start(t.Context(), g.transferAnd(1, g.B, touchAlice))
 	testmain.Await(t, "a wait that is longer than Patience", func() bool {
 		g.AgeParked(time.Hour)
 		return scan[bool](t, srvB,
@@ -178,7 +183,7 @@ func TestStarvingMemberKeepsItsPlaceInTheQueue(t *testing.T) {
 	})
 	unlock()
 	wantNoErrors(t, wait())
-	g.want(99, 101)
+	g.WantNow(99, 101)
 }
 
 func TestUnpreparableMemberCommitsAtOneDatabase(t *testing.T) {
@@ -189,9 +194,9 @@ func TestUnpreparableMemberCommitsAtOneDatabase(t *testing.T) {
 	for _, texts := range [][]string{{`SELECT pg_notify('bell', '')`}, {`SELECT app.ring()`},
 		{`CALL app.scratch()`, `INSERT INTO pad VALUES (1)`}} {
 		m := &pgxtx.Member{}
-		m.Queue(g.b, `UPDATE acct SET bal = bal + @n WHERE id = 'bob'`, pgx.NamedArgs{"n": 10})
+		m.Queue(g.B, `UPDATE acct SET bal = bal + @n WHERE id = 'bob'`, pgx.NamedArgs{"n": 10})
 		for _, sql := range texts {
-			m.Queue(g.b, sql)
+			m.Queue(g.B, sql)
 		}
 		// By the third time, the group no longer splits the others to find the member.
 		before, after := g.transfer(0), g.transfer(0)
@@ -199,7 +204,7 @@ func TestUnpreparableMemberCommitsAtOneDatabase(t *testing.T) {
 			wantNoErrors(t, g.doTogether(before, m, after)...)
 			paid += 10
 		}
-		if g.want(100, 100+paid); before.Result().ID != after.Result().ID {
+		if g.WantNow(100, 100+paid); before.Result().ID != after.Result().ID {
 			t.Errorf("%s has split the other members", texts)
 		}
 	}
@@ -207,16 +212,16 @@ func TestUnpreparableMemberCommitsAtOneDatabase(t *testing.T) {
 
 func TestExpectedDatabaseNeverCommitsWithoutTheCoordinator(t *testing.T) {
 	g := newGroupBank(t)
-	g.b = pgxtx.New("bank_b", g.poolB, pgxtx.Expect(txn.Identity{System: 1, Database: 1}))
-	m := newMember(g.b, `UPDATE acct SET bal = 0 RETURNING pg_notify('bell', '')`)
+	g.B = pgxtx.New("bank_b", g.PoolB, pgxtx.Expect(txn.Identity{System: 1, Database: 1}))
+	m := newMember(g.B, `UPDATE acct SET bal = 0 RETURNING pg_notify('bell', '')`)
 	_ = wantAborted(t, g.with(pgxtx.GroupConfig{}).Do(t.Context(), m))
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 func TestGlobalIsolationNeverGivesUpTheTurn(t *testing.T) {
 	g := newGroupBank(t)
 	release := g.hold(t.Context())
-	g.client = client.New(g.coord, readCommitted())
+	g.Client = client.New(g.Coord, readCommitted())
 	err := g.with(pgxtx.GroupConfig{Timeout: 2 * time.Second}).Do(t.Context(), g.transfer(1))
 	if wantNoErrors(t, release()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a member has run without the turn: %v", err)
@@ -225,14 +230,14 @@ func TestGlobalIsolationNeverGivesUpTheTurn(t *testing.T) {
 
 func TestGuardOfAMemberHoldsAgainstInTx(t *testing.T) {
 	g := newGroupBank(t)
-	g.client = client.New(g.coord, readCommitted())
+	g.Client = client.New(g.Coord, readCommitted())
 	g = g.with(pgxtx.GroupConfig{Patience: time.Minute, Timeout: time.Hour})
 	var bob int
 	var wait func() error
-	m := newMember(g.a, touchAlice)
-	m.Queue(g.b, `SELECT bal FROM acct WHERE id = 'bob'`).Scan(&bob)
-	err := g.client.InTx(t.Context(), func(ctx context.Context) error {
-		err := g.pay(ctx)
+	m := newMember(g.A, touchAlice)
+	m.Queue(g.B, `SELECT bal FROM acct WHERE id = 'bob'`).Scan(&bob)
+	err := g.Client.InTx(t.Context(), func(ctx context.Context) error {
+		err := g.Transfer(ctx)
 		wait = g.start(t.Context(), m)
 		awaitLockWait(t, srvA)
 		return err
@@ -246,12 +251,12 @@ func TestGroupsTakeTurnsAtEveryDatabase(t *testing.T) {
 	g := newGroupBank(t, singleSession)
 	// This group has only the second database, and its single caller takes the queued path.
 	other := g
-	other.b = pgxtx.New("bank_b", newPool(t, srvB, singleSession))
-	other.Group = pgxtx.NewGroup(g.client, []*pgxtx.DB{other.b},
+	other.B = pgxtx.New("bank_b", newPool(t, srvB, singleSession))
+	other.Group = pgxtx.NewGroup(g.Client, []*pgxtx.DB{other.B},
 		pgxtx.GroupConfig{Timeout: time.Hour})
-	wantNoErrors(t, other.Do(t.Context(), newMember(other.b, touchAlice)))
+	wantNoErrors(t, other.Do(t.Context(), newMember(other.B, touchAlice)))
 	release, done := g.hold(t.Context()), make(chan error, 1)
-	go func() { done <- other.Do(t.Context(), newMember(other.b, touchAlice)) }()
+	go func() { done <- other.Do(t.Context(), newMember(other.B, touchAlice)) }()
 	testmain.Await(t, "a wait for the turn", func() bool {
 		return len(done) > 0 || scan[bool](t, srvB, `SELECT bool_or(NOT granted) FROM pg_locks`)
 	})
@@ -265,7 +270,7 @@ func TestDuplicateIsReportedAlthoughItsRowIsLocked(t *testing.T) {
 	g := newGroupBank(t).with(pgxtx.GroupConfig{Timeout: time.Hour})
 	exec(t, srvA, `DELETE FROM gavel.received`)
 	m := g.transfer(1)
-	m.Once(g.a, "pay", "k")
+	m.Once(g.A, "pay", "k")
 	wantNoErrors(t, g.Do(t.Context(), m))
 	holder := naiveBegin(t, srvA)
 	_, err := holder.Exec(t.Context(), touchAlice)
@@ -291,7 +296,7 @@ func TestEachMemberHasTheModesOfSetupAndNoCursor(t *testing.T) {
 	createApp(t, srvA, `CREATE TABLE seat (n int UNIQUE DEFERRABLE);
 		CREATE PROCEDURE swap() LANGUAGE plpgsql AS $$DECLARE c refcursor = 'c'; BEGIN
 			OPEN c FOR SELECT; INSERT INTO app.seat VALUES (1), (1); DELETE FROM app.seat; END$$`)
-	swap := func() *pgxtx.Member { return newMember(g.a, `CALL app.swap()`) }
+	swap := func() *pgxtx.Member { return newMember(g.A, `CALL app.swap()`) }
 	wantNoErrors(t, g.doTogether(swap(), swap(), swap())...)
 }
 
@@ -302,8 +307,8 @@ func TestViolatedDeferrableConstraintNamesTheCure(t *testing.T) {
 		late int UNIQUE INITIALLY DEFERRED); INSERT INTO seat VALUES (1, 1, 1), (2, 2, 2)`)
 	cured := g.with(pgxtx.GroupConfig{Setup: map[string]string{"bank_a": cure}})
 	swap := func(suffix string) *pgxtx.Member {
-		m := newMember(g.a, `UPDATE app.seat SET n = 3 - n WHERE id = 1`+suffix)
-		m.Queue(g.a, `UPDATE app.seat SET n = 3 - n WHERE id = 2`)
+		m := newMember(g.A, `UPDATE app.seat SET n = 3 - n WHERE id = 1`+suffix)
+		m.Queue(g.A, `UPDATE app.seat SET n = 3 - n WHERE id = 2`)
 		return m
 	}
 	check := func(err error, wantsCure bool) {
@@ -316,9 +321,9 @@ func TestViolatedDeferrableConstraintNamesTheCure(t *testing.T) {
 	for _, suffix := range []string{"", "", " RETURNING xmin"} {
 		check(g.Do(t.Context(), swap(suffix)), true)
 	}
-	check(g.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET id = 1`)), false)
-	check(g.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET late = 1`)), false)
-	check(cured.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET n = 1`)), false)
+	check(g.Do(t.Context(), newMember(g.A, `UPDATE app.seat SET id = 1`)), false)
+	check(g.Do(t.Context(), newMember(g.A, `UPDATE app.seat SET late = 1`)), false)
+	check(cured.Do(t.Context(), newMember(g.A, `UPDATE app.seat SET n = 1`)), false)
 	wantNoErrors(t, cured.Do(t.Context(), swap("")))
 }
 

@@ -16,20 +16,19 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // groupBank is a real bank with a group over both databases.
 type groupBank struct {
-	*bank
+	*banktest.World
 	*pgxtx.Group
-	coord *coordinator.Coordinator
 }
 
 func newGroupBank(t *testing.T, change ...func(*pgxpool.Config)) groupBank {
-	bk, coord := realBank(t, change...)
-	return groupBank{bank: bk, coord: coord}.with(pgxtx.GroupConfig{})
+	bk, _ := realBank(t, change...)
+	return groupBank{World: bk}.with(pgxtx.GroupConfig{})
 }
 
 // with returns the bank with another group. By default no limit of time expires in it.
@@ -37,7 +36,7 @@ func (g groupBank) with(cfg pgxtx.GroupConfig) groupBank {
 	if cfg.Timeout == 0 {
 		cfg.Timeout = 5 * time.Minute
 	}
-	g.Group = pgxtx.NewGroup(g.client, []*pgxtx.DB{g.b, g.a}, cfg)
+	g.Group = pgxtx.NewGroup(g.Client, []*pgxtx.DB{g.B, g.A}, cfg)
 	return g
 }
 
@@ -45,8 +44,8 @@ const coveredDebit = `UPDATE acct SET bal = bal - $1 WHERE id = 'alice' AND bal 
 
 func (g groupBank) transfer(amount int) *pgxtx.Member {
 	m := &pgxtx.Member{}
-	m.QueueExactly(g.a, 1, coveredDebit, amount)
-	m.QueueExactly(g.b, 1, credit, amount)
+	m.QueueExactly(g.A, 1, coveredDebit, amount)
+	m.QueueExactly(g.B, 1, credit, amount)
 	return m
 }
 
@@ -69,7 +68,7 @@ func (g groupBank) hold(ctx context.Context) (release func() error) {
 	inside, released := make(chan struct{}), make(chan struct{})
 	enter := sync.OnceFunc(func() { close(inside) })
 	var m pgxtx.Member
-	m.Queue(g.a, "SELECT 1").Read(func(pgx.Rows) error {
+	m.Queue(g.A, "SELECT 1").Read(func(pgx.Rows) error {
 		enter()
 		<-released
 		return nil
@@ -87,8 +86,8 @@ func (g groupBank) hold(ctx context.Context) (release func() error) {
 }
 
 func (g groupBank) awaitWaiting(queued, parked int) {
-	g.t.Helper()
-	eventually(g.t, fmt.Sprintf("%d members wait, and %d are parked", queued, parked), func() bool {
+	g.T.Helper()
+	eventually(g.T, fmt.Sprintf("%d members wait, and %d are parked", queued, parked), func() bool {
 		q, p := g.Waiting()
 		return q == queued && p == parked
 	})
@@ -96,10 +95,10 @@ func (g groupBank) awaitWaiting(queued, parked int) {
 
 // startTogether has the members taken into one pass, in this order.
 func (g groupBank) startTogether(members ...*pgxtx.Member) (waits []func() error) {
-	g.t.Helper()
-	release := g.hold(g.t.Context())
+	g.T.Helper()
+	release := g.hold(g.T.Context())
 	for i, m := range members {
-		waits = append(waits, g.start(g.t.Context(), m))
+		waits = append(waits, g.start(g.T.Context(), m))
 		g.awaitWaiting(i+1, 0)
 	}
 	_ = release() // Some tests let every commit fail.
@@ -107,7 +106,7 @@ func (g groupBank) startTogether(members ...*pgxtx.Member) (waits []func() error
 }
 
 func (g groupBank) doTogether(members ...*pgxtx.Member) (errs []error) {
-	g.t.Helper()
+	g.T.Helper()
 	for _, wait := range g.startTogether(members...) {
 		errs = append(errs, wait())
 	}
@@ -133,21 +132,21 @@ func TestMembersShareOneTransaction(t *testing.T) {
 			var now [2]time.Time
 			var names []string
 			for i, m := range []*pgxtx.Member{first, second} {
-				m.Queue(g.a, `SELECT bal, now() FROM acct WHERE id = $1`, "alice").
+				m.Queue(g.A, `SELECT bal, now() FROM acct WHERE id = $1`, "alice").
 					Scan(&left[i], &now[i])
 			}
-			second.QueueExactly(g.b, 2, `SELECT id FROM acct ORDER BY id`).
+			second.QueueExactly(g.B, 2, `SELECT id FROM acct ORDER BY id`).
 				Read(func(rows pgx.Rows) (err error) {
 					names, err = pgx.CollectRows(rows, pgx.RowTo[string])
 					return err
 				})
 			wantNoErrors(t, g.doTogether(first, second)...)
-			g.want(70, 130)
+			g.WantNow(70, 130)
 			if left != [2]int{90, 70} || !now[0].Equal(now[1]) ||
 				fmt.Sprint(names) != "[alice bob]" || second.Position() != first.Position()+1 {
 				t.Errorf("the members have read %v, %v and %v", left, now, names)
 			}
-			d, err := g.coord.Details(t.Context(), first.Result().ID)
+			d, err := g.Coord.Details(t.Context(), first.Result().ID)
 			if err != nil || d.ID != second.Result().ID || d.GroupSize != 2 || d.Label != "group" {
 				t.Errorf("the coordinator knows %+v, %v", d, err)
 			}
@@ -158,23 +157,23 @@ func TestMembersShareOneTransaction(t *testing.T) {
 // faultyMembers fail through their own fault, by words of their errors.
 func faultyMembers(g groupBank) map[string]*pgxtx.Member {
 	noRow, refused := g.transfer(1), g.transfer(1)
-	noRow.Queue(g.b, `SELECT 1 WHERE false`).Scan(new(int))
-	refused.Queue(g.a, `SELECT 1`).Read(func(pgx.Rows) error { return errors.New("not liked") })
+	noRow.Queue(g.B, `SELECT 1 WHERE false`).Scan(new(int))
+	refused.Queue(g.A, `SELECT 1`).Read(func(pgx.Rows) error { return errors.New("not liked") })
 	return map[string]*pgxtx.Member{
 		"statement 1: pgbranch: a statement affected another": g.transfer(101),
-		"statement 3: ERROR: new row for relation":            g.transferAnd(1, g.b, credit, -999),
-		"42P01":                 g.transferAnd(1, g.b, `DELETE FROM nowhere`),
-		"42601":                 g.transferAnd(1, g.a, `SELECT 1; COMMIT`),
-		"22012":                 g.transferAnd(1, g.a, `SELECT 1 / unnest('{1,0}'::int[])`),
-		"failed to encode args": g.transferAnd(1, g.b, credit, struct{}{}),
-		"at most 2097152 bytes": g.transferAnd(1, g.a, `SELECT $1::bytea`, make([]byte, 2<<20)),
-		"arguments must have at most": g.transferAnd(1, g.a, `SELECT xmin, $1::bytea FROM acct`,
+		"statement 3: ERROR: new row for relation":            g.transferAnd(1, g.B, credit, -999),
+		"42P01":                 g.transferAnd(1, g.B, `DELETE FROM nowhere`),
+		"42601":                 g.transferAnd(1, g.A, `SELECT 1; COMMIT`),
+		"22012":                 g.transferAnd(1, g.A, `SELECT 1 / unnest('{1,0}'::int[])`),
+		"failed to encode args": g.transferAnd(1, g.B, credit, struct{}{}),
+		"at most 2097152 bytes": g.transferAnd(1, g.A, `SELECT $1::bytea`, make([]byte, 2<<20)),
+		"arguments must have at most": g.transferAnd(1, g.A, `SELECT xmin, $1::bytea FROM acct`,
 			make([]byte, 2<<20)),
 		"no rows in result set": noRow,
 		"not liked":             refused,
-		"23505":                 g.transferAnd(1, g.b, `INSERT INTO once VALUES (1), (1)`),
-		"cannot be prepared":    g.transferAnd(1, g.b, `SELECT pg_notify('a', 'b')`),
-		"57P01": g.transferAnd(1, g.b,
+		"23505":                 g.transferAnd(1, g.B, `INSERT INTO once VALUES (1), (1)`),
+		"cannot be prepared":    g.transferAnd(1, g.B, `SELECT pg_notify('a', 'b')`),
+		"57P01": g.transferAnd(1, g.B,
 			`SELECT pg_terminate_backend(pg_backend_pid())`),
 	}
 }
@@ -189,7 +188,7 @@ func TestFailingMemberFailsNoOther(t *testing.T) {
 			t.Errorf("want %q: %v", says, a)
 		}
 		paid += 3
-		g.want(100-paid, 100+paid)
+		g.WantNow(100-paid, 100+paid)
 	}
 }
 
@@ -197,7 +196,7 @@ func TestManyMembersFailInOneGroup(t *testing.T) {
 	g := newGroupBank(t)
 	var members []*pgxtx.Member
 	for range 10 {
-		members = append(members, g.transferAnd(1, g.b, credit, -999), g.transfer(1),
+		members = append(members, g.transferAnd(1, g.B, credit, -999), g.transfer(1),
 			g.transfer(999))
 	}
 	for i, err := range g.doTogether(members...) {
@@ -205,7 +204,7 @@ func TestManyMembersFailInOneGroup(t *testing.T) {
 			t.Errorf("member %d: %v", i, err)
 		}
 	}
-	g.want(90, 110)
+	g.WantNow(90, 110)
 }
 
 // The first member takes all money and then fails, so the second one finds none at first.
@@ -216,13 +215,13 @@ func TestFailureAfterAnUndoneMemberIsNoAnswer(t *testing.T) {
 			g := newGroupBank(t)
 			createApp(t, srvB, ringSQL)
 			second := &pgxtx.Member{}
-			second.QueueExactly(g.a, 1, coveredDebit, 100)
-			errs := g.doTogether(g.transferAnd(100, g.b, sql), second)
+			second.QueueExactly(g.A, 1, coveredDebit, 100)
+			errs := g.doTogether(g.transferAnd(100, g.B, sql), second)
 			wantAborted(t, errs[0])
 			if errs[1] != nil {
 				t.Fatal("a false failure:", errs[1])
 			}
-			g.want(0, 100)
+			g.WantNow(0, 100)
 		})
 	}
 }
@@ -232,11 +231,11 @@ func TestConstraintsAreCheckedAtTheEndOfEachMember(t *testing.T) {
 	const insert, remove = `INSERT INTO once VALUES (1), (1)`,
 		`DELETE FROM once WHERE ctid = (SELECT min(ctid) FROM once)`
 	var breaks, repairs, both pgxtx.Member
-	breaks.Queue(g.a, `SELECT 1`)
-	breaks.Queue(g.a, insert)
-	repairs.Queue(g.a, `DELETE FROM once`)
-	both.Queue(g.a, insert)
-	both.Queue(g.a, remove)
+	breaks.Queue(g.A, `SELECT 1`)
+	breaks.Queue(g.A, insert)
+	repairs.Queue(g.A, `DELETE FROM once`)
+	both.Queue(g.A, insert)
+	both.Queue(g.A, remove)
 	errs := g.doTogether(&breaks, &repairs, &both)
 	if errs[0] == nil {
 		t.Fatal("a later member has repaired a violation")
@@ -252,7 +251,7 @@ func TestConstraintsOfOneStatementAreDeferred(t *testing.T) {
 	exec(t, srvA, `CREATE OR REPLACE FUNCTION insert_twice() RETURNS int LANGUAGE plpgsql AS $$BEGIN
 		INSERT INTO once VALUES (1), (1); DELETE FROM once; RETURN 1; END$$`)
 	var m pgxtx.Member
-	m.Queue(g.a, `SELECT insert_twice()`)
+	m.Queue(g.A, `SELECT insert_twice()`)
 	wantNoErrors(t, append(g.doTogether(g.transfer(1), &m), g.Do(t.Context(), &m))...)
 }
 
@@ -261,19 +260,19 @@ func TestGroupHasTheDefaultsOfItsClient(t *testing.T) {
 		client.Retry(3)} {
 		t.Run("", func(t *testing.T) {
 			g := newGroupBank(t)
-			g.through(func(c *pgxpool.Config) {
+			replacePoolA(g.World, func(c *pgxpool.Config) {
 				c.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec
 			})
-			g.client = client.New(g.coord, opt)
+			g.Client = client.New(g.Coord, opt)
 			g = g.with(pgxtx.GroupConfig{})
 			errs := g.doTogether(g.transfer(1), g.transfer(999), g.transfer(2))
 			wantNoErrors(t, errs[0], errs[2])
 			for range 3 {
 				var m pgxtx.Member
-				m.QueueExactly(g.b, 1, credit, 10)
+				m.QueueExactly(g.B, 1, credit, 10)
 				wantNoErrors(t, g.Do(t.Context(), &m))
 			}
-			g.want(97, 133)
+			g.WantNow(97, 133)
 			exec(t, srvA, `DELETE FROM gavel.marker`)
 		})
 	}
@@ -283,7 +282,7 @@ func TestKeyedMemberHappensOnce(t *testing.T) {
 	g := newGroupBank(t)
 	exec(t, srvA, `DELETE FROM gavel.received`)
 	keyed := func(m *pgxtx.Member, key, body string) *pgxtx.Member {
-		m.OnceWithBody(g.a, "pay", key, []byte(body))
+		m.OnceWithBody(g.A, "pay", key, []byte(body))
 		return m
 	}
 	errs := g.doTogether(keyed(g.transfer(999), "k", ""), keyed(g.transfer(100), "k", ""),
@@ -293,9 +292,9 @@ func TestKeyedMemberHappensOnce(t *testing.T) {
 		t.Errorf("in one group: %v", errs)
 	}
 	plain := g.transfer(0)
-	plain.Once(g.a, "pay", "k")
+	plain.Once(g.A, "pay", "k")
 	for _, m := range []*pgxtx.Member{plain, keyed(g.transfer(100), "k", ""),
-		keyed(g.transferAnd(0, g.b, `DELETE FROM dropped_since`), "k", "")} {
+		keyed(g.transferAnd(0, g.B, `DELETE FROM dropped_since`), "k", "")} {
 		if err := g.Do(t.Context(), m); !errors.Is(err, pgxtx.ErrDuplicate) {
 			t.Errorf("a repetition is not told so: %v", err)
 		}
@@ -305,11 +304,11 @@ func TestKeyedMemberHappensOnce(t *testing.T) {
 		t.Errorf("another body: %v", err)
 	}
 	elsewhere := g.transfer(0)
-	elsewhere.Once(g.b, "pay", "k")
+	elsewhere.Once(g.B, "pay", "k")
 	if err := g.Do(t.Context(), elsewhere); !errors.Is(err, pgxtx.ErrNoOutbox) {
 		t.Errorf("without the table: %v", err)
 	}
-	g.want(0, 200)
+	g.WantNow(0, 200)
 }
 
 func TestMessagesAreThoseOfCommittedMembers(t *testing.T) {
@@ -319,7 +318,7 @@ func TestMessagesAreThoseOfCommittedMembers(t *testing.T) {
 	var members []*pgxtx.Member
 	for _, amount := range []int{1, 999, 2, 3} {
 		m := g.transfer(amount)
-		m.Publish(g.a, pgxtx.Message{Topic: topic, Key: "k", Payload: fmt.Append(nil, amount)})
+		m.Publish(g.A, pgxtx.Message{Topic: topic, Key: "k", Payload: fmt.Append(nil, amount)})
 		members = append(members, m)
 	}
 	g.doTogether(members...)
@@ -332,21 +331,21 @@ func TestInvalidMemberIsRefused(t *testing.T) {
 	g := newGroupBank(t)
 	long, twoKeys, noKey, message := g.transfer(1), g.transfer(1), g.transfer(1), g.transfer(1)
 	for range pgxtx.MaxMemberStatements {
-		long.Queue(g.a, `SELECT 1`)
+		long.Queue(g.A, `SELECT 1`)
 	}
-	twoKeys.Once(g.a, "a", "1")
-	twoKeys.Once(g.a, "a", "2")
-	noKey.Once(g.a, "a", "")
-	message.Publish(g.a, pgxtx.Message{})
+	twoKeys.Once(g.A, "a", "1")
+	twoKeys.Once(g.A, "a", "2")
+	noKey.Once(g.A, "a", "")
+	message.Publish(g.A, pgxtx.Message{})
 	for says, m := range map[string]*pgxtx.Member{
-		`(got "SET")`:       g.transferAnd(1, g.a, `/* a */ set local role app`),
-		`(got "SAVEPOINT")`: g.transferAnd(1, g.a, `SAVEPOINT gavel_group`),
-		`(got "DO")`:        g.transferAnd(1, g.a, `DO ''`),
-		"set_config would":  g.transferAnd(1, g.a, `SELECT SET_CONFIG('a.b', 'c', true)`),
-		"NUL character":     g.transferAnd(1, g.a, "SELECT \x00"),
-		"argument a found":  g.transferAnd(1, g.a, `SELECT @a`, pgx.StrictNamedArgs{}),
-		"no pgx.QueryExec":  g.transferAnd(1, g.a, `SELECT 1`, pgx.QueryExecModeExec),
-		"given to NewGroup": g.transferAnd(1, pgxtx.New("bank_c", g.poolA), `SELECT 1`),
+		`(got "SET")`:       g.transferAnd(1, g.A, `/* a */ set local role app`),
+		`(got "SAVEPOINT")`: g.transferAnd(1, g.A, `SAVEPOINT gavel_group`),
+		`(got "DO")`:        g.transferAnd(1, g.A, `DO ''`),
+		"set_config would":  g.transferAnd(1, g.A, `SELECT SET_CONFIG('a.b', 'c', true)`),
+		"NUL character":     g.transferAnd(1, g.A, "SELECT \x00"),
+		"argument a found":  g.transferAnd(1, g.A, `SELECT @a`, pgx.StrictNamedArgs{}),
+		"no pgx.QueryExec":  g.transferAnd(1, g.A, `SELECT 1`, pgx.QueryExecModeExec),
+		"given to NewGroup": g.transferAnd(1, pgxtx.New("bank_c", g.PoolA), `SELECT 1`),
 		"at most 256":       long, "at most one key": twoKeys, "1 to 200 bytes": noKey,
 		"a topic must": message, "must have a statement": {},
 	} {
@@ -355,7 +354,7 @@ func TestInvalidMemberIsRefused(t *testing.T) {
 			t.Errorf("want %q: %v", says, err)
 		}
 	}
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 func TestGroupWeakensNoIsolation(t *testing.T) {
@@ -363,13 +362,13 @@ func TestGroupWeakensNoIsolation(t *testing.T) {
 		c.ConnConfig.RuntimeParams["default_transaction_isolation"] = "serializable"
 	})
 	for _, opt := range []client.Option{client.Name(""), client.Isolation(client.RepeatableRead)} {
-		g.client = client.New(g.coord, opt)
+		g.Client = client.New(g.Coord, opt)
 		err := g.with(pgxtx.GroupConfig{}).Do(t.Context(), g.transfer(1))
 		if !errors.Is(err, client.ErrOption) {
 			t.Error(err)
 		}
 	}
-	g.client = client.New(g.coord, client.Isolation(client.ReadCommitted))
+	g.Client = client.New(g.Coord, client.Isolation(client.ReadCommitted))
 	wantNoErrors(t, g.with(pgxtx.GroupConfig{}).Do(t.Context(), g.transfer(1)))
 	for _, cfg := range []pgxtx.GroupConfig{{MaxMembers: -1}, {Patience: time.Minute},
 		{Setup: map[string]string{"bank_c": "SELECT"}}} {
@@ -377,7 +376,7 @@ func TestGroupWeakensNoIsolation(t *testing.T) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}
-	g.want(99, 101)
+	g.WantNow(99, 101)
 }
 
 func TestMemberJoinsTheTransactionOfItsContext(t *testing.T) {
@@ -385,10 +384,10 @@ func TestMemberJoinsTheTransactionOfItsContext(t *testing.T) {
 		Setup: map[string]string{"bank_b": "SET LOCAL app.tenant = 'ann' -- of all members"}})
 	var tenant string
 	m := g.transfer(10)
-	m.Queue(g.b, `SELECT current_setting('app.tenant') AS asset_config`).Scan(&tenant)
+	m.Queue(g.B, `SELECT current_setting('app.tenant') AS asset_config`).Scan(&tenant)
 	for want, last := range map[error]groupBank{pgxtx.ErrRows: g.with(pgxtx.GroupConfig{}),
 		client.ErrNested: g} {
-		err := g.client.InTx(t.Context(), func(ctx context.Context) error {
+		err := g.Client.InTx(t.Context(), func(ctx context.Context) error {
 			wantNoErrors(t, g.with(pgxtx.GroupConfig{}).Do(ctx, g.transfer(10)))
 			_ = last.Do(ctx, g.transfer(91))
 			return nil
@@ -397,7 +396,7 @@ func TestMemberJoinsTheTransactionOfItsContext(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	g.want(100, 100)
+	g.WantNow(100, 100)
 	withSession, session := client.WithSession(t.Context())
 	for _, ctx := range []context.Context{t.Context(), withSession} {
 		tenant = ""
@@ -408,7 +407,7 @@ func TestMemberJoinsTheTransactionOfItsContext(t *testing.T) {
 	if session.Token() == "" {
 		t.Error("the session has seen nothing")
 	}
-	g.want(80, 120)
+	g.WantNow(80, 120)
 }
 
 type panickingValue struct{}
@@ -422,9 +421,9 @@ func TestPanicGoesToTheCallerOfDo(t *testing.T) {
 			t.Errorf("recovered %s", got)
 		}
 		wantNoErrors(t, g.Do(t.Context(), g.transfer(1)))
-		g.want(99, 101)
+		g.WantNow(99, 101)
 	}()
-	_ = g.Do(t.Context(), g.transferAnd(1, g.a, `SELECT $1::int`, panickingValue{}))
+	_ = g.Do(t.Context(), g.transferAnd(1, g.A, `SELECT $1::int`, panickingValue{}))
 }
 
 func TestChangedTableFailsNoMember(t *testing.T) {
@@ -432,11 +431,11 @@ func TestChangedTableFailsNoMember(t *testing.T) {
 	t.Cleanup(func() { exec(t, srvB, `ALTER TABLE acct DROP IF EXISTS note`) })
 	for _, change := range []string{`SELECT`, `ALTER TABLE acct ADD note text`} {
 		exec(t, srvB, change)
-		wantNoErrors(t, g.doTogether(g.transferAnd(1, g.b, `SELECT * FROM acct`), g.transfer(1))...)
+		wantNoErrors(t, g.doTogether(g.transferAnd(1, g.B, `SELECT * FROM acct`), g.transfer(1))...)
 	}
-	_, err := g.poolA.Exec(t.Context(), `DEALLOCATE gavel_queued_2`)
+	_, err := g.PoolA.Exec(t.Context(), `DEALLOCATE gavel_queued_2`)
 	wantNoErrors(t, append(g.doTogether(g.transfer(1), g.transfer(1)), err)...)
-	g.want(94, 106)
+	g.WantNow(94, 106)
 }
 
 func TestWiderColumnFailsNoMember(t *testing.T) {
@@ -445,9 +444,9 @@ func TestWiderColumnFailsNoMember(t *testing.T) {
 	for _, arg := range []any{int64(1) << 40, "1099511627776"} {
 		exec(t, srvB, `DROP TABLE IF EXISTS wide; CREATE TABLE wide (n int)`)
 		sql := fmt.Sprintf(`INSERT INTO wide VALUES ($1) -- %T`, arg)
-		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.b, sql, 1)))
+		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.B, sql, 1)))
 		exec(t, srvB, `ALTER TABLE wide ALTER n TYPE bigint`)
-		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.b, sql, arg)))
+		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.B, sql, arg)))
 	}
 }
 
@@ -457,6 +456,6 @@ func TestMemberSeesCommitsBeforeLockInSetup(t *testing.T) {
 		return scan[int](t, srvA, `SELECT count(*) FROM pg_locks WHERE NOT granted`) > 0
 	})()
 	m := g.transfer(1)
-	m.QueueExactly(g.a, 1, `SELECT FROM once`)
+	m.QueueExactly(g.A, 1, `SELECT FROM once`)
 	wantNoErrors(t, g.Do(t.Context(), m))
 }

@@ -30,23 +30,23 @@ func lockAliceAtB(t *testing.T) (unlock func()) {
 func TestBlockedMemberHoldsUpNoOther(t *testing.T) {
 	g := newGroupBank(t)
 	unlock := lockAliceAtB(t)
-	waits := g.startTogether(g.transfer(1), g.transferAnd(10, g.b, touchAlice), g.transfer(2),
-		g.transferAnd(20, g.b, `SELECT FROM acct FOR UPDATE NOWAIT`))
+	waits := g.startTogether(g.transfer(1), g.transferAnd(10, g.B, touchAlice), g.transfer(2),
+		g.transferAnd(20, g.B, `SELECT FROM acct FOR UPDATE NOWAIT`))
 	wantNoErrors(t, waits[0](), waits[2]())
 	if a := wantAborted(t, waits[3]()); a.SQLState != "55P03" {
 		t.Error("NOWAIT:", a)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	cancelled := g.start(ctx, g.transferAnd(40, g.b, touchAlice))
+	cancelled := g.start(ctx, g.transferAnd(40, g.B, touchAlice))
 	g.awaitWaiting(0, 2)
 	cancel()
 	if err := cancelled(); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	g.want(97, 103)
+	g.WantNow(97, 103)
 	unlock()
 	wantNoErrors(t, waits[1]())
-	g.want(87, 113)
+	g.WantNow(87, 113)
 }
 
 func TestBlockedMemberTimesOut(t *testing.T) {
@@ -54,11 +54,11 @@ func TestBlockedMemberTimesOut(t *testing.T) {
 	defer lockAliceAtB(t)()
 	testmain.StageExpiry(t, 600*time.Millisecond, func(limit time.Duration) bool {
 		err := g.with(pgxtx.GroupConfig{Timeout: limit}).
-			Do(t.Context(), g.transferAnd(10, g.b, touchAlice))
+			Do(t.Context(), g.transferAnd(10, g.B, touchAlice))
 		a := wantAborted(t, err)
 		return a.Cause == txn.CauseExpired && a.SQLState == "55P03" && a.Retryable
 	})
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 // After the first lock, passes are shorter than the list of members.
@@ -70,7 +70,7 @@ func TestManyMembersCommitAroundBlockedOnes(t *testing.T) {
 	for i := range 100 {
 		members = append(members, g.transfer(1))
 		if isBlocked(i) {
-			members[i].Queue(g.b, touchAlice)
+			members[i].Queue(g.B, touchAlice)
 		}
 	}
 	waits := g.startTogether(members...)
@@ -79,12 +79,12 @@ func TestManyMembersCommitAroundBlockedOnes(t *testing.T) {
 			wantNoErrors(t, wait())
 		}
 	}
-	g.want(3, 197)
+	g.WantNow(3, 197)
 	unlock()
 	for _, wait := range waits {
 		wantNoErrors(t, wait())
 	}
-	g.want(0, 200)
+	g.WantNow(0, 200)
 }
 
 func TestMemberTimesOutBehindAHangingTransaction(t *testing.T) {
@@ -96,20 +96,20 @@ func TestMemberTimesOutBehindAHangingTransaction(t *testing.T) {
 		wantAborted(t, release())
 		return late != nil && wantAborted(t, late).Cause == txn.CauseExpired
 	})
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 func TestSlowStatementFailsOnlyItsMember(t *testing.T) {
 	g := newGroupBank(t)
 	testmain.StageExpiry(t, 2*time.Second, func(limit time.Duration) bool {
 		g := g.with(pgxtx.GroupConfig{Timeout: limit})
-		slow := g.start(t.Context(), g.transferAnd(1, g.b, `SELECT pg_sleep(999)`))
+		slow := g.start(t.Context(), g.transferAnd(1, g.B, `SELECT pg_sleep(999)`))
 		quick := g.start(t.Context(), g.transfer(0))
 		errs := []error{slow(), quick()}
 		_, isOwn := errors.AsType[*pgxtx.MemberError](errs[0])
 		return wantAborted(t, errs[0]).SQLState == "57014" && isOwn && errs[1] == nil
 	})
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 func TestQueueIsBoundedAndCanBeLeft(t *testing.T) {
@@ -134,33 +134,33 @@ func TestQueueIsBoundedAndCanBeLeft(t *testing.T) {
 	if first.Result().ID == second.Result().ID {
 		t.Error("two members share a transaction")
 	}
-	g.want(97, 103)
+	g.WantNow(97, 103)
 }
 
 func TestLargeMembersAreSplit(t *testing.T) {
 	g := newGroupBank(t)
 	var members []*pgxtx.Member
 	for range 10 {
-		members = append(members, g.transferAnd(1, g.a, `SELECT $1::bytea`, make([]byte, 1<<20)))
+		members = append(members, g.transferAnd(1, g.A, `SELECT $1::bytea`, make([]byte, 1<<20)))
 	}
 	wantNoErrors(t, g.doTogether(members...)...)
 	if members[0].Result().ID == members[9].Result().ID {
 		t.Error("10 MiB share a transaction")
 	}
-	g.want(90, 110)
+	g.WantNow(90, 110)
 }
 
 func TestStoppedHolderOfTheTurnHoldsUpNoGroup(t *testing.T) {
 	g := newGroupBank(t)
 	release := g.hold(t.Context())
 	testmain.StageExpiry(t, 2*time.Second, func(limit time.Duration) bool {
-		m := g.transferAnd(0, g.a, `SELECT 1`)
+		m := g.transferAnd(0, g.A, `SELECT 1`)
 		return g.with(pgxtx.GroupConfig{Timeout: limit}).Do(t.Context(), m) == nil
 	})
-	waiter := g.with(pgxtx.GroupConfig{}).start(t.Context(), g.transferAnd(1, g.a, `SELECT 1`))
+	waiter := g.with(pgxtx.GroupConfig{}).start(t.Context(), g.transferAnd(1, g.A, `SELECT 1`))
 	awaitLockWait(t, srvA)
 	wantNoErrors(t, release(), waiter())
-	g.want(99, 101)
+	g.WantNow(99, 101)
 }
 
 // deafCoordinator commits, and its answers do not arrive.
@@ -177,15 +177,15 @@ func (deafCoordinator) Outcome(context.Context, txn.ID) (txn.Result, error) {
 
 func TestUnknownOutcomeIsThatOfAllAcceptedMembers(t *testing.T) {
 	g := newGroupBank(t)
-	direct := g.client
-	g.client = client.New(deafCoordinator{g.coord})
+	direct := g.Client
+	g.Client = client.New(deafCoordinator{g.Coord})
 	errs := g.with(pgxtx.GroupConfig{}).doTogether(g.transfer(60), g.transfer(60), g.transfer(1))
 	if !errors.Is(errs[0], client.ErrInDoubt) || !errors.Is(errs[1], pgxtx.ErrRows) ||
 		client.IDOf(errs[2]) != client.IDOf(errs[0]) || !client.IDOf(errs[1]).IsZero() {
 		t.Fatal(errs)
 	}
 	wantNoErrors(t, direct.Await(t.Context(), client.IDOf(errs[0])))
-	g.want(39, 161)
+	g.WantNow(39, 161)
 }
 
 // refusingCoordinator rolls back in place of a commit, after it has called before.
@@ -202,12 +202,12 @@ func (c refusingCoordinator) Commit(ctx context.Context, r txn.CommitRequest) (t
 func TestTwinOfARolledBackMemberIsNoDuplicate(t *testing.T) {
 	g := newGroupBank(t)
 	const limit = time.Second
-	g.client = client.New(refusingCoordinator{g.coord, func() { <-time.After(limit) }})
+	g.Client = client.New(refusingCoordinator{g.Coord, func() { <-time.After(limit) }})
 	g = g.with(pgxtx.GroupConfig{Timeout: limit, Setup: map[string]string{"bank_a": ""}})
 	var waits []func() error
 	for range 2 {
 		m := g.transfer(1)
-		m.Once(g.a, "twins", "k")
+		m.Once(g.A, "twins", "k")
 		waits = append(waits, g.start(t.Context(), m))
 	}
 	for _, wait := range waits {
@@ -215,13 +215,13 @@ func TestTwinOfARolledBackMemberIsNoDuplicate(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	g.rolledBack()
-	g.want(100, 100)
+	awaitNothingPrepared(g.World)
+	g.WantNow(100, 100)
 }
 
 func TestDatabaseThatIsDownFailsAllMembers(t *testing.T) {
 	g := newGroupBank(t)
-	g.poolB.Close()
+	g.PoolB.Close()
 	for range 2 {
 		err := g.Do(t.Context(), g.transfer(1))
 		_, isOwn := errors.AsType[*pgxtx.MemberError](err)
@@ -229,30 +229,30 @@ func TestDatabaseThatIsDownFailsAllMembers(t *testing.T) {
 			t.Error(a)
 		}
 	}
-	g.want(100, 100)
+	g.WantNow(100, 100)
 }
 
 func TestDeadConnectionFailsNoMember(t *testing.T) {
 	g := newGroupBank(t, singleSession)
 	var pid int
 	m := g.transfer(1)
-	m.Queue(g.b, `SELECT pg_backend_pid()`).Scan(&pid)
+	m.Queue(g.B, `SELECT pg_backend_pid()`).Scan(&pid)
 	wantNoErrors(t, g.Do(t.Context(), m))
 	exec(t, srvB, fmt.Sprintf(`SELECT pg_terminate_backend(%d, 60000)`, pid))
 	wantNoErrors(t, g.Do(t.Context(), m))
-	g.want(98, 102)
+	g.WantNow(98, 102)
 }
 
 func TestLockedTableHoldsUpNoOtherMember(t *testing.T) {
 	g := newGroupBank(t)
 	migration := naiveBegin(t, srvB)
 	_, err := migration.Exec(t.Context(), `LOCK once`)
-	blocked := func() *pgxtx.Member { return g.transferAnd(10, g.b, `DELETE FROM once`) }
+	blocked := func() *pgxtx.Member { return g.transferAnd(10, g.B, `DELETE FROM once`) }
 	waits := g.startTogether(blocked(), blocked(), g.transfer(1))
 	wantNoErrors(t, err, waits[2]())
-	g.want(99, 101)
+	g.WantNow(99, 101)
 	wantNoErrors(t, migration.Close(t.Context()), waits[0](), waits[1]())
-	g.want(79, 121)
+	g.WantNow(79, 121)
 }
 
 func TestSingleCallerTakesTheQueuedPath(t *testing.T) {
@@ -261,7 +261,7 @@ func TestSingleCallerTakesTheQueuedPath(t *testing.T) {
 	const isQueued = `INSERT INTO once SELECT (current_setting('statement_timeout') = '1min')::int`
 	for _, want := range []int{0, 1, 1} {
 		exec(t, srvA, `DELETE FROM once`)
-		wantNoErrors(t, patient.Do(t.Context(), g.transferAnd(10, g.a, isQueued)))
+		wantNoErrors(t, patient.Do(t.Context(), g.transferAnd(10, g.A, isQueued)))
 		if got := scan[int](t, srvA, `SELECT id FROM once`); got != want {
 			t.Errorf("queued: %d, want %d", got, want)
 		}
@@ -270,12 +270,12 @@ func TestSingleCallerTakesTheQueuedPath(t *testing.T) {
 	if own, ok := errors.AsType[*pgxtx.MemberError](err); !ok || own.Statement != 1 {
 		t.Error(err)
 	}
-	wantNoErrors(t, g.Do(t.Context(), g.transferAnd(0, g.b, touchAlice)))
+	wantNoErrors(t, g.Do(t.Context(), g.transferAnd(0, g.B, touchAlice)))
 	unlock := lockAliceAtB(t)
-	wait := g.start(t.Context(), g.transferAnd(10, g.b, touchAlice))
+	wait := g.start(t.Context(), g.transferAnd(10, g.B, touchAlice))
 	g.awaitWaiting(0, 1)
 	wantNoErrors(t, g.Do(t.Context(), g.transfer(10)))
 	unlock()
 	wantNoErrors(t, wait())
-	g.want(50, 150)
+	g.WantNow(50, 150)
 }

@@ -23,10 +23,10 @@ func TestUnregisteredDatabasePreparesNothing(t *testing.T) {
 	testdb.Exec(t, srvB, "unregistered",
 		"CREATE TABLE acct AS SELECT 'bob' AS id, 100 AS bal; GRANT ALL ON acct TO app")
 	bk, _ := realBank(t)
-	bk.b = pgxtx.New("bank_b",
+	bk.B = pgxtx.New("bank_b",
 		newPool(t, srvB, func(c *pgxpool.Config) { c.ConnConfig.Database = "unregistered" }))
-	for _, pay := range []func(context.Context) error{bk.pay, bk.payLater, bk.pay} {
-		e := wantAborted(t, bk.client.InTx(t.Context(), pay))
+	for _, pay := range []func(context.Context) error{bk.Transfer, bk.QueueTransfer, bk.Transfer} {
+		e := wantAborted(t, bk.Client.InTx(t.Context(), pay))
 		if e.Resource != "bank_b" || e.Cause != txn.CauseIdentity || e.Retryable {
 			t.Errorf("%+v", e)
 		}
@@ -34,6 +34,6 @@ func TestUnregisteredDatabasePreparesNothing(t *testing.T) {
 		if scan[int](t, srvB, count) != 0 {
 			t.Fatal("a branch stays prepared")
 		}
-		bk.rolledBack()
+		awaitNothingPrepared(bk)
 	}
 }

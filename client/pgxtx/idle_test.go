@@ -42,7 +42,7 @@ func TestErrorNamesIdleLimit(t *testing.T) {
 			}
 			var timeout time.Duration
 			testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
-				timeout, err = limit, bk.client.InTx(t.Context(), idle, client.Timeout(limit))
+				timeout, err = limit, bk.Client.InTx(t.Context(), idle, client.Timeout(limit))
 				return hasBegun
 			})
 			a := wantAborted(t, err)
@@ -51,7 +51,7 @@ func TestErrorNamesIdleLimit(t *testing.T) {
 				!strings.Contains(text, "client.Timeout") {
 				t.Errorf("at %s: %v", a.Resource, err)
 			}
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }

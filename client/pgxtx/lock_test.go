@@ -8,6 +8,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 // TestLockSerializesWork: several clients read, and write what they have read plus one, each under
@@ -22,14 +23,14 @@ func TestLockSerializesWork(t *testing.T) {
 				return err
 			}
 			defer lock.Unlock()
-			return c.InTx(lock.Context(), bk.copyPlusOne)
+			return c.InTx(lock.Context(), copyPlusOne(bk))
 		},
 		"by a transaction": func(c *client.Client) error {
 			return c.InTx(t.Context(), func(ctx context.Context) error {
 				if _, err := c.Lock(ctx, "books", client.LockWait(time.Minute)); err != nil {
 					return err
 				}
-				return bk.copyPlusOne(ctx)
+				return copyPlusOne(bk)(ctx)
 			}, client.Timeout(time.Minute))
 		},
 	}
@@ -51,50 +52,52 @@ func TestLockSerializesWork(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	bk.want(100+clients*rounds, 100+clients*rounds)
+	bk.WantNow(100+clients*rounds, 100+clients*rounds)
 }
 
 // copyPlusOne reads both balances, and writes them again.
-func (bk *bank) copyPlusOne(ctx context.Context) error {
-	for _, side := range []struct {
-		db *pgxtx.DB
-		of string
-	}{{bk.a, "alice"}, {bk.b, "bob"}} {
-		var bal int
-		err := side.db.QueryRow(ctx, `SELECT bal FROM acct WHERE id = $1`, side.of).Scan(&bal)
-		if err != nil {
-			return err
+func copyPlusOne(bk *banktest.World) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for _, side := range []struct {
+			db *pgxtx.DB
+			of string
+		}{{bk.A, "alice"}, {bk.B, "bob"}} {
+			var bal int
+			err := side.db.QueryRow(ctx, `SELECT bal FROM acct WHERE id = $1`, side.of).Scan(&bal)
+			if err != nil {
+				return err
+			}
+			_, err = side.db.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = $2`, bal+1, side.of)
+			if err != nil {
+				return err
+			}
 		}
-		_, err = side.db.Exec(ctx, `UPDATE acct SET bal = $1 WHERE id = $2`, bal+1, side.of)
-		if err != nil {
-			return err
-		}
+		return nil
 	}
-	return nil
 }
 
 // TestTransactionTakesLockFromPausedSession: the lease of a session is over, and a transaction
 // works under its own lock. The session changes nothing afterwards.
 func TestTransactionTakesLockFromPausedSession(t *testing.T) {
 	bk, _ := realBank(t)
-	lock, err := bk.client.Lock(t.Context(), "books")
+	lock, err := bk.Client.Lock(t.Context(), "books")
 	if err != nil {
 		t.Fatal(err)
 	}
 	paused := context.WithoutCancel(lock.Context())
-	if err := bk.client.InTx(paused, bk.pay); err != nil {
+	if err := bk.Client.InTx(paused, bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
 	lock.Unlock()
-	err = bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.client.Lock(ctx, "books"); err != nil {
+	err = bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.Client.Lock(ctx, "books"); err != nil {
 			return err
 		}
-		return bk.pay(ctx)
+		return bk.Transfer(ctx)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantLost(t, bk.client.InTx(paused, bk.pay))
-	bk.want(40, 160)
+	wantLost(t, bk.Client.InTx(paused, bk.Transfer))
+	bk.WantNow(40, 160)
 }

@@ -34,11 +34,11 @@ type statements interface {
 
 func TestAnIgnoredErrorLosesNoMoney(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
-		return credits(ctx, bk.b)
+		return credits(ctx, bk.B)
 	})
 	e := wantAborted(t, err)
 	if e.Resource != "bank_b" || e.SQLState != "23505" {
@@ -47,7 +47,7 @@ func TestAnIgnoredErrorLosesNoMoney(t *testing.T) {
 	if _, ok := errors.AsType[*pgconn.PgError](err); !ok {
 		t.Errorf("%v does not wrap the error that was ignored", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestAnIgnoredErrorLosesMoneyByTheNaivePattern(t *testing.T) {
@@ -65,7 +65,7 @@ func TestAnIgnoredErrorLosesMoneyByTheNaivePattern(t *testing.T) {
 	naivePrepare(t, b, "naive b")
 	naiveCommit(t, a, "naive a")
 	naiveCommit(t, b, "naive b")
-	bk.want(70, 100)
+	bk.WantNow(70, 100)
 }
 
 func naiveBegin(t *testing.T, s *pghost.Server) *pgx.Conn {
@@ -117,11 +117,11 @@ var errPoor = errors.New("balance too low")
 func TestAWriteBesideOpenRowsInventsNoMoney(t *testing.T) {
 	bk := newBank(t)
 	for name, swallow := range map[string]bool{"error returned": false, "error swallowed": true} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 				return err
 			}
-			if err := creditsEach(ctx, bk.b); !swallow {
+			if err := creditsEach(ctx, bk.B); !swallow {
 				return err
 			}
 			return nil
@@ -130,20 +130,20 @@ func TestAWriteBesideOpenRowsInventsNoMoney(t *testing.T) {
 		if swallow != errors.Is(err, pgxtx.ErrBusy) {
 			t.Errorf("%s: %v", name, err)
 		}
-		bk.want(100, 100)
+		bk.WantNow(100, 100)
 	}
 }
 
 func TestAWriteBesideOpenRowsInventsMoneyByTheNaivePattern(t *testing.T) {
 	bk := newBank(t)
-	branch := &naivePool{pool: bk.poolB, conn: naiveBegin(t, srvB)}
+	branch := &naivePool{pool: bk.PoolB, conn: naiveBegin(t, srvB)}
 	if err := creditsEach(t.Context(), branch); err == nil {
 		t.Fatal("the handler did not fail")
 	}
 	if _, err := branch.conn.Exec(t.Context(), `ROLLBACK`); err != nil {
 		t.Fatal(err)
 	}
-	bk.want(100, 130)
+	bk.WantNow(100, 130)
 }
 
 // naivePool does what a pool in the place of a session does: a statement goes to the connection of
@@ -166,8 +166,8 @@ func (p *naivePool) Query(ctx context.Context, sql string, args ...any) (pgx.Row
 
 func TestRowsThatWereReadFirstAreNoObstacle(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		rows, err := bk.b.Query(ctx, `SELECT id FROM acct ORDER BY id`)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		rows, err := bk.B.Query(ctx, `SELECT id FROM acct ORDER BY id`)
 		if err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func TestRowsThatWereReadFirstAreNoObstacle(t *testing.T) {
 			return err
 		}
 		for _, id := range ids {
-			_, err := bk.b.Exec(ctx, `UPDATE acct SET bal = bal + 1 WHERE id = $1`, id)
+			_, err := bk.B.Exec(ctx, `UPDATE acct SET bal = bal + 1 WHERE id = $1`, id)
 			if err != nil {
 				return err
 			}
@@ -186,7 +186,7 @@ func TestRowsThatWereReadFirstAreNoObstacle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(100, 101)
+	bk.WantNow(100, 101)
 }
 
 // What is left open at the end is a statement whose result nobody has seen.
@@ -199,17 +199,17 @@ func TestWhatIsLeftOpenRollsBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if err := bk.pay(ctx); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := bk.Transfer(ctx); err != nil {
 					return err
 				}
-				leave(ctx, bk.b)
+				leave(ctx, bk.B)
 				return nil
 			})
 			if e := wantAborted(t, err); e.Resource != "bank_b" {
 				t.Errorf("%+v", e)
 			}
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }
@@ -262,11 +262,11 @@ func TestStatementsThatNeverReachedTheServerCount(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if err := bk.pay(ctx); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := bk.Transfer(ctx); err != nil {
 					return err
 				}
-				if err := act(ctx, bk.b); err == nil {
+				if err := act(ctx, bk.B); err == nil {
 					t.Error("no error")
 				}
 				return nil
@@ -274,32 +274,32 @@ func TestStatementsThatNeverReachedTheServerCount(t *testing.T) {
 			if e := wantAborted(t, err); e.Resource != "bank_b" {
 				t.Errorf("%+v", e)
 			}
-			bk.want(100, 100)
+			bk.WantNow(100, 100)
 		})
 	}
 }
 
 func TestWhatIsNoFailureOfAStatementIsIgnored(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		var n int
-		if err := bk.b.QueryRow(ctx, `SELECT 1 WHERE false`).Scan(&n); err != pgx.ErrNoRows {
+		if err := bk.B.QueryRow(ctx, `SELECT 1 WHERE false`).Scan(&n); err != pgx.ErrNoRows {
 			t.Errorf("no row: %v", err)
 		}
-		if err := bk.b.QueryRow(ctx, `SELECT 'x'`).Scan(&n); err == nil {
+		if err := bk.B.QueryRow(ctx, `SELECT 'x'`).Scan(&n); err == nil {
 			t.Error("a text was scanned into a number")
 		}
-		rows, _ := bk.b.Query(ctx, `SELECT id FROM acct`)
+		rows, _ := bk.B.Query(ctx, `SELECT id FROM acct`)
 		rows.Next()
 		if err := rows.Scan(&n); err == nil {
 			t.Error("a text was scanned into a number")
 		}
-		return bk.pay(ctx)
+		return bk.Transfer(ctx)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 // SQL that ends the transaction from the middle of a text cannot be refused, but it is seen: what
@@ -318,14 +318,14 @@ func TestAfterSQLThatEndsTheTransactionNothingIsSent(t *testing.T) {
 		func(context.Context, statements) error { return pgxtx.ErrEnded },
 	} {
 		bk := newBank(t)
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			if err := bk.pay(ctx); err != nil {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			if err := bk.Transfer(ctx); err != nil {
 				return err
 			}
-			if _, err := bk.b.Exec(ctx, `SELECT 1; ROLLBACK`); err != nil {
+			if _, err := bk.B.Exec(ctx, `SELECT 1; ROLLBACK`); err != nil {
 				return err
 			}
-			if err := next(ctx, bk.b); !errors.Is(err, pgxtx.ErrEnded) {
+			if err := next(ctx, bk.B); !errors.Is(err, pgxtx.ErrEnded) {
 				t.Errorf("the next statement: %v", err)
 			}
 			return nil
@@ -334,21 +334,21 @@ func TestAfterSQLThatEndsTheTransactionNothingIsSent(t *testing.T) {
 		if !errors.Is(err, pgxtx.ErrEnded) {
 			t.Errorf("error %v", err)
 		}
-		bk.want(100, 100)
+		bk.WantNow(100, 100)
 	}
 }
 
 func TestAnotherKindOfObjectForTheSameResource(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		if _, err := client.Join(ctx, "bank_a", stranger); err != nil {
 			return err
 		}
-		_, _ = bk.a.Exec(ctx, debit, 30)
+		_, _ = bk.A.Exec(ctx, debit, 30)
 		return nil
 	})
 	wantAborted(t, err)
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func stranger(context.Context, client.OpenOptions) (client.Branch, error) {

@@ -54,7 +54,7 @@ func TestNotifyFollowsTheCommit(t *testing.T) {
 	bk, _ := realBank(t)
 	l := listen(t, "jobs")
 	undone := func(ctx context.Context) error {
-		branch, err := bk.a.Tx(ctx)
+		branch, err := bk.A.Tx(ctx)
 		if err != nil {
 			return err
 		}
@@ -62,23 +62,23 @@ func TestNotifyFollowsTheCommit(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return errors.Join(bk.a.Notify(ctx, "jobs", "undone"), sp.Rollback(ctx))
+		return errors.Join(bk.A.Notify(ctx, "jobs", "undone"), sp.Rollback(ctx))
 	}
 	for name, f := range map[string]func(context.Context) error{
-		"two databases": bk.pay,
+		"two databases": bk.Transfer,
 		"one database": func(ctx context.Context) error {
-			_, err := bk.a.Exec(ctx, debit, 1)
+			_, err := bk.A.Exec(ctx, debit, 1)
 			return err
 		},
 		"nothing else": func(context.Context) error { return nil },
 	} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			return errors.Join(bk.a.Notify(ctx, "jobs", "rolled back"), f(ctx), errPoor)
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			return errors.Join(bk.A.Notify(ctx, "jobs", "rolled back"), f(ctx), errPoor)
 		})
 		wantAborted(t, err)
-		if err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			return errors.Join(bk.a.Notify(ctx, "jobs", name), undone(ctx), f(ctx),
-				bk.a.Notify(ctx, "jobs", "é 'quoted'\n"))
+		if err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			return errors.Join(bk.A.Notify(ctx, "jobs", name), undone(ctx), f(ctx),
+				bk.A.Notify(ctx, "jobs", "é 'quoted'\n"))
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -102,12 +102,12 @@ func TestNotifyIsSentOnce(t *testing.T) {
 		for n := range each {
 			want = append(want, fmt.Sprint(i, " ", n))
 		}
-		c := []*client.Client{bk.client, other.client}[i%2]
+		c := []*client.Client{bk.Client, other.Client}[i%2]
 		join.Go(func() {
 			for n := range each {
 				err := c.InTx(t.Context(), func(ctx context.Context) error {
-					_, err := bk.b.Exec(ctx, `INSERT INTO once VALUES ($1)`, i*each+n)
-					return errors.Join(err, bk.a.Notify(ctx, "jobs", fmt.Sprint(i, " ", n)))
+					_, err := bk.B.Exec(ctx, `INSERT INTO once VALUES ($1)`, i*each+n)
+					return errors.Join(err, bk.A.Notify(ctx, "jobs", fmt.Sprint(i, " ", n)))
 				})
 				if err != nil {
 					t.Error(err)
@@ -129,8 +129,8 @@ func TestNotifyIsSentOnce(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("notified of %q", got)
 	}
-	if err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return bk.a.Notify(ctx, "jobs", "last")
+	if err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return bk.A.Notify(ctx, "jobs", "last")
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -144,29 +144,29 @@ func TestNotifyRefuses(t *testing.T) {
 		channel, payload string
 		says             string
 	}{
-		{bk.a, "", "x", "1 to 63 bytes (got 0)"},
-		{bk.a, strings.Repeat("c", 64), "x", "1 to 63 bytes (got 64)"},
-		{bk.a, "jobs", strings.Repeat("x", 8000), "at most 7999 bytes (got 8000)"},
-		{bk.b, "jobs", "x", pgxtx.ErrNoOutbox.Error()},
-		{bk.b, "jobs", "x", "gavel init outbox --resource bank_b=env:ADMIN_URL --application "},
+		{bk.A, "", "x", "1 to 63 bytes (got 0)"},
+		{bk.A, strings.Repeat("c", 64), "x", "1 to 63 bytes (got 64)"},
+		{bk.A, "jobs", strings.Repeat("x", 8000), "at most 7999 bytes (got 8000)"},
+		{bk.B, "jobs", "x", pgxtx.ErrNoOutbox.Error()},
+		{bk.B, "jobs", "x", "gavel init outbox --resource bank_b=env:ADMIN_URL --application "},
 	} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 			if err := c.db.Notify(ctx, c.channel, c.payload); err == nil ||
 				!strings.Contains(err.Error(), c.says) {
 				t.Errorf("error %v, want %q", err, c.says)
 			}
-			return bk.pay(ctx) // an ignored error rolls back all the same
+			return bk.Transfer(ctx) // an ignored error rolls back all the same
 		})
 		wantAborted(t, err)
 	}
-	bk.want(100, 100)
-	if err := bk.a.Notify(t.Context(), "jobs", "x"); !errors.Is(err, client.ErrNoTransaction) {
+	bk.WantNow(100, 100)
+	if err := bk.A.Notify(t.Context(), "jobs", "x"); !errors.Is(err, client.ErrNoTransaction) {
 		t.Errorf("without a transaction: %v", err)
 	}
 	longest := strings.Repeat("x", 7999)
 	l := listen(t, strings.Repeat("c", 63))
-	if err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(bk.a.Notify(ctx, strings.Repeat("c", 63), longest), bk.pay(ctx))
+	if err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(bk.A.Notify(ctx, strings.Repeat("c", 63), longest), bk.Transfer(ctx))
 	}); err != nil {
 		t.Fatal(err)
 	}

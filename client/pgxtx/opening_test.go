@@ -49,7 +49,7 @@ func openings() map[string]func(context.Context, *pgxtx.DB) error {
 		"alone":    texts(lockOnce),
 		"settings": texts(`SET LOCAL a.b = 1`, `SET TRANSACTION DEFERRABLE`, lockOnce),
 		"one text": texts(`SET LOCAL a.b = ';'; ` + lockOnce + `; SELECT 1`),
-		"a role":   texts(lockOnce, `SET LOCAL ROLE pg_read_all_data`, `SELECT 1`, `RESET ROLE`),
+		"a role":   texts(lockOnce, `SET LOCAL ROLE gavel_owner`, `SELECT 1`, `RESET ROLE`),
 		"undone":   texts(`SAVEPOINT s`, lockOnce, `SELECT 1`, `ROLLBACK TO s`),
 		"a name":   texts("guard"),
 		"a name in a batch": func(ctx context.Context, db *pgxtx.DB) error {
@@ -118,10 +118,10 @@ func TestSnapshotFollowsLeadingLock(t *testing.T) {
 			})()
 			defer cancel()
 			var rows int
-			err := bk.client.InTx(ctx, func(ctx context.Context) error {
-				return errors.Join(open(ctx, bk.a),
-					bk.a.QueryRow(ctx, `SELECT count(*) FROM once`).Scan(&rows),
-					execAll(ctx, bk.a, checkTag), bk.pay(ctx))
+			err := bk.Client.InTx(ctx, func(ctx context.Context) error {
+				return errors.Join(open(ctx, bk.A),
+					bk.A.QueryRow(ctx, `SELECT count(*) FROM once`).Scan(&rows),
+					execAll(ctx, bk.A, checkTag), bk.Transfer(ctx))
 			}, client.Isolation(client.RepeatableRead), client.IdempotencyKey(name, nil))
 			if err != nil || rows != 1 {
 				t.Errorf("the snapshot is older than the lock: %d rows, %v", rows, err)
@@ -137,9 +137,9 @@ func TestLateTagTakesNoSnapshot(t *testing.T) {
 		return scan[int](t, srvB, `SELECT count(*) FROM pg_stat_activity JOIN pg_locks USING (pid)
 			WHERE locktype = 'advisory' OR application_name LIKE 'gavel %'`) > 0
 	})()
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(execAll(ctx, bk.b, `SET LOCAL a.b = 1`), execAll(ctx, bk.a, lockOnce),
-			execAll(ctx, bk.b, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ`, checkTag))
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(execAll(ctx, bk.B, `SET LOCAL a.b = 1`), execAll(ctx, bk.A, lockOnce),
+			execAll(ctx, bk.B, `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ`, checkTag))
 	})
 	if err != nil {
 		t.Error(err)
@@ -159,12 +159,13 @@ func TestPostponedFenceStopsPausedHolder(t *testing.T) {
 				// Another process does not know of the newer token, so it does not raise again.
 				paused := pgxtx.New("bank_a", newPool(t, srvA))
 				run := func(texts ...string) error {
-					return bk.client.InTx(older, func(ctx context.Context) error {
+					return bk.Client.InTx(older, func(ctx context.Context) error {
 						_ = execAll(ctx, paused, texts...)
 						return nil
 					}, client.IdempotencyKey(key, nil))
 				}
-				if err := errors.Join(run(`SELECT 1`), bk.client.InTx(newer, bk.pay)); err != nil {
+				if err := errors.Join(run(`SELECT 1`),
+					bk.Client.InTx(newer, bk.Transfer)); err != nil {
 					t.Fatal(err)
 				}
 				err := run(texts...)
@@ -172,7 +173,7 @@ func TestPostponedFenceStopsPausedHolder(t *testing.T) {
 					t.Fatal("the older holder has committed")
 				}
 				wantLost(t, err)
-				bk.want(70, 130)
+				bk.WantNow(70, 130)
 			})
 		}
 	}
@@ -184,8 +185,8 @@ func TestTagTravelsWithFirstQueryOfTx(t *testing.T) {
 	bk := newBank(t, p.into(pgx.QueryExecModeCacheStatement))
 	for range 3 {
 		p.all.Store(0)
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			tx, err := bk.a.Tx(ctx)
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			tx, err := bk.A.Tx(ctx)
 			if err == nil {
 				_, err = tx.Exec(ctx, debit+" AND ("+checkTag+") = 1", 1)
 			}
@@ -220,9 +221,9 @@ func TestSerializableLockLeavesNoPredicateLocks(t *testing.T) {
 	} {
 		t.Run(c.texts+c.key, func(t *testing.T) {
 			bk := newBank(t, prepareGuard(`LOCK once`))
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				return errors.Join(execAll(ctx, bk.a, strings.Split(c.texts, "|")...),
-					execAll(ctx, bk.a, `SELECT FROM acct`), bk.pay(ctx))
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				return errors.Join(execAll(ctx, bk.A, strings.Split(c.texts, "|")...),
+					execAll(ctx, bk.A, `SELECT FROM acct`), bk.Transfer(ctx))
 			}, client.Isolation(client.Serializable), client.IdempotencyKey(c.key, nil))
 			if (err != nil) != c.isRefused || c.isRefused &&
 				(wantAborted(t, err).Retryable || !strings.Contains(err.Error(), "IN EXCLUSIVE")) {
@@ -247,13 +248,13 @@ func TestPostponedFenceCannotBeBypassed(t *testing.T) {
 			bk := newBank(t)
 			older, newer := holders(t)
 			db := pgxtx.New("bank_a", newPool(t, srvA))
-			err := bk.client.InTx(older, func(ctx context.Context) error {
+			err := bk.Client.InTx(older, func(ctx context.Context) error {
 				tx, err := db.Tx(ctx)
 				if err != nil {
 					return err
 				}
 				_, _ = tx.Exec(ctx, texts[0]) // One of them fails on purpose.
-				wantNoErrors(t, bk.client.InTx(newer, bk.pay))
+				wantNoErrors(t, bk.Client.InTx(newer, bk.Transfer))
 				run := tx.Exec
 				if name == "Conn" {
 					run = tx.Conn().Exec
@@ -271,8 +272,8 @@ func TestPostponedFenceCannotBeBypassed(t *testing.T) {
 
 func TestEndedContextDoesNotFailTheOpening(t *testing.T) {
 	bk := newBank(t)
-	wantNoErrors(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		tx, err := bk.a.Tx(ctx)
+	wantNoErrors(t, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		tx, err := bk.A.Tx(ctx)
 		if err == nil {
 			tx, err = tx.Begin(ctx)
 		}
@@ -284,7 +285,7 @@ func TestEndedContextDoesNotFailTheOpening(t *testing.T) {
 		if _, err := tx.Exec(ended, `SELECT 1`); !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		return errors.Join(tx.Rollback(ctx), bk.pay(ctx))
+		return errors.Join(tx.Rollback(ctx), bk.Transfer(ctx))
 	}, client.IdempotencyKey("k", nil)))
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }

@@ -39,18 +39,18 @@ func messages(t *testing.T, topic string) []string {
 func TestPublishCommitsWithTheBranch(t *testing.T) {
 	bk, _ := realBank(t)
 	publish := func(ctx context.Context, payload string) error {
-		return bk.a.Publish(ctx, pgxtx.Message{Topic: "paid", Key: "alice",
+		return bk.A.Publish(ctx, pgxtx.Message{Topic: "paid", Key: "alice",
 			Payload: []byte(payload), Headers: map[string]string{"quoted": `é "<'`}})
 	}
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(publish(ctx, "rolled back"), bk.pay(ctx), errPoor)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(publish(ctx, "rolled back"), bk.Transfer(ctx), errPoor)
 	})
 	wantAborted(t, err)
 	for name, also := range map[string]func(context.Context) error{
-		"two databases": bk.pay, "one database": func(context.Context) error { return nil },
+		"two databases": bk.Transfer, "one database": func(context.Context) error { return nil },
 	} {
 		before := messages(t, "paid")
-		if err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 			return errors.Join(publish(ctx, name), also(ctx), publish(ctx, "second"))
 		}); err != nil {
 			t.Fatal(err)
@@ -82,24 +82,24 @@ func TestPublishRefuses(t *testing.T) {
 		"control characters":                    header("a", "b\r\nc: d"),
 		"headers must have at most 16384 bytes": header("a", long(16<<10)),
 	} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			if err := bk.a.Publish(ctx, m); err == nil || !strings.Contains(err.Error(), says) {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			if err := bk.A.Publish(ctx, m); err == nil || !strings.Contains(err.Error(), says) {
 				t.Errorf("error %v, want %q", err, says)
 			}
-			return bk.pay(ctx) // an ignored error rolls back anyway
+			return bk.Transfer(ctx) // an ignored error rolls back anyway
 		})
 		wantAborted(t, err)
 	}
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return bk.b.Publish(ctx, pgxtx.Message{Topic: "t"})
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return bk.B.Publish(ctx, pgxtx.Message{Topic: "t"})
 	})
 	if wantAborted(t, err); !errors.Is(err, pgxtx.ErrNoOutbox) {
 		t.Errorf("without a table: %v", err)
 	}
 	largest := pgxtx.Message{Topic: long(249), Key: long(1024), Payload: []byte(long(1_000_000)),
 		Headers: map[string]string{"a": long(16<<10 - 8)}}
-	if err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return bk.a.Publish(ctx, largest)
+	if err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return bk.A.Publish(ctx, largest)
 	}); err != nil {
 		t.Error(err)
 	}
@@ -110,16 +110,16 @@ func TestPublishRefuses(t *testing.T) {
 func TestOnceIsPartOfTheTransaction(t *testing.T) {
 	bk, _ := realBank(t)
 	receive := func(consumer, id string, end error) error {
-		return bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			first, err := bk.a.Once(ctx, consumer, id)
+		return bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			first, err := bk.A.Once(ctx, consumer, id)
 			if err != nil || !first {
 				return err
 			}
-			return errors.Join(bk.pay(ctx), end)
+			return errors.Join(bk.Transfer(ctx), end)
 		})
 	}
 	wantAborted(t, receive("bank", "1", errPoor))
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 	failed := make(chan error)
 	for range 4 {
 		go func() { failed <- receive("bank", "1", nil) }()
@@ -129,15 +129,15 @@ func TestOnceIsPartOfTheTransaction(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 	if err := errors.Join(receive("other", "1", nil), receive("bank", "2", nil)); err != nil {
 		t.Error(err)
 	}
-	bk.want(10, 190)
+	bk.WantNow(10, 190)
 	for _, id := range []string{"", strings.Repeat("x", 201)} {
 		wantAborted(t, receive("bank", id, nil))
 	}
-	if _, err := bk.a.Once(t.Context(), "bank", "3"); !errors.Is(err, client.ErrNoTransaction) {
+	if _, err := bk.A.Once(t.Context(), "bank", "3"); !errors.Is(err, client.ErrNoTransaction) {
 		t.Errorf("without a transaction: %v", err)
 	}
 }

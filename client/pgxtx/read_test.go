@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -44,11 +45,11 @@ func (r *reader) CheckRead(ctx context.Context, c txn.ReadCheck) ([]string, erro
 // newReader is a real bank that calls before, if not nil, before branches are committed.
 func newReader(
 	t *testing.T, before func(resource string), change ...func(*pgxpool.Config),
-) (*bank, *reader) {
+) (*banktest.World, *reader) {
 	t.Helper()
 	bk, coord := gatedBank(t, before, change...)
 	r := &reader{Coordinator: coord}
-	bk.client = client.New(r)
+	bk.Client = client.New(r)
 	return bk, r
 }
 
@@ -57,21 +58,21 @@ const (
 	bobs   = `SELECT bal FROM acct WHERE id = 'bob'`
 )
 
-// read returns what both have.
-func (bk *bank) read(opts ...client.ReadOption) (alice, bob int, err error) {
-	bk.t.Helper()
-	err = bk.client.ReadTx(bk.t.Context(), func(ctx context.Context) error {
-		return errors.Join(bk.a.QueryRow(ctx, alices).Scan(&alice),
-			bk.b.QueryRow(ctx, bobs).Scan(&bob))
-	}, append([]client.ReadOption{bk.a, bk.b}, opts...)...)
+// readBalances returns what both have.
+func readBalances(bk *banktest.World, opts ...client.ReadOption) (alice, bob int, err error) {
+	bk.T.Helper()
+	err = bk.Client.ReadTx(bk.T.Context(), func(ctx context.Context) error {
+		return errors.Join(bk.A.QueryRow(ctx, alices).Scan(&alice),
+			bk.B.QueryRow(ctx, bobs).Scan(&bob))
+	}, append([]client.ReadOption{bk.A, bk.B}, opts...)...)
 	return alice, bob, err
 }
 
-func (bk *bank) wantRead(alice, bob int, opts ...client.ReadOption) {
-	bk.t.Helper()
-	a, b, err := bk.read(opts...)
+func wantRead(bk *banktest.World, alice, bob int, opts ...client.ReadOption) {
+	bk.T.Helper()
+	a, b, err := readBalances(bk, opts...)
 	if err != nil || a != alice || b != bob {
-		bk.t.Errorf("%v: alice has %d and bob %d, %v; want %d and %d", opts[:min(1, len(opts))],
+		bk.T.Errorf("%v: alice has %d and bob %d, %v; want %d and %d", opts[:min(1, len(opts))],
 			a, b, err, alice, bob)
 	}
 }
@@ -87,7 +88,7 @@ func TestRepeatableReadIsNeverHalf(t *testing.T) {
 	})
 	var paying sync.WaitGroup
 	paying.Go(func() {
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Error(err)
 		}
 	})
@@ -95,36 +96,36 @@ func TestRepeatableReadIsNeverHalf(t *testing.T) {
 	eventually(t, "the transfer is half done", func() bool {
 		return scan[int](t, srvA, alices) == 70
 	})
-	bk.wantRead(70, 100, client.ReadCommitted)
+	wantRead(bk, 70, 100, client.ReadCommitted)
 	r.onCheck = sync.OnceFunc(func() { close(release) })
-	bk.wantRead(70, 130)
+	wantRead(bk, 70, 130)
 }
 
 // TestStrictReadHasWhatWasAcknowledged: a transfer that is decided, and not yet applied anywhere.
 func TestStrictReadHasWhatWasAcknowledged(t *testing.T) {
 	release := make(chan struct{})
 	bk, r := newReader(t, func(string) { <-release })
-	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.Transfer, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
-	bk.wantRead(100, 100)
+	wantRead(bk, 100, 100)
 	r.onCheck = sync.OnceFunc(func() { close(release) })
-	bk.wantRead(70, 130, client.Strict)
+	wantRead(bk, 70, 130, client.Strict)
 }
 
 // TestStrictReadOfOneDatabase: the coordinator is asked for one, too.
 func TestStrictReadOfOneDatabase(t *testing.T) {
 	release := make(chan struct{})
 	bk, r := newReader(t, func(string) { <-release })
-	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
+	if err := bk.Client.InTx(t.Context(), bk.Transfer, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
 	want := func(level client.Level, want int) {
 		t.Helper()
 		alice := 0
-		err := bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-			return bk.a.QueryRow(ctx, alices).Scan(&alice)
-		}, bk.a, level)
+		err := bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+			return bk.A.QueryRow(ctx, alices).Scan(&alice)
+		}, bk.A, level)
 		if err != nil || alice != want {
 			t.Errorf("%v: alice has %d, want %d: %v", level, alice, want, err)
 		}
@@ -160,9 +161,9 @@ func TestStrictReadHasTheCause(t *testing.T) {
 				exec(t, srvB, `UPDATE acct SET bal = 130 WHERE id = 'bob'`)
 			})))
 			if level == client.Strict {
-				bk.wantRead(70, 130, level)
+				wantRead(bk, 70, 130, level)
 			} else {
-				bk.wantRead(100, 130, level)
+				wantRead(bk, 100, 130, level)
 			}
 		})
 	}
@@ -183,7 +184,7 @@ func TestStrictReadAmongLocalCommits(t *testing.T) {
 			}
 			bk, w := newReader(t, nil, onAcquire(srvA, commit), onAcquire(srvB, commit))
 			reading.Store(true)
-			_, _, err := bk.read(client.Strict)
+			_, _, err := readBalances(bk, client.Strict)
 			reading.Store(false)
 			if busy := len(busy) == 2; busy != errors.Is(err, client.ErrLocalCommits) ||
 				!busy && err != nil {
@@ -212,7 +213,7 @@ func TestStrictReadOutlastsOneBusyDatabase(t *testing.T) {
 	}
 	bk, r := newReader(t, nil, onAcquire(srvA, commit), onAcquire(srvB, commit))
 	reading.Store(r)
-	_, _, err := bk.read(client.Strict)
+	_, _, err := readBalances(bk, client.Strict)
 	reading.Store(nil)
 	if err != nil || len(r.starts) != 2 || !r.starts[1].Hold {
 		t.Errorf("%v, after asking for %+v", err, r.starts)
@@ -224,8 +225,8 @@ func TestNestedReadNamesASmallPool(t *testing.T) {
 	nothing := func(context.Context) error { t.Error("fn was called"); return nil }
 	small := pgxtx.New("bank_b", newPool(t, srvB, func(c *pgxpool.Config) { c.MaxConns = 1 }))
 	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
-		err := bk.client.ReadTx(t.Context(), func(context.Context) error {
-			return bk.client.ReadTx(t.Context(), nothing, bk.a, small, client.Timeout(limit))
+		err := bk.Client.ReadTx(t.Context(), func(context.Context) error {
+			return bk.Client.ReadTx(t.Context(), nothing, bk.A, small, client.Timeout(limit))
 		}, small)
 		if err == nil {
 			t.Fatal("two reads have shared one connection")
@@ -244,75 +245,76 @@ func TestReadMistakes(t *testing.T) {
 		err  error
 		says string
 	}{
-		"no database": {bk.client.ReadTx(t.Context(), nothing), "1 to 64 databases"},
-		"the same twice": {bk.client.ReadTx(t.Context(), nothing, bk.a, bk.a),
+		"no database": {bk.Client.ReadTx(t.Context(), nothing), "1 to 64 databases"},
+		"the same twice": {bk.Client.ReadTx(t.Context(), nothing, bk.A, bk.A),
 			"names bank_a twice"},
-		"an option of InTx": {bk.client.ReadTx(t.Context(), nothing, bk.a,
+		"an option of InTx": {bk.Client.ReadTx(t.Context(), nothing, bk.A,
 			client.IdempotencyKey("k", nil)), "takes only Timeout"},
-		"an unknown level": {bk.client.ReadTx(t.Context(), nothing, bk.a, client.Level("DIRTY")),
+		"an unknown level": {bk.Client.ReadTx(t.Context(), nothing, bk.A, client.Level("DIRTY")),
 			`must be one of "EVENTUAL"`},
-		"a context that has ended": {bk.client.ReadTx(ended, nothing, bk.a, bk.b),
+		"a context that has ended": {bk.Client.ReadTx(ended, nothing, bk.A, bk.B),
 			"context canceled"},
 		"a database that was not named": {
-			bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-				return bk.b.QueryRow(ctx, bobs).Scan(new(int))
-			}, bk.a), "bank_b is not among the databases of this ReadTx"},
+			bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+				return bk.B.QueryRow(ctx, bobs).Scan(new(int))
+			}, bk.A), "bank_b is not among the databases of this ReadTx"},
 		"the same, ignored": {
-			bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-				_, _ = bk.b.Query(ctx, bobs)
+			bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+				_, _ = bk.B.Query(ctx, bobs)
 				return nil
-			}, bk.a), "bank_b is not among the databases of this ReadTx"},
-		"a write": {bk.client.ReadTx(t.Context(), bk.pay, bk.a, bk.b), "read-only transaction"},
-		"an ignored write": {bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-			_ = bk.pay(ctx)
+			}, bk.A), "bank_b is not among the databases of this ReadTx"},
+		"a write": {bk.Client.ReadTx(t.Context(), bk.Transfer, bk.A, bk.B),
+			"read-only transaction"},
+		"an ignored write": {bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+			_ = bk.Transfer(ctx)
 			return nil
-		}, bk.a, bk.b), "read-only transaction"},
-		"rows left open": {bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-			_, err := bk.a.Query(ctx, alices)
+		}, bk.A, bk.B), "read-only transaction"},
+		"rows left open": {bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+			_, err := bk.A.Query(ctx, alices)
 			return err
-		}, bk.a), "rows or batch results were still open"},
-		"InTx within it": {bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-			return bk.client.InTx(ctx, nothing)
-		}, bk.a), "client.Detach"},
-		"ReadTx within it": {bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-			return bk.client.ReadTx(ctx, nothing, bk.a)
-		}, bk.a), "client.Detach"},
-		"within InTx": {bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			return bk.client.ReadTx(ctx, nothing, bk.a)
+		}, bk.A), "rows or batch results were still open"},
+		"InTx within it": {bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+			return bk.Client.InTx(ctx, nothing)
+		}, bk.A), "client.Detach"},
+		"ReadTx within it": {bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+			return bk.Client.ReadTx(ctx, nothing, bk.A)
+		}, bk.A), "client.Detach"},
+		"within InTx": {bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			return bk.Client.ReadTx(ctx, nothing, bk.A)
 		}), "client.Detach"},
-		"a coordinator that cannot": {client.New(bk.judge).ReadTx(t.Context(), nothing, bk.a,
-			bk.b), "cannot compare snapshots"},
-		"a name that is not registered": {bk.client.ReadTx(t.Context(), nothing, bk.a,
-			pgxtx.New("bank_c", bk.poolB)), "bank_c"},
-		"a name of another database": {bk.client.ReadTx(t.Context(), nothing,
-			pgxtx.New("bank_a", bk.poolB), pgxtx.New("bank_b", bk.poolA)),
+		"a coordinator that cannot": {client.New(newJudge(t)).ReadTx(t.Context(), nothing, bk.A,
+			bk.B), "cannot compare snapshots"},
+		"a name that is not registered": {bk.Client.ReadTx(t.Context(), nothing, bk.A,
+			pgxtx.New("bank_c", bk.PoolB)), "bank_c"},
+		"a name of another database": {bk.Client.ReadTx(t.Context(), nothing,
+			pgxtx.New("bank_a", bk.PoolB), pgxtx.New("bank_b", bk.PoolA)),
 			"is registered under this name"},
 		"an export without a snapshot": {
-			bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-				_, err := bk.a.ExportSnapshot(ctx)
+			bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+				_, err := bk.A.ExportSnapshot(ctx)
 				return err
-			}, bk.a, client.ReadCommitted), "has no snapshot to export"},
+			}, bk.A, client.ReadCommitted), "has no snapshot to export"},
 	} {
 		if act.err == nil || !strings.Contains(act.err.Error(), act.says) {
 			t.Errorf("%s: error %v, want one with %q", name, act.err, act.says)
 		}
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // TestExportedSnapshot: another session reads the same moment, also after a later transfer.
 func TestExportedSnapshot(t *testing.T) {
 	bk, _ := newReader(t, nil)
-	err := bk.client.ReadTx(t.Context(), func(ctx context.Context) error {
-		name, err := bk.a.ExportSnapshot(ctx)
+	err := bk.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+		name, err := bk.A.ExportSnapshot(ctx)
 		if err != nil {
 			return err
 		}
-		if err := bk.client.InTx(client.Detach(ctx), bk.pay); err != nil {
+		if err := bk.Client.InTx(client.Detach(ctx), bk.Transfer); err != nil {
 			return err
 		}
 		alice := 0
-		err = pgx.BeginTxFunc(ctx, bk.poolA, pgx.TxOptions{IsoLevel: pgx.RepeatableRead},
+		err = pgx.BeginTxFunc(ctx, bk.PoolA, pgx.TxOptions{IsoLevel: pgx.RepeatableRead},
 			func(tx pgx.Tx) error {
 				if _, err := tx.Exec(ctx, `SET TRANSACTION SNAPSHOT '`+name+`'`); err != nil {
 					return err
@@ -323,11 +325,11 @@ func TestExportedSnapshot(t *testing.T) {
 			t.Errorf("alice has %d", alice)
 		}
 		return err
-	}, bk.a, bk.b)
+	}, bk.A, bk.B)
 	if err != nil {
 		t.Error(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 // TestReadsAmongTransfers: the sum never changes, and a strict read has every transfer that was
@@ -339,11 +341,11 @@ func TestReadsAmongTransfers(t *testing.T) {
 	for _, ack := range []txn.AckLevel{txn.AckApplied, txn.AckDecided} {
 		writers.Go(func() {
 			for range 40 {
-				err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-					if _, err := bk.a.Exec(ctx, debit, 1); err != nil {
+				err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+					if _, err := bk.A.Exec(ctx, debit, 1); err != nil {
 						return err
 					}
-					_, err := bk.b.Exec(ctx, credit, 1)
+					_, err := bk.B.Exec(ctx, credit, 1)
 					return err
 				}, client.Ack(ack))
 				if err != nil {
@@ -361,7 +363,7 @@ func TestReadsAmongTransfers(t *testing.T) {
 		if reads%2 == 0 {
 			level, before = client.Strict, int(acknowledged.Load())
 		}
-		alice, bob, err := bk.read(level)
+		alice, bob, err := readBalances(bk, level)
 		if err != nil || alice+bob != 200 || bob < 100+before {
 			t.Errorf("%v after %d transfers: alice has %d and bob %d, %v", level, before, alice,
 				bob, err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -31,28 +31,21 @@ func awaitLockWait(t *testing.T, s *pghost.Server) {
 	})
 }
 
-// laggingBank is a real bank whose bank_b applies no commit before catchUp. Reached is closed when
-// the first one waits.
-type laggingBank struct {
-	*bank
-	coord   *coordinator.Coordinator
-	reached chan struct{}
-	catchUp func()
-}
-
-func newLaggingBank(t *testing.T) *laggingBank {
+// newLaggingBank returns a real bank whose bank_b applies no commit before catchUp. reached is
+// closed when the first commit waits.
+func newLaggingBank(t *testing.T) (bk *banktest.World, reached chan struct{}, catchUp func()) {
 	t.Helper()
-	open := make(chan struct{})
-	bk := &laggingBank{reached: make(chan struct{}), catchUp: sync.OnceFunc(func() { close(open) })}
-	reach := sync.OnceFunc(func() { close(bk.reached) })
-	bk.bank, bk.coord = gatedBank(t, func(resource string) {
+	open, reached := make(chan struct{}), make(chan struct{})
+	reach := sync.OnceFunc(func() { close(reached) })
+	catchUp = sync.OnceFunc(func() { close(open) })
+	bk, _ = gatedBank(t, func(resource string) {
 		if resource == "bank_b" {
 			reach()
 			<-open
 		}
 	})
-	t.Cleanup(bk.catchUp)
-	return bk
+	t.Cleanup(catchUp)
+	return bk, reached, catchUp
 }
 
 // inBackground runs a transaction, and returns what waits for its error.
@@ -89,8 +82,8 @@ func TestReaderKeepsLockUntilWriterHasCommitted(t *testing.T) {
 			if _, err := rival.Exec(t.Context(), `INSERT INTO once VALUES (1)`); err != nil {
 				t.Fatal(err)
 			}
-			result := inBackground(t, bk.client,
-				guarded(bk.b, advisoryLock, bk.a, `INSERT INTO once VALUES (1)`), opts...)
+			result := inBackground(t, bk.Client,
+				guarded(bk.B, advisoryLock, bk.A, `INSERT INTO once VALUES (1)`), opts...)
 			awaitLockWait(t, srvA)
 			if !isLocked(t, srvB) {
 				t.Error("the lock is free before the writer has committed")
@@ -104,22 +97,22 @@ func TestReaderKeepsLockUntilWriterHasCommitted(t *testing.T) {
 }
 
 func TestReaderKeepsLockUntilCommitIsApplied(t *testing.T) {
-	bk := newLaggingBank(t)
+	bk, reached, catchUp := newLaggingBank(t)
 	var r txn.Result
-	result := inBackground(t, bk.client, guarded(bk.a, advisoryLock, bk.b, creditBob),
+	result := inBackground(t, bk.Client, guarded(bk.A, advisoryLock, bk.B, creditBob),
 		client.IdempotencyKey("k", nil), client.Wait(time.Hour), client.Report(&r))
-	<-bk.reached
+	<-reached
 	if !isLocked(t, srvA) {
 		t.Error("the lock is free before bank_b has applied the commit")
 	}
-	bk.catchUp()
+	catchUp()
 	if err := result(); err != nil || isLocked(t, srvA) {
 		t.Errorf("error %v, or the lock is still held", err)
 	}
 	if r.Branches[0].State != txn.BranchReadOnly {
 		t.Errorf("the reader is %s", r.Branches[0].State)
 	}
-	bk.want(100, 130)
+	bk.WantNow(100, 130)
 }
 
 func TestReaderEndsWhenInTxStopsWaiting(t *testing.T) {
@@ -127,8 +120,8 @@ func TestReaderEndsWhenInTxStopsWaiting(t *testing.T) {
 		"decided": client.Ack(txn.AckDecided), "wait": client.Wait(time.Millisecond),
 	} {
 		t.Run(name, func(t *testing.T) {
-			bk := newLaggingBank(t)
-			err := bk.client.InTx(t.Context(), guarded(bk.a, advisoryLock, bk.b, creditBob), opt,
+			bk, _, _ := newLaggingBank(t)
+			err := bk.Client.InTx(t.Context(), guarded(bk.A, advisoryLock, bk.B, creditBob), opt,
 				client.IdempotencyKey("k", nil),
 				client.OnLag(func(context.Context, txn.ID, []string) {}))
 			if err != nil || isLocked(t, srvA) {
@@ -144,10 +137,10 @@ func TestReaderFollowsOutcome(t *testing.T) {
 		`INSERT INTO once VALUES (1), (1)`: "", `INSERT INTO once VALUES (1)`: "kept",
 	} {
 		bk, _ := realBank(t, singleSession)
-		err := bk.client.InTx(t.Context(),
-			guarded(bk.a, `SELECT set_config('test.mark', 'kept', false)`, bk.b, sql))
+		err := bk.Client.InTx(t.Context(),
+			guarded(bk.A, `SELECT set_config('test.mark', 'kept', false)`, bk.B, sql))
 		var got string
-		if err := bk.poolA.QueryRow(t.Context(), `SHOW test.mark`).Scan(&got); err != nil {
+		if err := bk.PoolA.QueryRow(t.Context(), `SHOW test.mark`).Scan(&got); err != nil {
 			t.Fatal(err)
 		}
 		if got != want || (err == nil) != (want != "") {
@@ -157,25 +150,26 @@ func TestReaderFollowsOutcome(t *testing.T) {
 }
 
 func TestLostReaderDoesNotChangeOutcome(t *testing.T) {
-	bk := newLaggingBank(t)
-	result := inBackground(t, bk.client, guarded(bk.a, advisoryLock, bk.b, creditBob),
+	bk, reached, catchUp := newLaggingBank(t)
+	result := inBackground(t, bk.Client, guarded(bk.A, advisoryLock, bk.B, creditBob),
 		client.IdempotencyKey("k", nil), client.Wait(time.Hour))
-	<-bk.reached
+	<-reached
 	exec(t, srvA, `SELECT pg_terminate_backend(pid, 60000) FROM pg_locks
 		WHERE locktype = 'advisory' AND objid = 7 AND objsubid = 1`)
-	bk.catchUp()
+	catchUp()
 	if err := result(); err != nil {
 		t.Error(err)
 	}
-	bk.want(100, 130)
+	bk.WantNow(100, 130)
 }
 
 func TestOnLagRunsAfterReadersHaveEnded(t *testing.T) {
-	bk, calls := newLaggingBank(t), 0
-	err := bk.client.InTx(t.Context(), guarded(bk.a, advisoryLock, bk.b, creditBob),
+	bk, _, _ := newLaggingBank(t)
+	calls := 0
+	err := bk.Client.InTx(t.Context(), guarded(bk.A, advisoryLock, bk.B, creditBob),
 		client.IdempotencyKey("k", nil), client.Wait(time.Millisecond),
 		client.OnLag(func(context.Context, txn.ID, []string) {
-			if calls++; bk.poolA.Stat().AcquiredConns() != 0 {
+			if calls++; bk.PoolA.Stat().AcquiredConns() != 0 {
 				t.Error("the reader still has its connection")
 			}
 		}))
@@ -189,17 +183,17 @@ func TestDeadlockThroughReaderIsFound(t *testing.T) {
 	bk, _ := realBank(t)
 	const insert = `INSERT INTO once VALUES (1)`
 	var younger func() error
-	a := wantAborted(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	a := wantAborted(t, bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		if _, err := client.IDFrom(ctx); err != nil {
 			return err
 		}
-		if _, err := bk.a.Exec(ctx, insert); err != nil {
+		if _, err := bk.A.Exec(ctx, insert); err != nil {
 			return err
 		}
-		younger = inBackground(t, bk.client, guarded(bk.b, advisoryLock, bk.a, insert),
+		younger = inBackground(t, bk.Client, guarded(bk.B, advisoryLock, bk.A, insert),
 			client.Timeout(2*testmain.Timeout))
 		awaitLockWait(t, srvA)
-		_, err := bk.b.Exec(ctx, advisoryLock)
+		_, err := bk.B.Exec(ctx, advisoryLock)
 		return err
 	}, client.Timeout(testmain.Timeout)))
 	if err := younger(); err != nil || a.SQLState != "40P01" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -42,11 +43,11 @@ func TestReplicas(t *testing.T) {
 	pool := newPool(t, standby)
 	want := func(ctx context.Context, level client.Level, alice int, at *pghost.Server) {
 		t.Helper()
-		db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool))
+		db := pgxtx.New("bank_a", bk.PoolA, pgxtx.Replicas(pool))
 		if at == standby {
 			pgxtx.WaitLongForReplicas(db)
 		}
-		if bal, port := readAt(t, ctx, bk.client, db, level); bal != alice || port != at.Port() {
+		if bal, port := readAt(t, ctx, bk.Client, db, level); bal != alice || port != at.Port() {
 			t.Errorf("%v: alice has %d at port %d, want %d at %s", level, bal, port, alice,
 				at.Name())
 		}
@@ -59,7 +60,7 @@ func TestReplicas(t *testing.T) {
 		return scan[string](t, standby, `SELECT pg_get_wal_replay_pause_state()`) == "paused"
 	})
 	ctx, session := client.WithSession(t.Context())
-	if err := bk.client.InTx(ctx, bk.pay); err != nil {
+	if err := bk.Client.InTx(ctx, bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
 	want(t.Context(), client.Eventual, 100, standby)
@@ -92,9 +93,9 @@ func TestReplicaGetsOneSecond(t *testing.T) {
 	down := newPool(t, srvA, func(c *pgxpool.Config) {
 		c.ConnConfig.Port, c.ConnConfig.Tracer = 1, &acquire
 	})
-	db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(down))
+	db := pgxtx.New("bank_a", bk.PoolA, pgxtx.Replicas(down))
 	before := time.Now()
-	if alice, _ := readAt(t, t.Context(), bk.client, db, client.Eventual); alice != 100 {
+	if alice, _ := readAt(t, t.Context(), bk.Client, db, client.Eventual); alice != 100 {
 		t.Errorf("alice has %d, want the primary's 100", alice)
 	}
 	if set := acquire.deadline.Add(-time.Second); set.Before(before) || set.After(acquire.at) {
@@ -118,10 +119,10 @@ func (a *lastAcquire) TraceAcquireStart(
 
 func (*lastAcquire) TraceAcquireEnd(context.Context, *pgxpool.Pool, pgxpool.TraceAcquireEndData) {}
 
-func testNoSnapshotAtStandby(t *testing.T, bk *bank, standby *pgxpool.Pool) {
+func testNoSnapshotAtStandby(t *testing.T, bk *banktest.World, standby *pgxpool.Pool) {
 	t.Helper()
 	for _, level := range []client.Level{client.RepeatableRead, client.Strict} {
-		err := bk.client.ReadTx(t.Context(), bk.pay, pgxtx.New("bank_a", standby), bk.b, level)
+		err := bk.Client.ReadTx(t.Context(), bk.Transfer, pgxtx.New("bank_a", standby), bk.B, level)
 		if !errors.Is(err, client.ErrNoSnapshot) || !strings.Contains(err.Error(), "a standby") {
 			t.Errorf("%v at a standby: %v", level, err)
 		}
@@ -130,11 +131,11 @@ func testNoSnapshotAtStandby(t *testing.T, bk *bank, standby *pgxpool.Pool) {
 
 // testOnlyReplicaIsBehind: there is no primary that could help.
 func testOnlyReplicaIsBehind(
-	t *testing.T, ctx context.Context, bk *bank, replica *pgxpool.Pool,
+	t *testing.T, ctx context.Context, bk *banktest.World, replica *pgxpool.Pool,
 ) {
 	t.Helper()
 	down := newPool(t, srvA, func(c *pgxpool.Config) { c.ConnConfig.Port = 1 })
-	err := bk.client.ReadTx(ctx, bk.pay, pgxtx.New("bank_a", down, pgxtx.Replicas(replica)),
+	err := bk.Client.ReadTx(ctx, bk.Transfer, pgxtx.New("bank_a", down, pgxtx.Replicas(replica)),
 		client.Eventual)
 	if err == nil || !strings.Contains(err.Error(), "the replica is on timeline 2") {
 		t.Errorf("error %v", err)
@@ -143,9 +144,12 @@ func testOnlyReplicaIsBehind(
 
 // testSessionAtStandby: a pool that leads to a standby is no primary that has everything. The
 // replay is paused, and goes on between the begin of a read and the question for its position.
-func testSessionAtStandby(t *testing.T, ctx context.Context, bk *bank, standby *pghost.Server) {
+func testSessionAtStandby(
+	t *testing.T, ctx context.Context, bk *banktest.World, standby *pghost.Server,
+) {
 	t.Helper()
-	err := bk.client.ReadTx(ctx, bk.pay, pgxtx.New("bank_a", newPool(t, standby)), client.Eventual)
+	err := bk.Client.ReadTx(ctx, bk.Transfer, pgxtx.New("bank_a", newPool(t, standby)),
+		client.Eventual)
 	if !errors.Is(err, client.ErrNoSnapshot) ||
 		!strings.Contains(err.Error(), "the replica lacks") {
 		t.Errorf("a read at a standby that is behind: %v", err)
@@ -161,8 +165,8 @@ func testSessionAtStandby(t *testing.T, ctx context.Context, bk *bank, standby *
 	pool := newPool(t, standby, func(c *pgxpool.Config) { c.ConnConfig.Tracer = onSight(resume) })
 	// The check of a lock's token opens the snapshot with BEGIN.
 	locked := client.WithLockToken(ctx, txn.LockToken{Name: t.Name(), Token: 1})
-	db := pgxtx.WaitLongForReplicas(pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool)))
-	bal, port := readAt(t, locked, bk.client, db, client.Eventual)
+	db := pgxtx.WaitLongForReplicas(pgxtx.New("bank_a", bk.PoolA, pgxtx.Replicas(pool)))
+	bal, port := readAt(t, locked, bk.Client, db, client.Eventual)
 	if bal != 70 || port != standby.Port() {
 		t.Errorf("alice has %d at port %d, want the 70 that the session has seen, at %d", bal, port,
 			standby.Port())
@@ -184,7 +188,7 @@ func (f onSight) TraceQueryStart(
 func (onSight) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
 // testSecondLookElsewhere: another server does not say that nothing has committed at the first.
-func testSecondLookElsewhere(t *testing.T, bk *bank, other *pgxpool.Pool) {
+func testSecondLookElsewhere(t *testing.T, bk *banktest.World, other *pgxpool.Pool) {
 	t.Helper()
 	var saw pgbranch.Sight
 	look := func(pool *pgxpool.Pool, f func(*pgconn.PgConn) error) {
@@ -196,11 +200,11 @@ func testSecondLookElsewhere(t *testing.T, bk *bank, other *pgxpool.Pool) {
 			t.Error(err)
 		}
 	}
-	look(bk.poolA, func(pg *pgconn.PgConn) (err error) {
+	look(bk.PoolA, func(pg *pgconn.PgConn) (err error) {
 		saw, err = pgbranch.See(t.Context(), pg)
 		return err
 	})
-	for pool, want := range map[*pgxpool.Pool]bool{bk.poolA: false, other: true} {
+	for pool, want := range map[*pgxpool.Pool]bool{bk.PoolA: false, other: true} {
 		look(pool, func(pg *pgconn.PgConn) error {
 			changed, err := pgbranch.CommittedSince(t.Context(), pg, saw)
 			if changed != want {

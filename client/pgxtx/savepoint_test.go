@@ -8,11 +8,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// save runs f within a savepoint of bank_b, and keeps it or undoes it.
-func (bk *bank) save(ctx context.Context, keep bool, f func(pgx.Tx)) error {
-	branch, err := bk.b.Tx(ctx)
+// runInSavepoint runs f within a savepoint of bank_b, and keeps it or undoes it.
+func runInSavepoint(ctx context.Context, bk *banktest.World, keep bool, f func(pgx.Tx)) error {
+	branch, err := bk.B.Tx(ctx)
 	if err != nil {
 		return err
 	}
@@ -40,48 +41,60 @@ func TestSavepoints(t *testing.T) {
 	duplicate := `INSERT INTO acct VALUES ('bob', 1)`
 	for _, tc := range []struct {
 		name string
-		run  func(context.Context, *bank) error
+		run  func(context.Context, *banktest.World) error
 		ok   bool
 		bob  int
 	}{
-		{"kept", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, true, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, 1) })
+		{"kept", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, true, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, 1) })
 		}, true, 131},
-		{"undone", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, false, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, 1) })
+		{"undone", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, false, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, 1) })
 		}, true, 130},
-		{"an error of the server, undone", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, false, func(sp pgx.Tx) {
+		{"an error of the server, undone", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, false, func(sp pgx.Tx) {
 				if _, err := sp.Exec(ctx, duplicate); err == nil {
 					t.Error("a duplicate was taken")
 				}
 			})
 		}, true, 130},
-		{"an error of the server, kept", func(ctx context.Context, bk *bank) error {
-			_ = bk.save(ctx, true, func(sp pgx.Tx) { _, _ = sp.Exec(ctx, duplicate) })
+		{"an error of the server, kept", func(ctx context.Context, bk *banktest.World) error {
+			_ = runInSavepoint(ctx, bk, true, func(sp pgx.Tx) { _, _ = sp.Exec(ctx, duplicate) })
 			return nil
 		}, false, 100},
-		{"an error on this side, undone", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, false, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, make(chan int)) })
-		}, true, 130},
-		{"an error on this side, kept", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, true, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, make(chan int)) })
-		}, false, 100},
-		{"an error from before it", func(ctx context.Context, bk *bank) error {
-			_ = creditBy(t, ctx, bk.b, make(chan int))
-			return bk.save(ctx, false, func(pgx.Tx) {})
-		}, false, 100},
-		{"an error kept, then another one undone", func(ctx context.Context, bk *bank) error {
-			err := bk.save(ctx, true, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, make(chan int)) })
-			return errors.Join(err, bk.save(ctx, false, func(pgx.Tx) {}))
-		}, false, 100},
-		{"an error kept within, undone without", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, false, func(pgx.Tx) {
-				_ = bk.save(ctx, true, func(sp pgx.Tx) { _ = creditBy(t, ctx, sp, make(chan int)) })
+		{"an error on this side, undone", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, false, func(sp pgx.Tx) {
+				_ = creditBy(t, ctx, sp, make(chan int))
 			})
 		}, true, 130},
-		{"a savepoint within one", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, true, func(sp pgx.Tx) {
+		{"an error on this side, kept", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, true, func(sp pgx.Tx) {
+				_ = creditBy(t, ctx, sp, make(chan int))
+			})
+		}, false, 100},
+		{"an error from before it", func(ctx context.Context, bk *banktest.World) error {
+			_ = creditBy(t, ctx, bk.B, make(chan int))
+			return runInSavepoint(ctx, bk, false, func(pgx.Tx) {})
+		}, false, 100},
+		{"an error kept, then another one undone", func(
+			ctx context.Context, bk *banktest.World,
+		) error {
+			err := runInSavepoint(ctx, bk, true, func(sp pgx.Tx) {
+				_ = creditBy(t, ctx, sp, make(chan int))
+			})
+			return errors.Join(err, runInSavepoint(ctx, bk, false, func(pgx.Tx) {}))
+		}, false, 100},
+		{"an error kept within, undone without", func(
+			ctx context.Context, bk *banktest.World,
+		) error {
+			return runInSavepoint(ctx, bk, false, func(pgx.Tx) {
+				_ = runInSavepoint(ctx, bk, true, func(sp pgx.Tx) {
+					_ = creditBy(t, ctx, sp, make(chan int))
+				})
+			})
+		}, true, 130},
+		{"a savepoint within one", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, true, func(sp pgx.Tx) {
 				inner, err := sp.Begin(ctx)
 				if err != nil {
 					t.Fatal(err)
@@ -91,8 +104,8 @@ func TestSavepoints(t *testing.T) {
 				_ = creditBy(t, ctx, sp, 1)
 			})
 		}, true, 131},
-		{"busy rows, undone", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, false, func(sp pgx.Tx) {
+		{"busy rows, undone", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, false, func(sp pgx.Tx) {
 				rows, _ := sp.Query(ctx, `SELECT 1`)
 				if err := creditBy(t, ctx, sp, 1); !errors.Is(err, pgxtx.ErrBusy) {
 					t.Errorf("beside rows: %v", err)
@@ -100,8 +113,8 @@ func TestSavepoints(t *testing.T) {
 				rows.Close()
 			})
 		}, true, 130},
-		{"a rollback after the commit", func(ctx context.Context, bk *bank) error {
-			return bk.save(ctx, true, func(sp pgx.Tx) {
+		{"a rollback after the commit", func(ctx context.Context, bk *banktest.World) error {
+			return runInSavepoint(ctx, bk, true, func(sp pgx.Tx) {
 				inner, _ := sp.Begin(ctx)
 				_ = creditBy(t, ctx, inner, 1)
 				if err := inner.Commit(ctx); err != nil {
@@ -112,18 +125,20 @@ func TestSavepoints(t *testing.T) {
 				}
 			})
 		}, true, 131},
-		{"a statement in a savepoint that is over", func(ctx context.Context, bk *bank) error {
+		{"a statement in a savepoint that is over", func(
+			ctx context.Context, bk *banktest.World,
+		) error {
 			var over pgx.Tx
-			err := bk.save(ctx, true, func(sp pgx.Tx) { over = sp })
+			err := runInSavepoint(ctx, bk, true, func(sp pgx.Tx) { over = sp })
 			if err := creditBy(t, ctx, over, 1); !errors.Is(err, pgx.ErrTxClosed) {
 				t.Errorf("a statement in a savepoint that is over: %v", err)
 			}
 			return err
 		}, false, 100},
-		{"by SQL", func(ctx context.Context, bk *bank) error {
-			_, err1 := bk.b.Exec(ctx, `SAVEPOINT mine`)
-			_, err2 := bk.b.Exec(ctx, duplicate)
-			_, err3 := bk.b.Exec(ctx, `ROLLBACK TO mine`)
+		{"by SQL", func(ctx context.Context, bk *banktest.World) error {
+			_, err1 := bk.B.Exec(ctx, `SAVEPOINT mine`)
+			_, err2 := bk.B.Exec(ctx, duplicate)
+			_, err3 := bk.B.Exec(ctx, `ROLLBACK TO mine`)
 			if err2 == nil {
 				t.Error("a duplicate was taken")
 			}
@@ -132,8 +147,8 @@ func TestSavepoints(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			bk := newBank(t)
-			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-				if err := bk.pay(ctx); err != nil {
+			err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := bk.Transfer(ctx); err != nil {
 					return err
 				}
 				return tc.run(ctx, bk)
@@ -146,7 +161,7 @@ func TestSavepoints(t *testing.T) {
 				wantAborted(t, err)
 				alice = 100
 			}
-			bk.want(alice, tc.bob)
+			bk.WantNow(alice, tc.bob)
 		})
 	}
 }
@@ -156,31 +171,31 @@ func TestTheBranchBelongsToInTx(t *testing.T) {
 		"Commit": pgx.Tx.Commit, "Rollback": pgx.Tx.Rollback,
 	} {
 		bk := newBank(t)
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-			tx, err := bk.b.Tx(ctx)
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+			tx, err := bk.B.Tx(ctx)
 			if err != nil {
 				return err
 			}
 			if err := end(tx, ctx); !errors.Is(err, pgxtx.ErrOwned) {
 				t.Errorf("%s: %v", name, err)
 			}
-			return bk.pay(ctx)
+			return bk.Transfer(ctx)
 		})
 		if name == "Commit" && err == nil {
-			bk.want(70, 130)
+			bk.WantNow(70, 130)
 			continue
 		}
 		// Whoever calls Rollback does not want it committed, though he may not look at the error.
 		wantAborted(t, err)
-		bk.want(100, 100)
+		bk.WantNow(100, 100)
 	}
 }
 
 func TestLargeObjectsAreClosedAfterAPlainCommit(t *testing.T) {
 	bk := newBank(t)
 	var objects pgx.LargeObjects
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		tx, err := bk.a.Tx(ctx)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		tx, err := bk.A.Tx(ctx)
 		if err == nil {
 			objects = tx.LargeObjects()
 		}
@@ -196,11 +211,11 @@ func TestLargeObjectsAreClosedAfterAPlainCommit(t *testing.T) {
 
 func TestTheOtherMethodsOfATx(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
-		tx, err := bk.b.Tx(ctx)
+		tx, err := bk.B.Tx(ctx)
 		if err != nil {
 			return err
 		}
@@ -223,17 +238,17 @@ func TestTheOtherMethodsOfATx(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 func TestResultsOfABatchOneByOne(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		var b pgx.Batch
 		b.Queue(credit, 10)
 		b.Queue(`SELECT id FROM acct ORDER BY id`)
 		b.Queue(`SELECT 7`)
-		results := bk.b.SendBatch(ctx, &b)
+		results := bk.B.SendBatch(ctx, &b)
 		if tag, err := results.Exec(); err != nil || tag.RowsAffected() != 1 {
 			t.Errorf("first result %s: %v", tag, err)
 		}
@@ -257,13 +272,13 @@ func TestResultsOfABatchOneByOne(t *testing.T) {
 	})
 	// Asking for a result that is not there is an error of this side, and counts.
 	wantAborted(t, err)
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 func TestValuesOfRows(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		rows, err := bk.b.Query(ctx, `SELECT 'x'::text`)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		rows, err := bk.B.Query(ctx, `SELECT 'x'::text`)
 		if err != nil {
 			return err
 		}

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func (bk *bank) snapshots() client.Option {
-	return client.GlobalIsolation(client.RepeatableRead, bk.a, bk.b)
+func repeatableRead(bk *banktest.World) client.Option {
+	return client.GlobalIsolation(client.RepeatableRead, bk.A, bk.B)
 }
 
 func TestSnapshotsCommitWithEveryPlan(t *testing.T) {
@@ -24,11 +25,12 @@ func TestSnapshotsCommitWithEveryPlan(t *testing.T) {
 		t.Run(want.String(), func(t *testing.T) {
 			bk, _ := realBank(t)
 			var r txn.Result
-			err := bk.client.InTx(t.Context(), bk.payLater, bk.snapshots(), opt, client.Report(&r))
+			err := bk.Client.InTx(t.Context(), bk.QueueTransfer, repeatableRead(bk), opt,
+				client.Report(&r))
 			if err != nil || r.Plan != want {
 				t.Errorf("plan %s: %v", r.Plan, err)
 			}
-			bk.want(70, 130)
+			bk.WantNow(70, 130)
 		})
 	}
 }
@@ -36,12 +38,12 @@ func TestSnapshotsCommitWithEveryPlan(t *testing.T) {
 func TestSnapshotsAreOpenBeforeFunctionRuns(t *testing.T) {
 	bk, _ := realBank(t)
 	var alice, bob int
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 		return errors.Join(
-			bk.a.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&alice),
-			bk.client.InTx(client.Detach(ctx), bk.pay),
-			bk.readBobUnder(`INSERT INTO once VALUES (1)`, &bob)(ctx))
-	}, bk.snapshots())
+			bk.A.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&alice),
+			bk.Client.InTx(client.Detach(ctx), bk.Transfer),
+			readBobUnder(bk, `INSERT INTO once VALUES (1)`, &bob)(ctx))
+	}, repeatableRead(bk))
 	if err != nil || alice != 100 || bob != 100 || scan[int](t, srvA, `SELECT id FROM once`) != 1 {
 		t.Errorf("read %d and %d: %v", alice, bob, err)
 	}
@@ -54,16 +56,17 @@ func TestSnapshotConflictIsRetried(t *testing.T) {
 		if tries++; tries <= 2 {
 			exec(t, srvB, creditBob)
 		}
-		return bk.copyPlusOne(ctx)
+		return copyPlusOne(bk)(ctx)
 	}
-	a := wantAborted(t, bk.client.InTx(t.Context(), conflict, bk.snapshots()))
+	a := wantAborted(t, bk.Client.InTx(t.Context(), conflict, repeatableRead(bk)))
 	if a.SQLState != "40001" || a.Resource != "bank_b" {
 		t.Errorf("%+v", *a)
 	}
-	if err := bk.client.InTx(t.Context(), conflict, bk.snapshots(), client.Retry(1)); err != nil {
+	if err := bk.Client.InTx(t.Context(), conflict, repeatableRead(bk),
+		client.Retry(1)); err != nil {
 		t.Error(err)
 	}
-	bk.want(101, 161)
+	bk.WantNow(101, 161)
 }
 
 // hastyChecker gives up on a database that lags after a moment.
@@ -74,16 +77,16 @@ func (h hastyChecker) CheckRead(ctx context.Context, c txn.ReadCheck) ([]string,
 }
 
 func TestSnapshotsOfLaggingDatabaseAreRetryable(t *testing.T) {
-	bk := newLaggingBank(t)
-	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
+	bk, _, _ := newLaggingBank(t)
+	if err := bk.Client.InTx(t.Context(), bk.Transfer, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
-	bk.awaitOnlyBLags()
-	c := client.New(hastyChecker{&barrierSpy{Coordinator: bk.coord}})
+	awaitOnlyBLags(bk)
+	c := client.New(hastyChecker{&barrierSpy{Coordinator: bk.Coord}})
 	a := wantAborted(t, c.InTx(t.Context(), func(context.Context) error {
 		t.Error("the function ran on half of a transfer")
 		return nil
-	}, bk.snapshots()))
+	}, repeatableRead(bk)))
 	if !a.Retryable || a.Resource != "bank_b" {
 		t.Errorf("%+v", *a)
 	}
@@ -92,44 +95,48 @@ func TestSnapshotsOfLaggingDatabaseAreRetryable(t *testing.T) {
 func TestSnapshotsRefuseOtherDatabasesAndCalls(t *testing.T) {
 	bk, _ := realBank(t)
 	for name, fn := range map[string]func(context.Context) error{
-		"another database": bk.pay,
-		"a call":           func(ctx context.Context) error { return call(ctx, bk.client, bk.pay) },
+		"another database": bk.Transfer,
+		"a call": func(ctx context.Context) error {
+			return call(ctx, bk.Client, bk.Transfer)
+		},
 	} {
-		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+		err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
 			_ = fn(ctx)
 			return nil
-		}, client.GlobalIsolation(client.RepeatableRead, bk.a))
+		}, client.GlobalIsolation(client.RepeatableRead, bk.A))
 		if !errors.Is(wantAborted(t, err), client.ErrNoSnapshot) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		return call(ctx, client.New(bk.judge, bk.snapshots()), bk.pay)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return call(ctx, client.New(newJudge(t), repeatableRead(bk)), bk.Transfer)
 	})
 	if !errors.Is(err, client.ErrOption) {
 		t.Errorf("a called process with snapshots: %v", err)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // Callers that took one pool's connection each could wait for each other until their timeout.
 func TestSnapshotsTakeConnectionsInOrder(t *testing.T) {
 	bk, _ := realBank(t, singleSession)
-	held, err := bk.poolA.Acquire(t.Context())
+	held, err := bk.PoolA.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := bk.poolB.Stat().AcquireCount()
-	err = bk.client.InTx(t.Context(), bk.copyPlusOne, bk.snapshots(), client.Timeout(time.Second))
-	if held.Release(); err == nil || bk.poolB.Stat().AcquireCount() != before {
+	before := bk.PoolB.Stat().AcquireCount()
+	err = bk.Client.InTx(t.Context(), copyPlusOne(bk), repeatableRead(bk),
+		client.Timeout(time.Second))
+	if held.Release(); err == nil || bk.PoolB.Stat().AcquireCount() != before {
 		t.Fatalf("the second connection was taken before the first: %v", err)
 	}
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
 			for range 5 {
-				_, _, readErr := bk.read()
-				err := bk.client.InTx(t.Context(), bk.copyPlusOne, bk.snapshots(), client.Retry(20))
+				_, _, readErr := readBalances(bk)
+				err := bk.Client.InTx(t.Context(), copyPlusOne(bk), repeatableRead(bk),
+					client.Retry(20))
 				if err := errors.Join(readErr, err); err != nil {
 					t.Error(err)
 					return
@@ -138,15 +145,15 @@ func TestSnapshotsTakeConnectionsInOrder(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	bk.want(140, 140)
+	bk.WantNow(140, 140)
 }
 
 func TestSnapshotsRefuseLockOfTransaction(t *testing.T) {
 	bk, _ := realBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := bk.client.Lock(ctx, "books")
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := bk.Client.Lock(ctx, "books")
 		return err
-	}, bk.snapshots())
+	}, repeatableRead(bk))
 	if !strings.Contains(wantAborted(t, err).Error(), "take it before InTx") {
 		t.Error(err)
 	}

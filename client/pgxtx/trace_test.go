@@ -63,7 +63,7 @@ func TestTracerSeesEachPrepareTransactionOnce(t *testing.T) {
 	f := &follower{}
 	bk := newBank(t, oneConnection(f))
 	for i := range 3 {
-		if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+		if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 			t.Fatal(err)
 		}
 		queries, prepares, failed := f.take()
@@ -78,15 +78,15 @@ func TestTracerSeesEachPrepareTransactionOnce(t *testing.T) {
 			t.Errorf("transfer %d prepared again: %q", i, prepares)
 		}
 	}
-	bk.want(10, 190)
+	bk.WantNow(10, 190)
 }
 
 // TestTracerSeesDelegateCommitOnce: the branch that decides ends by a COMMIT.
 func TestTracerSeesDelegateCommitOnce(t *testing.T) {
 	f := &follower{}
 	bk, _ := delegatingBank(t)
-	bk.through(oneConnection(f))
-	if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
+	replacePoolA(bk, oneConnection(f))
+	if err := bk.Client.InTx(t.Context(), bk.Transfer); err != nil {
 		t.Fatal(err)
 	}
 	queries, _, _ := f.take()
@@ -94,7 +94,7 @@ func TestTracerSeesDelegateCommitOnce(t *testing.T) {
 	if i := slices.Index(queries, "COMMIT"); i < 0 || slices.Contains(queries[i+1:], "COMMIT") {
 		t.Errorf("traced %q", queries)
 	}
-	bk.want(70, 130)
+	bk.WantNow(70, 130)
 }
 
 // TestTracedConnectionRecoversLostStatements: an application that removes all prepared statements
@@ -106,17 +106,17 @@ func TestTracedConnectionRecoversLostStatements(t *testing.T) {
 			return conn.DeallocateAll(context.Background()) == nil
 		}
 	})
-	err := bk.client.InTx(t.Context(), bk.pay)
+	err := bk.Client.InTx(t.Context(), bk.Transfer)
 	for range 2 {
 		if err != nil {
 			wantAborted(t, err)
 		}
-		err = bk.client.InTx(t.Context(), bk.pay)
+		err = bk.Client.InTx(t.Context(), bk.Transfer)
 	}
 	for range 2 {
 		if err != nil {
 			t.Error(err)
 		}
-		err = bk.client.InTx(t.Context(), bk.pay)
+		err = bk.Client.InTx(t.Context(), bk.Transfer)
 	}
 }

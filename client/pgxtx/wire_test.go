@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -79,25 +80,22 @@ func (f *fault) happen() {
 }
 
 // atB puts the fault into the connections of bank_b alone.
-func (f *fault) atB(t *testing.T) *bank {
+func (f *fault) atB(t *testing.T) *banktest.World {
 	bk := newBank(t)
-	bk.poolB.Close()
-	bk.poolB = newPool(t, srvB, f.into)
-	bk.b = pgxtx.New("bank_b", bk.poolB)
+	bk.PoolB.Close()
+	bk.PoolB = newPool(t, srvB, f.into)
+	bk.B = pgxtx.New("bank_b", bk.PoolB)
 	return bk
 }
 
-func (bk *bank) creditOnly(ctx context.Context) error {
-	_, err := bk.b.Exec(ctx, credit, 30)
-	return err
-}
-
 // lookAndCredit does not begin with a write, so that its mark is not known from the first answer.
-func (bk *bank) lookAndCredit(ctx context.Context) error {
-	if _, err := bk.b.Exec(ctx, `SELECT 1`); err != nil {
-		return err
+func lookAndCredit(bk *banktest.World) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if _, err := bk.B.Exec(ctx, `SELECT 1`); err != nil {
+			return err
+		}
+		return bk.Credit(ctx)
 	}
-	return bk.creditOnly(ctx)
 }
 
 // One database decides alone, and its answer is lost. Only it knows, and it is asked.
@@ -113,18 +111,18 @@ func TestALostCommitIsAnsweredByTheDatabase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bk := (&fault{text: "commit\x00", delivered: tc.delivered}).atB(t)
-			work := bk.creditOnly
+			work := bk.Credit
 			if tc.reads {
-				work = bk.lookAndCredit
+				work = lookAndCredit(bk)
 			}
-			err := bk.client.InTx(t.Context(), work)
+			err := bk.Client.InTx(t.Context(), work)
 			if tc.delivered && err != nil {
 				t.Errorf("committed, and yet %v", err)
 			}
 			if !tc.delivered {
 				wantAborted(t, err)
 			}
-			bk.want(100, tc.bob)
+			bk.WantNow(100, tc.bob)
 		})
 	}
 }
@@ -132,16 +130,16 @@ func TestALostCommitIsAnsweredByTheDatabase(t *testing.T) {
 // A text of several statements may begin another transaction, and that one is asked for.
 func TestTheMarkIsOfTheTransactionThatCommits(t *testing.T) {
 	bk := (&fault{text: "commit\x00"}).atB(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := bk.creditOnly(ctx); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := bk.Credit(ctx); err != nil {
 			return err
 		}
-		_, err := bk.b.Exec(ctx, `SELECT 1; COMMIT; BEGIN;
+		_, err := bk.B.Exec(ctx, `SELECT 1; COMMIT; BEGIN;
 			UPDATE acct SET bal = bal + 1000 WHERE id = 'bob'`)
 		return err
 	})
 	wantAborted(t, err)
-	bk.want(100, 130)
+	bk.WantNow(100, 130)
 }
 
 // A server that crashed may give the number of the transaction to another one, so that nothing it
@@ -151,16 +149,16 @@ func TestALostCommitAndACrashOfTheServerLeaveDoubt(t *testing.T) {
 		f := &fault{text: "commit\x00", delivered: true}
 		bk := f.atB(t)
 		f.meanwhile = func() { restart(t, srvB) }
-		work := bk.creditOnly
+		work := bk.Credit
 		if reads {
-			work = bk.lookAndCredit
+			work = lookAndCredit(bk)
 		}
-		err := bk.client.InTx(t.Context(), work)
+		err := bk.Client.InTx(t.Context(), work)
 		if !errors.Is(err, client.ErrInDoubt) || !client.IDOf(err).IsZero() {
 			t.Errorf("error %v", err)
 		}
 		// In truth it was committed: the answer was "yes", and never "no".
-		bk.want(100, 130)
+		bk.WantNow(100, 130)
 	}
 }
 
@@ -173,18 +171,18 @@ func restart(t *testing.T, s *pghost.Server) {
 
 func TestTheMarkIsLostBeforeCommitIsSent(t *testing.T) {
 	bk := (&fault{text: "\x00gavel_mark\x00\x00\x00", delivered: true}).atB(t)
-	e := wantAborted(t, bk.client.InTx(t.Context(), bk.lookAndCredit))
+	e := wantAborted(t, bk.Client.InTx(t.Context(), lookAndCredit(bk)))
 	if e.Resource != "bank_b" {
 		t.Errorf("%+v", e)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // A transaction that only read is asked about by nobody: it has no number.
 func TestALostCommitOfAReaderLeavesDoubt(t *testing.T) {
 	bk := (&fault{text: "commit\x00", delivered: true}).atB(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := bk.b.Exec(ctx, `SELECT 1`)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := bk.B.Exec(ctx, `SELECT 1`)
 		return err
 	})
 	if !errors.Is(err, client.ErrInDoubt) {
@@ -194,54 +192,54 @@ func TestALostCommitOfAReaderLeavesDoubt(t *testing.T) {
 
 func TestTheReaderTestIsLost(t *testing.T) {
 	bk := (&fault{text: "pg_current_xact_id_if_assigned"}).atB(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
-		_, err := bk.b.Exec(ctx, `SELECT 1`)
+		_, err := bk.B.Exec(ctx, `SELECT 1`)
 		return err
 	})
 	if e := wantAborted(t, err); e.Resource != "bank_b" {
 		t.Errorf("%+v", e)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // Whether a branch is prepared whose PREPARE was not answered, only the coordinator can find out.
 func TestALostPrepareIsAnUnknownVote(t *testing.T) {
 	for _, delivered := range []bool{true, false} {
 		bk := (&fault{text: "PREPARE TRANSACTION", delivered: delivered}).atB(t)
-		wantAborted(t, bk.client.InTx(t.Context(), bk.pay))
-		bk.wantVotes(txn.VoteYes, txn.VoteUnknown)
-		bk.want(100, 100)
+		_ = wantAborted(t, bk.Client.InTx(t.Context(), bk.Transfer))
+		wantVotes(bk, txn.VoteYes, txn.VoteUnknown)
+		bk.WantNow(100, 100)
 	}
 }
 
 func TestAStatementWhoseAnswerIsLostRollsBack(t *testing.T) {
 	bk := (&fault{text: "bob", delivered: true}).atB(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		_ = bk.pay(ctx)
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_ = bk.Transfer(ctx)
 		return nil
 	})
 	if e := wantAborted(t, err); e.Resource != "bank_b" {
 		t.Errorf("%+v", e)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }
 
 // An idle session dies by the hand of the server; the function ignores that its statement failed.
 func TestTheServersLastWordIsToldWithALostSession(t *testing.T) {
 	bk := newBank(t)
-	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := bk.a.Exec(ctx, debit, 30); err != nil {
+	err := bk.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := bk.A.Exec(ctx, debit, 30); err != nil {
 			return err
 		}
-		_, _ = bk.b.Exec(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
+		_, _ = bk.B.Exec(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
 		return nil
 	})
 	e := wantAborted(t, err)
 	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != e.SQLState {
 		t.Errorf("%+v does not tell the server's last word", e)
 	}
-	bk.want(100, 100)
+	bk.WantNow(100, 100)
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/gavel-tx/gavel/client/kvtx"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -50,23 +51,15 @@ type places struct {
 func newPlaces(t *testing.T) *places {
 	t.Helper()
 	bank, shop := newBank(t), newShop(t)
-	pool, err := pgxpool.New(t.Context(), srvs[1].DSN("postgres"))
+	pool, err := pgxpool.New(t.Context(), banktest.B.DSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
 	resources := []gaveltest.Resource{gaveltest.KV("seats"),
-		gaveltest.Of("stock", openStock(t, maria))}
-	for _, s := range srvs {
-		r, err := postgres.Open(t.Context(), postgres.Config{Name: s.Name(),
-			DSN: s.DSN("postgres"), OwnerRole: "gavel_owner"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		bank.atEnd(r.Close)
-		resources = append(resources, gaveltest.Of(s.Name(), r))
-	}
-	p := &places{Gavel: gaveltest.New(t, resources...), well: bank.a}
+		gaveltest.Of("stock", openStock(t, maria)),
+		newBankResource(t, rig.BankA), newBankResource(t, rig.BankB)}
+	p := &places{Gavel: gaveltest.New(t, resources...), well: bank.SQLA}
 	byPgx := pgxtx.New("bank_b", pool)
 	p.all = map[string]place{
 		"pgxtx": postgresPlace(func(ctx context.Context, text string, args ...any) error {
@@ -75,7 +68,7 @@ func newPlaces(t *testing.T) *places {
 		}),
 		"sqltx at PostgreSQL": postgresPlace(
 			func(ctx context.Context, text string, args ...any) error {
-				_, err := bank.b.ExecContext(ctx, text, args...)
+				_, err := bank.SQLB.ExecContext(ctx, text, args...)
 				return err
 			}),
 		"sqltx at MariaDB": mariaPlace(shop.stock),

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,21 +18,17 @@ import (
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 const apples = `SELECT n FROM goods WHERE id = 'apples'`
 
 func TestClientCommitsAttachedBranchInEachPlan(t *testing.T) {
-	markers := strings.Join(pgbranch.MarkerSchema("gavel_owner", "app"), ";")
-	if err := srvs[0].Exec(t.Context(), "postgres", markers); err != nil {
-		t.Fatal(err)
-	}
 	s := newSpiedShop(t, maria)
-	pool, err := pgxpool.New(t.Context(), srvs[0].DSN("postgres"))
+	pool, err := pgxpool.New(t.Context(), banktest.A.DSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func TestErrorNamesResource(t *testing.T) {
 		client               *client.Client
 		db                   *sqltx.DB
 	}{
-		{"bank_b", "23514", credit, -200, bank.client, bank.b},
+		{"bank_b", "23514", credit, -200, bank.Client, bank.SQLB},
 		{"stock", "23000", take, 200, shop.client, shop.stock},
 	} {
 		for name, end := range map[string]func(error) error{

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/participant/login"
 )
 
@@ -25,16 +26,16 @@ func TestExtraConnectionAsksForCredentials(t *testing.T) {
 		}
 	}
 	role := "r" + strings.ToLower(rand.Text())
-	check(srvs[0].Exec(t.Context(), "postgres", "CREATE ROLE "+role+" LOGIN PASSWORD 'old'"))
+	check(banktest.A.Exec(t.Context(), "postgres", "CREATE ROLE "+role+" LOGIN PASSWORD 'old'"))
 	pool, err := sql.Open("pgx",
-		fmt.Sprintf("postgres://%s:old@127.0.0.1:%d/postgres", role, srvs[0].Port()))
+		fmt.Sprintf("postgres://%s:old@127.0.0.1:%d/postgres", role, banktest.A.Port()))
 	check(err)
 	defer pool.Close()
 	pool.SetMaxOpenConns(1)
 	held, err := pool.Conn(t.Context())
 	check(err)
 	defer held.Close()
-	check(srvs[0].Exec(t.Context(), "postgres", "ALTER ROLE "+role+" PASSWORD 'new'"))
+	check(banktest.A.Exec(t.Context(), "postgres", "ALTER ROLE "+role+" PASSWORD 'new'"))
 	db := sqltx.New("a", pool, sqltx.PostgreSQL,
 		sqltx.Credentials(func(context.Context) (login.Credentials, error) {
 			return login.Credentials{Password: "new"}, nil

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -19,17 +21,17 @@ import (
 // also those of pgxtx. The server ends an idle reader, and the coordinator two writers.
 func TestDefaultTimeoutEndsWaitAtSecondDatabase(t *testing.T) {
 	b := newBank(t)
-	pool, err := pgxpool.New(t.Context(), srvs[0].DSN("postgres"))
+	pool, err := pgxpool.New(t.Context(), banktest.A.DSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pool.Close()
 	viaPgx := pgxtx.New("bank_a", pool)
-	holder, err := b.pools[1].Begin()
+	holder, err := b.SQLPools[1].Begin()
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.atEnd(holder.Rollback)
+	t.Cleanup(func() { rig.Must(t, holder.Rollback()) })
 	if _, err := holder.Exec(credit, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -42,15 +44,15 @@ func TestDefaultTimeoutEndsWaitAtSecondDatabase(t *testing.T) {
 			return viaPgx.QueryRow(ctx, `SELECT 1`).Scan(new(int))
 		},
 		"a reader of sqltx": func(ctx context.Context) error {
-			return b.a.QueryRowContext(ctx, `SELECT 1`).Scan(new(int))
+			return b.SQLA.QueryRowContext(ctx, `SELECT 1`).Scan(new(int))
 		},
 	} {
 		all.Go(func() {
-			err := b.client.InTx(ctx, func(ctx context.Context) error {
+			err := b.Client.InTx(ctx, func(ctx context.Context) error {
 				if err := first(ctx); err != nil {
 					return err
 				}
-				_, err := b.b.ExecContext(ctx, credit, 30)
+				_, err := b.SQLB.ExecContext(ctx, credit, 30)
 				return err
 			})
 			t.Logf("after %s: %v", name, err)

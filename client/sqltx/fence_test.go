@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -20,21 +19,15 @@ func under(t *testing.T, token uint64) context.Context {
 // TestPausedHolderChangesNothing: once a newer holder of the lock has worked, the older one cannot.
 func TestPausedHolderChangesNothing(t *testing.T) {
 	b := newBank(t)
-	for _, s := range srvs {
-		if err := s.Exec(t.Context(), "postgres",
-			strings.Join(pgbranch.FenceSchema("gavel_owner", "app"), ";")); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, token := range []uint64{1, 2} {
-		if err := b.client.InTx(under(t, token), b.pay); err != nil {
+		if err := b.Client.InTx(under(t, token), b.TransferBySQL); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.client.InTx(under(t, 1), b.pay); !errors.Is(err, client.ErrLockLost) {
+	if err := b.Client.InTx(under(t, 1), b.TransferBySQL); !errors.Is(err, client.ErrLockLost) {
 		t.Errorf("error %v", err)
 	}
-	b.want(40, 160)
+	wantSettled(b, 40, 160)
 }
 
 // TestMariaDBRefusesLocks of sessions: it cannot check their tokens.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 // traced is a connection that counts its statements, with as few optional methods as such packages
@@ -135,7 +136,7 @@ func TestWrappedDrivers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var bank, stock atomic.Int64
 			payments := sql.OpenDB(wrapped{
-				connectorOf(t, s.payments, srvs[0].DSN("postgres")), wrap, &bank})
+				connectorOf(t, s.payments, banktest.A.DSN("postgres")), wrap, &bank})
 			defer payments.Close()
 			goods := sql.OpenDB(wrapped{
 				connectorOf(t, s.goods, maria.DSN("app", "stock")), wrap, &stock})

@@ -33,7 +33,7 @@ const pay = `UPDATE acct SET bal = bal - 1 WHERE id = 'alice'`
 // twins are two names of one database, bank_a and twin. At the second one a statement is run by
 // either kind of database object, of a pool of so many connections of an ordinary role.
 type twins struct {
-	*bank
+	*banktest.World
 	kinds map[string]func(context.Context, string) error
 	byPgx *pgxpool.Pool
 	bySQL *sql.DB
@@ -41,20 +41,19 @@ type twins struct {
 
 func newTwins(t *testing.T, connections int) *twins {
 	t.Helper()
-	w := &twins{bank: newBank(t)}
+	w := &twins{World: newBank(t)}
 	var resources []gaveltest.Resource
 	for _, name := range []string{"bank_a", "twin"} {
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name,
-			DSN: srvs[0].DSN("postgres"), OwnerRole: "gavel_owner"})
+			DSN: banktest.A.DSN("postgres"), OwnerRole: "gavel_owner"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.atEnd(r.Close)
+		banktest.CloseOnCleanup(t, r)
 		resources = append(resources, gaveltest.Of(name, r))
 	}
-	w.Gavel = gaveltest.New(t, resources...)
-	w.client = client.New(w)
-	cfg, err := pgxpool.ParseConfig(srvs[0].DSN("postgres"))
+	w.SetDecider(gaveltest.New(t, resources...))
+	cfg, err := pgxpool.ParseConfig(banktest.A.DSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +70,7 @@ func newTwins(t *testing.T, connections int) *twins {
 	}
 	t.Cleanup(w.byPgx.Close)
 	w.bySQL = stdlib.OpenDB(*cfg.ConnConfig)
-	w.atEnd(w.bySQL.Close)
+	banktest.CloseOnCleanup(t, w.bySQL)
 	w.bySQL.SetMaxOpenConns(connections)
 	byPgx, bySQL := pgxtx.New("twin", w.byPgx), sqltx.New("twin", w.bySQL, sqltx.PostgreSQL)
 	w.kinds = map[string]func(context.Context, string) error{
@@ -91,13 +90,13 @@ func newTwins(t *testing.T, connections int) *twins {
 type tenant struct{}
 
 func (w *twins) inTx(c *client.Client, f func(context.Context) error) error {
-	return c.InTx(context.WithValue(w.t.Context(), tenant{}, "one"), f)
+	return c.InTx(context.WithValue(w.T.Context(), tenant{}, "one"), f)
 }
 
 // session is one outside of every transaction, in its own.
 func session(t *testing.T, text string) *pgx.Conn {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), srvs[0].DSN("postgres"))
+	conn, err := pgx.Connect(t.Context(), banktest.A.DSN("postgres"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,15 +153,16 @@ func TestLockWaitNamesHolder(t *testing.T) {
 					go func() { _, err := next.Exec(t.Context(), pay); ended <- err }()
 					defer func() { <-ended }()
 					testmain.Await(t, "another session waits", func() bool {
-						return banktest.Scan[bool](t, srvs[0],
+						return banktest.Scan[bool](t, banktest.A,
 							`SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)`)
 					})
 				}
-				a := wantAborted(t, w.inTx(w.client, func(ctx context.Context) error {
-					if _, err := w.a.ExecContext(ctx, cmp.Or(holder.own, "SELECT 1")); err != nil {
+				a := wantAborted(t, w.inTx(w.Client, func(ctx context.Context) error {
+					if _, err := w.SQLA.ExecContext(ctx,
+						cmp.Or(holder.own, "SELECT 1")); err != nil {
 						return err
 					}
-					return waits(ctx, exec, func() { banktest.EndWaits(t, srvs[0], false) })
+					return waits(ctx, exec, func() { banktest.EndWaits(t, banktest.A, false) })
 				}))
 				if _, err := other.Exec(t.Context(), holder.after); err != nil {
 					t.Error(err)
@@ -182,14 +182,14 @@ func TestExpiredNamesLockWait(t *testing.T) {
 	w := newTwins(t, 4)
 	for kind, exec := range w.kinds {
 		other := session(t, "BEGIN; "+pay)
-		c := client.New(hasty{w.Gavel, time.Second, new(atomic.Bool)})
+		c := client.New(hasty{gavelOf(w.World), time.Second, new(atomic.Bool)})
 		a := wantAborted(t, w.inTx(c, func(ctx context.Context) error {
-			if _, err := w.a.ExecContext(ctx, `INSERT INTO once VALUES (1)`); err != nil {
+			if _, err := w.SQLA.ExecContext(ctx, `INSERT INTO once VALUES (1)`); err != nil {
 				return err
 			}
 			return waits(ctx, exec, func() {
-				banktest.AwaitBlockerQuery(t, srvs[0], false)
-				w.Settle()
+				banktest.AwaitBlockerQuery(t, banktest.A, false)
+				gavelOf(w.World).Settle()
 				if _, err := other.Exec(t.Context(), "ROLLBACK"); err != nil {
 					t.Error(err)
 				}
@@ -199,7 +199,7 @@ func TestExpiredNamesLockWait(t *testing.T) {
 			!strings.Contains(a.Error(), "a session of the database holds the row") {
 			t.Errorf("%s: at %s: %v", kind, a.Resource, a)
 		}
-		w.Settle()
+		gavelOf(w.World).Settle()
 	}
 }
 
@@ -207,7 +207,7 @@ func TestExpiredNamesLockWait(t *testing.T) {
 func TestLookTakesNoLastConnection(t *testing.T) {
 	w := newTwins(t, 1)
 	for _, exec := range w.kinds {
-		err := w.inTx(w.client, func(ctx context.Context) error {
+		err := w.inTx(w.Client, func(ctx context.Context) error {
 			return exec(ctx, `SELECT pg_sleep(0.5)`)
 		})
 		if err != nil {

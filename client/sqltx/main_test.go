@@ -3,27 +3,19 @@ package sqltx_test
 import (
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-// The two databases of most tests, and the server of those that mix.
-var (
-	srvs  [2]*pghost.Server
-	maria *mariahost.Server
-)
+// maria is the server of the tests that mix databases.
+var maria *mariahost.Server
 
 func TestMain(m *testing.M) {
-	const schema = testdb.Accounts + `
-		CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
-		CREATE ROLE gavel_owner NOLOGIN;
-		CREATE ROLE app LOGIN IN ROLE gavel_owner; GRANT ALL ON acct TO app`
-	testmain.Run(m, testdb.Postgres(&srvs[0], pghost.Config{Name: "bank_a"}, schema),
-		testdb.Postgres(&srvs[1], pghost.Config{Name: "bank_b"}, schema),
-		testdb.MariaDB(&maria, mariahost.Config{Name: "stock"}, stock()...))
+	testmain.Run(m, append(banktest.Servers(),
+		testdb.MariaDB(&maria, mariahost.Config{Name: "stock"}, stock()...))...)
 }
 
 // stock sets a server up as a user does: neither account may do everything.

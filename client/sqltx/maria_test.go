@@ -15,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -46,7 +47,7 @@ func newShopAt(t *testing.T, server *mariahost.Server, change ...func(*driversql
 	t.Helper()
 	s := &shop{t: t}
 	account, err := postgres.Open(t.Context(), postgres.Config{Name: "bank_a",
-		DSN: srvs[0].DSN("postgres"), OwnerRole: "gavel_owner"})
+		DSN: banktest.A.DSN("postgres"), OwnerRole: "gavel_owner"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,14 +55,14 @@ func newShopAt(t *testing.T, server *mariahost.Server, change ...func(*driversql
 	s.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", account),
 		gaveltest.Of("stock", openStock(t, server)))
 	s.client = client.New(s)
-	if s.payments, err = sql.Open("pgx", srvs[0].DSN("postgres")); err != nil {
+	if s.payments, err = sql.Open("pgx", banktest.A.DSN("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	s.atEnd(s.payments.Close)
 	s.goods = openPool(t, server, change...)
 	s.bank = sqltx.New("bank_a", s.payments, sqltx.PostgreSQL, sqltx.OwnerRole("gavel_owner"))
 	s.stock = sqltx.New("stock", s.goods, sqltx.MariaDB)
-	if err := srvs[0].Exec(t.Context(), "postgres", `TRUNCATE acct, once;
+	if err := banktest.A.Exec(t.Context(), "postgres", `TRUNCATE acct, once;
 		INSERT INTO acct VALUES ('alice', 100)`); err != nil {
 		t.Fatal(err)
 	}

@@ -32,10 +32,11 @@ type opened struct {
 
 func openedPostgres(t *testing.T) *opened {
 	b := newBank(t)
-	return &opened{DB: openDoor(t, b.b), t: t, client: b.client, below: b.pools[1], resource: b.b,
-		add: credit, get: `SELECT bal FROM acct`, wrong: `INSERT INTO acct VALUES ('bob', 1)`,
+	return &opened{DB: openDoor(t, b.SQLB), t: t, client: b.Client, below: b.SQLPools[1],
+		resource: b.SQLB,
+		add:      credit, get: `SELECT bal FROM acct`, wrong: `INSERT INTO acct VALUES ('bob', 1)`,
 		put: `INSERT INTO acct VALUES ($1, 100)`, ids: `SELECT id FROM acct`,
-		want: func(n int) { t.Helper(); b.want(100, n) }}
+		want: func(n int) { t.Helper(); wantSettled(b, 100, n) }}
 }
 
 func openedMaria(t *testing.T) *opened {
@@ -436,7 +437,7 @@ func TestCallWithoutATransaction(t *testing.T) {
 // TestOpenedDBWithAutocommit is like its pool for calls without a transaction.
 func TestOpenedDBWithAutocommit(t *testing.T) {
 	b := newBank(t)
-	db := openDoor(t, sqltx.New("bank_b", b.pools[1], sqltx.PostgreSQL, sqltx.AllowAutocommit()))
+	db := openDoor(t, sqltx.New("bank_b", b.SQLPools[1], sqltx.PostgreSQL, sqltx.AllowAutocommit()))
 	ok := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -462,11 +463,11 @@ func TestOpenedDBWithAutocommit(t *testing.T) {
 		t.Errorf("the connection has changed: %q", name)
 	}
 	ok(conn.Close())
-	ok(b.client.InTx(t.Context(), func(ctx context.Context) error {
+	ok(b.Client.InTx(t.Context(), func(ctx context.Context) error {
 		_, err := db.ExecContext(ctx, credit, 100)
 		return err
 	}))
-	b.want(100, 211)
+	wantSettled(b, 100, 211)
 }
 
 // TestOpenedDBReturnsErrorsOfTheDriver, for which libraries look by their type.

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
@@ -27,17 +29,17 @@ func TestFirstQueryTakesSnapshot(t *testing.T) {
 		"a Tx at read committed": {"read committed", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBank(t, func(config *pgx.ConnConfig) {
-				config.RuntimeParams["default_transaction_isolation"] = c.level
+			b := newBank(t, func(config *pgxpool.Config) {
+				config.ConnConfig.RuntimeParams["default_transaction_isolation"] = c.level
 			})
-			o := &opened{DB: openDoor(t, b.a), t: t}
+			o := &opened{DB: openDoor(t, b.SQLA), t: t}
 			work := func(ctx context.Context, on executor) {
 				o.run(ctx, on, `SET LOCAL a.b = 1`)
 				o.run(ctx, on, `LOCK acct`)
-				testdb.Exec(t, srvs[0], "postgres", `INSERT INTO once VALUES (1)`)
+				testdb.Exec(t, banktest.A, "postgres", `INSERT INTO once VALUES (1)`)
 				o.run(ctx, on, check)
 			}
-			err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+			err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 				if !c.inTx {
 					work(ctx, o)
 					return nil
@@ -60,31 +62,31 @@ func TestFirstQueryTakesSnapshot(t *testing.T) {
 func TestSerializableLockIsRefusedOnlyAtPrepare(t *testing.T) {
 	b := newBank(t)
 	lock := func(ctx context.Context) error {
-		_, err := b.a.ExecContext(ctx, `LOCK once`)
+		_, err := b.SQLA.ExecContext(ctx, `LOCK once`)
 		return err
 	}
-	if err := b.client.InTx(t.Context(), lock, client.Isolation(client.Serializable)); err != nil {
+	if err := b.Client.InTx(t.Context(), lock, client.Isolation(client.Serializable)); err != nil {
 		t.Error(err)
 	}
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(lock(ctx), b.pay(ctx))
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(lock(ctx), b.TransferBySQL(ctx))
 	}, client.Isolation(client.Serializable))
 	if a := wantAborted(t, err); a.SQLState != "0A000" || a.Resource != "bank_a" {
 		t.Error(err)
 	}
-	b.want(100, 100)
+	wantSettled(b, 100, 100)
 }
 
 func TestSerializableLockAfterBeginIsPrepared(t *testing.T) {
 	b := newBank(t)
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := b.a.ExecContext(ctx, `SET LOCAL a.b = 1; BEGIN; LOCK once`)
-		return errors.Join(err, b.pay(ctx))
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := b.SQLA.ExecContext(ctx, `SET LOCAL a.b = 1; BEGIN; LOCK once`)
+		return errors.Join(err, b.TransferBySQL(ctx))
 	}, client.Isolation(client.Serializable))
 	if err != nil {
 		t.Error(err)
 	}
-	b.want(70, 130)
+	wantSettled(b, 70, 130)
 }
 
 // The query of a sql.Stmt is either SQL or the name of a statement that pgx has prepared.
@@ -92,7 +94,7 @@ func TestPreparedLockTakesNoSnapshot(t *testing.T) {
 	for _, query := range []string{`LOCK acct`, "guard"} {
 		t.Run(query, func(t *testing.T) {
 			b := newBank(t)
-			config, err := pgx.ParseConfig(srvs[0].DSN("postgres"))
+			config, err := pgx.ParseConfig(banktest.A.DSN("postgres"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,10 +103,10 @@ func TestPreparedLockTakesNoSnapshot(t *testing.T) {
 					_, err := conn.Prepare(ctx, "guard", `LOCK acct`)
 					return err
 				}))
-			b.atEnd(pool.Close)
+			banktest.CloseOnCleanup(t, pool)
 			db := openDoor(t, sqltx.New("bank_a", pool, sqltx.PostgreSQL))
 			var rows int
-			err = b.client.InTx(t.Context(), func(ctx context.Context) error {
+			err = b.Client.InTx(t.Context(), func(ctx context.Context) error {
 				stmt, err := db.PrepareContext(ctx, query)
 				if err != nil {
 					return err
@@ -113,7 +115,7 @@ func TestPreparedLockTakesNoSnapshot(t *testing.T) {
 				if _, err := stmt.ExecContext(ctx); err != nil {
 					return err
 				}
-				testdb.Exec(t, srvs[0], "postgres", `INSERT INTO once VALUES (1)`)
+				testdb.Exec(t, banktest.A, "postgres", `INSERT INTO once VALUES (1)`)
 				return db.QueryRowContext(ctx, `SELECT count(*) FROM once`).Scan(&rows)
 			}, client.Isolation(client.RepeatableRead), client.IdempotencyKey("k", nil))
 			if err != nil || rows != 1 {

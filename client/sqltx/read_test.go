@@ -7,6 +7,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -24,24 +25,24 @@ func (b *behindOnce) CheckRead(_ context.Context, r txn.ReadCheck) ([]string, er
 	if len(b.checks) > 1 {
 		return nil, nil
 	}
-	err := srvs[1].Exec(b.t.Context(), "postgres", `UPDATE acct SET bal = 130`)
+	err := banktest.B.Exec(b.t.Context(), "postgres", `UPDATE acct SET bal = 130`)
 	return []string{"bank_b"}, err
 }
 
 func TestReadOpensSnapshots(t *testing.T) {
 	b := newBank(t)
-	s := &behindOnce{Decider: b, t: t}
+	s := &behindOnce{Decider: b.Decider, t: t}
 	var alice, bob int
 	err := client.New(s).ReadTx(t.Context(), func(ctx context.Context) error {
-		for i, db := range []*sqltx.DB{b.a, b.b} {
+		for i, db := range []*sqltx.DB{b.SQLA, b.SQLB} {
 			err := db.QueryRowContext(ctx, `SELECT bal FROM acct`).Scan([]any{&alice, &bob}[i])
 			if err != nil {
 				return err
 			}
 		}
-		_, err := b.a.ExecContext(ctx, debit, 1)
+		_, err := b.SQLA.ExecContext(ctx, debit, 1)
 		return err
-	}, b.a, b.b)
+	}, b.SQLA, b.SQLB)
 	if err == nil || !strings.Contains(err.Error(), "read-only transaction") {
 		t.Errorf("error %v", err)
 	}

@@ -11,21 +11,20 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 const (
-	debit  = `UPDATE acct SET bal = bal - $1 WHERE id = 'alice'`
-	credit = `UPDATE acct SET bal = bal + $1 WHERE id = 'bob'`
+	debit  = banktest.Debit
+	credit = banktest.Credit
 )
 
 var errPoor = errors.New("balance too low")
@@ -40,141 +39,95 @@ type dbtx interface {
 
 var _ dbtx = (*sqltx.DB)(nil)
 
-// bank is two databases, alice's account in one and bob's in the other.
-type bank struct {
-	*gaveltest.Gavel
-	t      *testing.T
-	client *client.Client
-	pools  [2]*sql.DB
-	a, b   *sqltx.DB
-}
-
-func newBank(t *testing.T, change ...func(*pgx.ConnConfig)) *bank {
+// newBank returns a world with one account in each database, whose decider is a gaveltest.Gavel.
+func newBank(t *testing.T, change ...func(*pgxpool.Config)) *banktest.World {
 	t.Helper()
-	b := &bank{t: t}
-	var resources []gaveltest.Resource
-	for i, s := range srvs {
-		testdb.Exec(t, s, "postgres", `TRUNCATE acct, once;
-			INSERT INTO acct VALUES ('`+[]string{"alice", "bob"}[i]+`', 100)`)
-		cfg, err := pgx.ParseConfig(s.DSN("postgres"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, f := range change {
-			f(cfg)
-		}
-		b.pools[i] = stdlib.OpenDB(*cfg)
-		b.atEnd(b.pools[i].Close)
-		r, err := postgres.Open(t.Context(), postgres.Config{Name: s.Name(),
-			DSN: s.DSN("postgres"), OwnerRole: "gavel_owner"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.atEnd(r.Close)
-		resources = append(resources, gaveltest.Of(s.Name(), r))
-	}
-	b.a = sqltx.New("bank_a", b.pools[0], sqltx.PostgreSQL, sqltx.OwnerRole("gavel_owner"))
-	b.b = sqltx.New("bank_b", b.pools[1], sqltx.PostgreSQL, sqltx.OwnerRole("gavel_owner"))
-	b.Gavel = gaveltest.New(t, resources...)
-	b.client = client.New(b)
+	b := banktest.NewWithoutCoordinator(t, change...)
+	banktest.Exec(t, banktest.A, `DELETE FROM acct WHERE id = 'bob'`)
+	banktest.Exec(t, banktest.B, `DELETE FROM acct WHERE id = 'alice'`)
+	b.SetDecider(gaveltest.New(t, newBankResource(t, rig.BankA), newBankResource(t, rig.BankB)))
 	return b
 }
 
-func (b *bank) atEnd(f func() error) {
-	b.t.Cleanup(func() {
-		if err := f(); err != nil {
-			b.t.Error(err)
-		}
-	})
+func newBankResource(t *testing.T, name string) gaveltest.Resource {
+	return gaveltest.Of(name, banktest.NewResource(t, name).Manager)
 }
 
-func (b *bank) pay(ctx context.Context) error {
-	if _, err := b.a.ExecContext(ctx, debit, 30); err != nil {
-		return err
-	}
-	_, err := b.b.ExecContext(ctx, credit, 30)
-	return err
-}
+func gavelOf(b *banktest.World) *gaveltest.Gavel { return b.Decider.(*gaveltest.Gavel) }
 
-// want compares the books, when everything has ended. Every connection is back at its pool.
-func (b *bank) want(alice, bob int) {
-	b.t.Helper()
-	b.Settle()
+// wantSettled waits for all transactions, and compares the balances. Each connection must be usable
+// and back in its pool.
+func wantSettled(b *banktest.World, alice, bob int) {
+	b.T.Helper()
+	gavelOf(b).Settle()
 	var got [2]int
-	for i, pool := range b.pools {
+	for i, pool := range b.SQLPools {
 		err := pool.QueryRowContext(context.Background(), `SELECT bal FROM acct`).Scan(&got[i])
 		if err != nil {
-			b.t.Fatal(err)
+			b.T.Fatal(err)
 		}
 		if n := pool.Stats().InUse; n != 0 {
-			b.t.Errorf("%d connections are not back", n)
+			b.T.Errorf("%d connections are not back", n)
 		}
 	}
 	if got != [2]int{alice, bob} {
-		b.t.Errorf("balances %v, want %d and %d", got, alice, bob)
+		b.T.Errorf("balances %v, want %d and %d", got, alice, bob)
 	}
 }
 
-func wantAborted(t *testing.T, err error) *client.AbortedError {
-	t.Helper()
-	a, ok := errors.AsType[*client.AbortedError](err)
-	if !ok {
-		t.Fatalf("error %v, want an AbortedError", err)
-	}
-	return a
-}
+var wantAborted = banktest.WantAborted
 
 func TestCommit(t *testing.T) {
 	b := newBank(t)
 	var seen int
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		if err := b.pay(ctx); err != nil {
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := b.TransferBySQL(ctx); err != nil {
 			return err
 		}
-		return b.b.QueryRowContext(ctx, `SELECT bal FROM acct WHERE id = $1`, "bob").Scan(&seen)
+		return b.SQLB.QueryRowContext(ctx, `SELECT bal FROM acct WHERE id = $1`, "bob").Scan(&seen)
 	})
 	if err != nil || seen != 130 {
 		t.Errorf("saw %d: %v", seen, err)
 	}
-	b.want(70, 130)
+	wantSettled(b, 70, 130)
 }
 
 // TestOneDatabase decides by itself.
 func TestOneDatabase(t *testing.T) {
 	b := newBank(t)
 	var r txn.Result
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := b.a.ExecContext(ctx, debit, 30)
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := b.SQLA.ExecContext(ctx, debit, 30)
 		return err
 	}, client.Report(&r))
 	if err != nil || r.Plan != txn.PlanOnePhase {
 		t.Errorf("%+v: %v", r, err)
 	}
-	b.want(70, 100)
-	err = b.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := b.a.ExecContext(ctx, `INSERT INTO once VALUES (1), (1)`)
+	wantSettled(b, 70, 100)
+	err = b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := b.SQLA.ExecContext(ctx, `INSERT INTO once VALUES (1), (1)`)
 		return err
 	})
 	if a := wantAborted(t, err); a.SQLState != "23505" {
 		t.Errorf("%+v", a)
 	}
-	b.want(70, 100)
+	wantSettled(b, 70, 100)
 }
 
 // TestReader: a branch that wrote nothing just commits, and one database decides.
 func TestReader(t *testing.T) {
 	b := newBank(t)
 	var r txn.Result
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 		var bal int
-		err := b.b.QueryRowContext(ctx, `SELECT bal FROM acct`).Scan(&bal)
-		_, second := b.a.ExecContext(ctx, debit, bal-70)
+		err := b.SQLB.QueryRowContext(ctx, `SELECT bal FROM acct`).Scan(&bal)
+		_, second := b.SQLA.ExecContext(ctx, debit, bal-70)
 		return errors.Join(err, second)
 	}, client.Report(&r))
 	if err != nil || r.Plan != txn.PlanOnePhase {
 		t.Errorf("%+v: %v", r, err)
 	}
-	b.want(70, 100)
+	wantSettled(b, 70, 100)
 }
 
 // TestRollsBack: whatever goes wrong, and whoever ignores it, no branch commits.
@@ -191,26 +144,28 @@ func TestRollsBack(t *testing.T) {
 		is   error
 		code string
 	}{
-		"an error": {func(ctx context.Context) error { return errors.Join(b.pay(ctx), errPoor) },
+		"an error": {func(ctx context.Context) error {
+			return errors.Join(b.TransferBySQL(ctx), errPoor)
+		},
 			errPoor, ""},
 		"an ignored error of the server": {ignoring(func(ctx context.Context) {
-			_, _ = b.b.ExecContext(ctx, credit, -500)
+			_, _ = b.SQLB.ExecContext(ctx, credit, -500)
 		}), nil, "23514"},
 		"an ignored error of a query": {ignoring(func(ctx context.Context) {
-			_, _ = b.b.QueryContext(ctx, `SELECT 1/0`)
+			_, _ = b.SQLB.QueryContext(ctx, `SELECT 1/0`)
 		}), nil, "22012"},
 		"an ignored error of a row": {ignoring(func(ctx context.Context) {
-			_ = b.b.QueryRowContext(ctx, `SELECT 1/$1::int`, 0).Err()
+			_ = b.SQLB.QueryRowContext(ctx, `SELECT 1/$1::int`, 0).Err()
 		}), nil, "22012"},
 		"an ignored error of the driver": {ignoring(func(ctx context.Context) {
-			_, _ = b.b.ExecContext(ctx, credit, struct{}{})
+			_, _ = b.SQLB.ExecContext(ctx, credit, struct{}{})
 		}), nil, ""},
 		"a COMMIT": {ignoring(func(ctx context.Context) {
-			_, _ = b.b.ExecContext(ctx, `COMMIT`)
+			_, _ = b.SQLB.ExecContext(ctx, `COMMIT`)
 		}), sqltx.ErrControl, ""},
 		"two at once": {ignoring(func(ctx context.Context) {
-			rows, err := b.b.QueryContext(ctx, `SELECT generate_series(1, 100000)`)
-			_, second := b.b.ExecContext(ctx, credit, 30)
+			rows, err := b.SQLB.QueryContext(ctx, `SELECT generate_series(1, 100000)`)
+			_, second := b.SQLB.ExecContext(ctx, credit, 30)
 			if err != nil || !errors.Is(second, sqltx.ErrBusy) {
 				t.Errorf("beside open rows: %v, %v", err, second)
 			}
@@ -219,18 +174,18 @@ func TestRollsBack(t *testing.T) {
 			}
 		}), sqltx.ErrBusy, ""},
 		"open rows": {ignoring(func(ctx context.Context) {
-			_, err := b.b.QueryContext(ctx, `SELECT generate_series(1, 100000)`)
+			_, err := b.SQLB.QueryContext(ctx, `SELECT generate_series(1, 100000)`)
 			if err != nil {
 				t.Error(err)
 			}
 		}), nil, ""},
 		"a session that is gone": {ignoring(func(ctx context.Context) {
-			_, _ = b.b.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
+			_, _ = b.SQLB.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
 		}), nil, "57P01"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-				if _, err := b.a.ExecContext(ctx, debit, 30); err != nil {
+			err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if _, err := b.SQLA.ExecContext(ctx, debit, 30); err != nil {
 					return err
 				}
 				return c.work(ctx)
@@ -241,35 +196,35 @@ func TestRollsBack(t *testing.T) {
 			}
 		})
 	}
-	b.want(100, 100)
+	wantSettled(b, 100, 100)
 }
 
 // TestTextThatEndsTheBranch: what it did by then stays, and everything else rolls back.
 func TestTextThatEndsTheBranch(t *testing.T) {
 	b := newBank(t)
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, _ = b.a.ExecContext(ctx, debit, 30)
-		_, _ = b.b.ExecContext(ctx, `UPDATE acct SET bal = 1; COMMIT`)
-		_, err := b.b.ExecContext(ctx, `UPDATE acct SET bal = 2`)
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, _ = b.SQLA.ExecContext(ctx, debit, 30)
+		_, _ = b.SQLB.ExecContext(ctx, `UPDATE acct SET bal = 1; COMMIT`)
+		_, err := b.SQLB.ExecContext(ctx, `UPDATE acct SET bal = 2`)
 		return err
 	})
 	if wantAborted(t, err); !errors.Is(err, sqltx.ErrEnded) {
 		t.Error(err)
 	}
-	b.want(100, 1)
+	wantSettled(b, 100, 1)
 }
 
 // TestAStragglerIsCutOff: a goroutine that the function forgot holds nothing up.
 func TestAStragglerIsCutOff(t *testing.T) {
 	b := newBank(t)
 	done := make(chan error, 1)
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := b.a.ExecContext(ctx, debit, 30); err != nil {
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := b.SQLA.ExecContext(ctx, debit, 30); err != nil {
 			return err
 		}
 		started := make(chan struct{})
 		go func() {
-			_, err := b.a.ExecContext(ctx, `SELECT pg_sleep($1)`, starting{started})
+			_, err := b.SQLA.ExecContext(ctx, `SELECT pg_sleep($1)`, starting{started})
 			done <- err
 		}()
 		<-started
@@ -279,7 +234,7 @@ func TestAStragglerIsCutOff(t *testing.T) {
 	if err := <-done; err == nil {
 		t.Error("the straggler was not cut off")
 	}
-	b.want(100, 100)
+	wantSettled(b, 100, 100)
 }
 
 // starting is an argument of a minute that says when it is used.
@@ -324,7 +279,8 @@ func TestALostAnswer(t *testing.T) {
 	for _, text := range []string{"commit", "PREPARE TRANSACTION"} {
 		for _, delivered := range []bool{false, true} {
 			var happens atomic.Bool
-			b := newBank(t, func(cfg *pgx.ConnConfig) {
+			b := newBank(t, func(pool *pgxpool.Config) {
+				cfg := pool.ConnConfig
 				dial := cfg.DialFunc
 				cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 					conn, err := dial(ctx, network, addr)
@@ -334,12 +290,12 @@ func TestALostAnswer(t *testing.T) {
 			})
 			happens.Store(true)
 			alone := text == "commit"
-			err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+			err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 				if alone {
-					_, err := b.a.ExecContext(ctx, debit, 30)
+					_, err := b.SQLA.ExecContext(ctx, debit, 30)
 					return err
 				}
-				return b.pay(ctx)
+				return b.TransferBySQL(ctx)
 			})
 			alice, bob := 100, 100
 			switch {
@@ -353,7 +309,7 @@ func TestALostAnswer(t *testing.T) {
 			if delivered && err != nil {
 				t.Errorf("%s: %v", text, err)
 			}
-			b.want(alice, bob)
+			wantSettled(b, alice, bob)
 		}
 	}
 }
@@ -362,16 +318,16 @@ func TestALostAnswer(t *testing.T) {
 func TestOutside(t *testing.T) {
 	b := newBank(t)
 	var n int
-	_, exec := b.a.ExecContext(t.Context(), debit, 30)
-	_, query := b.a.QueryContext(t.Context(), `SELECT 1`)
-	_, prepare := b.a.PrepareContext(t.Context(), `SELECT 1`)
-	row := b.a.QueryRowContext(t.Context(), `SELECT 1`).Scan(&n)
+	_, exec := b.SQLA.ExecContext(t.Context(), debit, 30)
+	_, query := b.SQLA.QueryContext(t.Context(), `SELECT 1`)
+	_, prepare := b.SQLA.PrepareContext(t.Context(), `SELECT 1`)
+	row := b.SQLA.QueryRowContext(t.Context(), `SELECT 1`).Scan(&n)
 	for _, err := range []error{exec, query, prepare, row} {
 		if !errors.Is(err, client.ErrNoTransaction) {
 			t.Error(err)
 		}
 	}
-	auto := sqltx.New("bank_a", b.pools[0], sqltx.PostgreSQL, sqltx.AllowAutocommit())
+	auto := sqltx.New("bank_a", b.SQLPools[0], sqltx.PostgreSQL, sqltx.AllowAutocommit())
 	if _, err := auto.ExecContext(t.Context(), debit, 30); err != nil {
 		t.Error(err)
 	}
@@ -386,19 +342,19 @@ func TestOutside(t *testing.T) {
 		t.Error(err)
 	}
 	var late context.Context
-	if err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+	if err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 		late = ctx
-		if _, err := b.a.PrepareContext(ctx, debit); !errors.Is(err, sqltx.ErrPrepare) {
+		if _, err := b.SQLA.PrepareContext(ctx, debit); !errors.Is(err, sqltx.ErrPrepare) {
 			t.Error(err)
 		}
-		return b.pay(ctx)
+		return b.TransferBySQL(ctx)
 	}); err != nil {
 		t.Error(err)
 	}
-	if err := b.pay(late); !errors.Is(err, client.ErrFinished) {
+	if err := b.TransferBySQL(late); !errors.Is(err, client.ErrFinished) {
 		t.Error(err)
 	}
-	b.want(40, 130)
+	wantSettled(b, 40, 130)
 }
 
 // foreign is a connection of some other driver.
@@ -415,32 +371,32 @@ func (foreigner) Driver() driver.Driver                        { return nil }
 func TestAnotherDriver(t *testing.T) {
 	b := newBank(t)
 	pool := sql.OpenDB(foreigner{})
-	b.atEnd(pool.Close)
+	banktest.CloseOnCleanup(t, pool)
 	db := sqltx.New("bank_a", pool, sqltx.PostgreSQL)
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 		_, err := db.ExecContext(ctx, debit, 30)
 		return err
 	})
 	if wantAborted(t, err); !strings.Contains(err.Error(), "pgx/v5/stdlib") {
 		t.Error(err)
 	}
-	b.want(100, 100)
+	wantSettled(b, 100, 100)
 }
 
 // TestASerializationFailure is worth another try.
 func TestASerializationFailure(t *testing.T) {
 	b := newBank(t)
 	tries := 0
-	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
 		if tries++; tries == 1 {
 			return &pgconn.PgError{Code: "40001"}
 		}
-		return b.pay(ctx)
+		return b.TransferBySQL(ctx)
 	}, client.Retry(1), client.Isolation(client.Serializable))
 	if err != nil || tries != 2 {
 		t.Errorf("%d tries: %v", tries, err)
 	}
-	b.want(70, 130)
+	wantSettled(b, 70, 130)
 }
 
 // panicking is an argument that cannot be asked for.
@@ -453,48 +409,49 @@ func TestRowsThatNobodyCloses(t *testing.T) {
 	b := newBank(t)
 	for name, f := range map[string]func(context.Context) error{
 		"a row without a scan": func(ctx context.Context) error {
-			return b.b.QueryRowContext(ctx, `UPDATE acct SET bal = bal`).Err()
+			return b.SQLB.QueryRowContext(ctx, `UPDATE acct SET bal = bal`).Err()
 		},
 		"an empty result": func(ctx context.Context) error {
-			_, err := b.b.QueryContext(ctx, `SELECT 1 WHERE false`)
+			_, err := b.SQLB.QueryContext(ctx, `SELECT 1 WHERE false`)
 			return err
 		},
 		"a context that never ends": func(ctx context.Context) error {
-			_, err := b.b.QueryContext(context.WithoutCancel(ctx), `SELECT 1 WHERE false`)
+			_, err := b.SQLB.QueryContext(context.WithoutCancel(ctx), `SELECT 1 WHERE false`)
 			return err
 		},
 	} {
 		for _, both := range []bool{false, true} {
-			err := b.client.InTx(context.Background(), func(ctx context.Context) error {
+			err := b.Client.InTx(context.Background(), func(ctx context.Context) error {
 				if err := f(ctx); err != nil || !both {
 					return err
 				}
-				_, err := b.a.ExecContext(ctx, debit, 0)
+				_, err := b.SQLA.ExecContext(ctx, debit, 0)
 				return err
 			})
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			b.want(100, 100)
+			wantSettled(b, 100, 100)
 		}
 	}
-	err := b.client.InTx(context.Background(), func(ctx context.Context) error {
-		_, err := b.b.QueryContext(context.WithoutCancel(ctx), `SELECT generate_series(1, 100000)`)
+	err := b.Client.InTx(context.Background(), func(ctx context.Context) error {
+		_, err := b.SQLB.QueryContext(context.WithoutCancel(ctx),
+			`SELECT generate_series(1, 100000)`)
 		return err
 	})
 	wantAborted(t, err)
-	b.want(100, 100)
+	wantSettled(b, 100, 100)
 }
 
 // TestAPanicGoesOn, and holds nothing up.
 func TestAPanicGoesOn(t *testing.T) {
 	b := newBank(t)
 	for name, f := range map[string]func(context.Context){
-		"exec":  func(ctx context.Context) { _, _ = b.a.ExecContext(ctx, debit, panicking{}) },
-		"query": func(ctx context.Context) { _, _ = b.a.QueryContext(ctx, debit, panicking{}) },
-		"row":   func(ctx context.Context) { b.a.QueryRowContext(ctx, debit, panicking{}) },
+		"exec":  func(ctx context.Context) { _, _ = b.SQLA.ExecContext(ctx, debit, panicking{}) },
+		"query": func(ctx context.Context) { _, _ = b.SQLA.QueryContext(ctx, debit, panicking{}) },
+		"row":   func(ctx context.Context) { b.SQLA.QueryRowContext(ctx, debit, panicking{}) },
 		"its own": func(ctx context.Context) {
-			_, _ = b.a.ExecContext(ctx, debit, 30)
+			_, _ = b.SQLA.ExecContext(ctx, debit, 30)
 			panic("no value")
 		},
 	} {
@@ -504,12 +461,12 @@ func TestAPanicGoesOn(t *testing.T) {
 					t.Errorf("%s: recovered %v", name, p)
 				}
 			}()
-			err := b.client.InTx(context.Background(), func(ctx context.Context) error {
+			err := b.Client.InTx(context.Background(), func(ctx context.Context) error {
 				f(ctx)
 				return nil
 			})
 			t.Errorf("%s: %v", name, err)
 		}()
 	}
-	b.Settle()
+	gavelOf(b).Settle()
 }

@@ -52,27 +52,27 @@ func TestReplicaOfACopyIgnoresTheOriginalOwner(t *testing.T) {
 func TestUnreachableReplicaWarnsAndForwards(t *testing.T) {
 	b := newBank(t)
 	ownerAddress := testmain.ReservedAddr(t)
-	b.start(func(c *Config) { c.Listen = ownerAddress })
+	startReplica(b, func(c *Config) { c.Listen = ownerAddress })
 	for _, address := range []string{testmain.RefusingAddr(t), ownerAddress} {
 		var output testmain.Buffer
-		n := b.start(func(c *Config) {
+		n := startReplica(b, func(c *Config) {
 			c.Advertise, c.Coordinator.Logger = address, slog.New(slog.NewTextHandler(&output, nil))
 		})
 		testmain.Await(t, "the replica warns", func() bool {
 			return strings.Contains(output.String(), "cannot reach this replica")
 		})
-		must(t, n.client.InTx(t.Context(), b.transfer))
+		must(t, n.client.InTx(t.Context(), b.Transfer))
 	}
-	b.wantTransfers(2)
+	wantTransfers(b, 2)
 }
 
 func TestUnreachableOwnerYields(t *testing.T) {
 	b := newBank(t)
-	unreachable := b.start(func(c *Config) { c.Advertise = testmain.RefusingAddr(t) })
-	other := b.start()
-	must(t, other.client.InTx(t.Context(), b.transfer))
-	must(t, unreachable.client.InTx(t.Context(), b.transfer))
-	b.wantTransfers(2)
+	unreachable := startReplica(b, func(c *Config) { c.Advertise = testmain.RefusingAddr(t) })
+	other := startReplica(b)
+	must(t, other.client.InTx(t.Context(), b.Transfer))
+	must(t, unreachable.client.InTx(t.Context(), b.Transfer))
+	wantTransfers(b, 2)
 
 	// An unreachable replica is better than none.
 	must(t, other.Close())
@@ -85,13 +85,13 @@ func withoutBankB(c *Config) { c.Coordinator.Resources = c.Coordinator.Resources
 func TestDeployAddsAResource(t *testing.T) {
 	b := newBank(t)
 	var output testmain.Buffer
-	old := b.start(withoutBankB, func(c *Config) {
+	old := startReplica(b, withoutBankB, func(c *Config) {
 		c.Drain, c.Coordinator.Logger = time.Minute, slog.New(slog.NewTextHandler(&output, nil))
 	})
 	begun, result := make(chan struct{}), make(chan error, 1)
 	go func() {
 		result <- old.client.InTx(t.Context(), func(ctx context.Context) error {
-			err := b.debit(ctx)
+			err := b.Debit(ctx)
 			_, idErr := client.IDFrom(ctx)
 			close(begun)
 			testmain.Poll(testmain.Timeout, func() bool {
@@ -101,30 +101,30 @@ func TestDeployAddsAResource(t *testing.T) {
 		}, client.Plan(txn.PlanClassic))
 	}()
 	<-begun
-	updated := b.start()
+	updated := startReplica(b)
 	must(t, updated.client.InTx(t.Context(), func(ctx context.Context) error {
-		_, err := b.a.Exec(ctx, `INSERT INTO acct VALUES ('carol', 0)`)
-		return errors.Join(err, b.credit(ctx))
+		_, err := b.A.Exec(ctx, `INSERT INTO acct VALUES ('carol', 0)`)
+		return errors.Join(err, b.Credit(ctx))
 	}))
 	must(t, <-result)
-	must(t, updated.client.InTx(t.Context(), b.transfer))
-	must(t, old.client.InTx(t.Context(), b.transfer))
-	b.wantTransfers(3)
+	must(t, updated.client.InTx(t.Context(), b.Transfer))
+	must(t, old.client.InTx(t.Context(), b.Transfer))
+	wantTransfers(b, 3)
 }
 
 // TestBranchAtANewResourceIsFinished: an old replica wins the election after a decision.
 func TestBranchAtANewResourceIsFinished(t *testing.T) {
 	b := newBank(t)
-	owner, updated := b.start(), b.startForwarder()
-	must(t, owner.client.InTx(t.Context(), b.transfer))
+	owner, updated := startReplica(b), startForwarder(b)
+	must(t, owner.client.InTx(t.Context(), b.Transfer))
 	owner.toB.Silence(proxy.ToTarget)
-	must(t, owner.client.InTx(t.Context(), b.transfer, client.Ack(txn.AckDecided),
+	must(t, owner.client.InTx(t.Context(), b.Transfer, client.Ack(txn.AckDecided),
 		client.Plan(txn.PlanClassic)))
-	old := b.start(withoutBankB)
+	old := startReplica(b, withoutBankB)
 	owner.toLog.Silence(proxy.ToTarget)
 	testmain.Await(t, "the old replica takes over", old.IsOwner)
 	updated.resume()
-	b.wantTransfers(2)
+	wantTransfers(b, 2)
 }
 
 // TestIdleFleetTakesFewConnections also counts bank_b, which is at the log's server.
@@ -132,10 +132,10 @@ func TestIdleFleetTakesFewConnections(t *testing.T) {
 	b := newBank(t)
 	var fleet []*testNode
 	for range 30 {
-		fleet = append(fleet, b.start())
+		fleet = append(fleet, startReplica(b))
 	}
 	testmain.Await(t, "30 replicas have at most 50 connections", func() bool {
-		return banktest.Scan[int](t, serverB, `SELECT count(*) FROM pg_stat_activity
+		return banktest.Scan[int](t, banktest.B, `SELECT count(*) FROM pg_stat_activity
 			WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()`) <= 50
 	})
 	// The owner and both candidates fail together.

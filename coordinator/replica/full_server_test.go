@@ -37,14 +37,14 @@ func TestCandidateRecoversAtAFullServer(t *testing.T) {
 		c.Coordinator.Resources[0] = newResource(t, "bank_a", fmt.Sprintf(
 			"postgres://gavel:secret@127.0.0.1:%d/postgres", srv.Port()))
 	}
-	owner := b.start(useServer)
+	owner := startReplica(b, useServer)
 	begun, err := owner.Begin(t.Context(),
 		txn.BeginRequest{Resources: []string{"bank_a", "bank_b"}, Timeout: time.Hour})
 	must(t, err)
 	testdb.Exec(t, srv, "postgres", fmt.Sprintf(`BEGIN; UPDATE acct SET bal = 0;
 		SET LOCAL ROLE gavel; PREPARE TRANSACTION '%s'`, begun.Branches[0].Name))
 	awaitSpares(t, srv, 0) // The owner has some after a slow start.
-	candidate := b.startForwarder(useServer)
+	candidate := startForwarder(b, useServer)
 	awaitSpares(t, srv, 2)
 
 	testdb.Exec(t, srv, "postgres", `ALTER DATABASE postgres CONNECTION LIMIT 0`)
@@ -59,5 +59,5 @@ func TestCandidateRecoversAtAFullServer(t *testing.T) {
 			(SELECT FROM acct WHERE bal = 100 FOR UPDATE SKIP LOCKED) AS free`) == 1
 	})
 	t.Log("recovery after", time.Since(silentAt))
-	awaitSpares(t, serverB, 0)
+	awaitSpares(t, banktest.B, 0)
 }

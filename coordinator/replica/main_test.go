@@ -3,71 +3,56 @@
 package replica
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"net/url"
-	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
-// serverA has bank_a, which is a witness. serverB has bank_b, and the logs in a separate database.
-var serverA, serverB *pghost.Server
-
+// The server of bank_b also has the logs, so only bank_a is a witness.
 func TestMain(m *testing.M) {
-	const schema = testdb.Accounts
-	witness := strings.Join(pgbranch.WitnessSchema("postgres"), ";")
-	testmain.Run(m, testdb.LongConnectTimeout(),
-		testdb.Postgres(&serverA, pghost.Config{Name: "bank_a"}, schema, witness,
-			strings.Join(pgbranch.MarkerSchema("postgres"), ";")),
-		testdb.Postgres(&serverB, pghost.Config{Name: "bank_b",
-			Settings: map[string]string{"max_connections": "200"}}, schema, witness),
-		testdb.Databases(&serverB, []string{"logs"}))
+	servers := banktest.Servers(func(c *rig.DatabaseConfig) {
+		c.Settings = map[string]string{"max_connections": "200"}
+	})
+	testmain.Run(m, append(servers, testdb.LongConnectTimeout(),
+		testdb.Databases(&banktest.B, []string{"logs"}))...)
 }
 
-// bank is a new log, and 100 in each of two accounts.
-type bank struct {
-	t    *testing.T
-	log  pglog.Config
-	a, b *pgxtx.DB
-}
-
-func newBank(t *testing.T) *bank {
+// newBank returns a world with a new log, and transfers of 10.
+func newBank(t testing.TB) *banktest.World {
 	t.Helper()
-	for _, s := range []*pghost.Server{serverA, serverB} {
-		err := s.Exec(t.Context(), "postgres",
-			`TRUNCATE acct; INSERT INTO acct VALUES ('alice', 100), ('bob', 100)`)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return &bank{t: t, log: newLog(t), a: pgxtx.New("bank_a", banktest.Pool(t, serverA)),
-		b: pgxtx.New("bank_b", banktest.Pool(t, serverB))}
+	b := banktest.NewWithoutCoordinator(t)
+	b.Amount = 10
+	createLog(t, b.Name)
+	return b
 }
 
-func newLog(t *testing.T) pglog.Config {
+func newLog(t testing.TB) pglog.Config { return createLog(t, rand.Text()) }
+
+func logConfig(name string) pglog.Config {
+	return pglog.Config{DSN: banktest.B.DSN("logs"), Name: name}
+}
+
+func createLog(t testing.TB, name string) pglog.Config {
 	t.Helper()
-	cfg := pglog.Config{DSN: serverB.DSN("logs"), Name: rand.Text()}
-	if _, err := dialLog(t, cfg).Init(t.Context(), false); err != nil {
-		t.Fatal(err)
-	}
-	return cfg
+	_, err := dialLog(t, logConfig(name)).Init(t.Context(), false)
+	must(t, err)
+	return logConfig(name)
 }
 
-func dialLog(t *testing.T, cfg pglog.Config) *pglog.Client {
+func dialLog(t testing.TB, cfg pglog.Config) *pglog.Client {
 	t.Helper()
 	log, err := pglog.Dial(cfg)
 	if err != nil {
@@ -77,7 +62,7 @@ func dialLog(t *testing.T, cfg pglog.Config) *pglog.Client {
 	return log
 }
 
-func newResource(t *testing.T, name, dsn string) coordinator.Resource {
+func newResource(t testing.TB, name, dsn string) coordinator.Resource {
 	t.Helper()
 	r, err := postgres.New(postgres.Config{Name: name, DSN: dsn})
 	if err != nil {
@@ -87,10 +72,14 @@ func newResource(t *testing.T, name, dsn string) coordinator.Resource {
 	return coordinator.Resource{Name: name, Kind: "postgres", Manager: r}
 }
 
-func newConfig(t *testing.T, log pglog.Config, resources ...coordinator.Resource) Config {
+func newConfig(t testing.TB, log pglog.Config, resources ...coordinator.Resource) Config {
 	return Config{Log: log, Listen: "127.0.0.1:0", Coordinator: coordinator.Config{
 		Resources: resources, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}}
 }
+
+// asCoordinator replaces the login of a URL that has a query.
+const asCoordinator = "&user=" + rig.CoordinatorRole + "&password=" + rig.Password +
+	"&gavel_owner_role=" + rig.OwnerRole
 
 // testNode is a replica whose connections to the log and to bank_b can fall silent.
 type testNode struct {
@@ -99,16 +88,16 @@ type testNode struct {
 	toLog, toB *proxy.Relay
 }
 
-// start opens a replica. The first one becomes the owner.
-func (b *bank) start(changes ...func(*Config)) *testNode {
-	t := b.t
+// startReplica opens a replica. The first one becomes the owner.
+func startReplica(b *banktest.World, changes ...func(*Config)) *testNode {
+	t := b.T
 	t.Helper()
-	n, log := &testNode{}, b.log
+	n, log := &testNode{}, logConfig(b.Name)
 	var dsnB string
-	n.toLog, log.DSN = relayTo(t, serverB, "logs")
-	n.toB, dsnB = relayTo(t, serverB, "postgres")
-	cfg := newConfig(t, log, newResource(t, "bank_a", serverA.DSN("postgres")),
-		newResource(t, "bank_b", dsnB))
+	n.toLog, log.DSN = relayTo(t, banktest.B, "logs")
+	n.toB, dsnB = relayTo(t, banktest.B, "postgres")
+	cfg := newConfig(t, log, banktest.NewResource(t, rig.BankA),
+		newResource(t, rig.BankB, dsnB+asCoordinator))
 	for _, change := range changes {
 		change(&cfg)
 	}
@@ -123,25 +112,25 @@ func (b *bank) start(changes ...func(*Config)) *testNode {
 }
 
 // startForwarder opens a replica that cannot take the log, however slow the owner is.
-func (b *bank) startForwarder(changes ...func(*Config)) *testNode {
+func startForwarder(b *banktest.World, changes ...func(*Config)) *testNode {
 	setLeases := func(ttl string) {
-		must(b.t, serverB.Exec(b.t.Context(), "logs", fmt.Sprintf(`SET synchronous_commit = off;
+		must(b.T, banktest.B.Exec(b.T.Context(), "logs", fmt.Sprintf(`SET synchronous_commit = off;
 			UPDATE gavel.log_lease SET ttl = '%s', expires = clock_timestamp() + interval '%[1]s'
 			WHERE expires > clock_timestamp()`, ttl)))
 	}
-	store := dialLog(b.t, b.log).Store()
-	testmain.Await(b.t, "the owner has a long lease", func() bool {
+	store := dialLog(b.T, logConfig(b.Name)).Store()
+	testmain.Await(b.T, "the owner has a long lease", func() bool {
 		setLeases("1h")
-		tip, err := store.Tip(b.t.Context())
+		tip, err := store.Tip(b.T.Context())
 		return err == nil && tip.Working
 	})
 	defer setLeases("2s")
-	n := b.start(changes...)
+	n := startReplica(b, changes...)
 	n.toLog.Silence(proxy.ToTarget)
 	return n
 }
 
-func relayTo(t *testing.T, s *pghost.Server, database string) (*proxy.Relay, string) {
+func relayTo(t testing.TB, s *pghost.Server, database string) (*proxy.Relay, string) {
 	t.Helper()
 	relay, err := proxy.Listen(fmt.Sprint("127.0.0.1:", s.Port()))
 	if err != nil {
@@ -163,41 +152,19 @@ func (n *testNode) resume() {
 	}
 }
 
-// transfer moves 10 from alice at bank_a to bob at bank_b.
-func (b *bank) transfer(ctx context.Context) error {
-	if err := b.debit(ctx); err != nil {
-		return err
-	}
-	return b.credit(ctx)
-}
-
-func (b *bank) debit(ctx context.Context) error {
-	_, err := b.a.Exec(ctx, banktest.Debit, 10)
-	return err
-}
-
-func (b *bank) credit(ctx context.Context) error {
-	_, err := b.b.Exec(ctx, banktest.Credit, 10)
-	return err
-}
-
 // wantTransfers waits until nothing is prepared, and compares the balances.
-func (b *bank) wantTransfers(n int) {
-	t := b.t
+func wantTransfers(b *banktest.World, n int) {
+	t := b.T
 	t.Helper()
-	for _, s := range []*pghost.Server{serverA, serverB} {
+	for _, s := range []*pghost.Server{banktest.A, banktest.B} {
 		testmain.Await(t, "nothing is prepared at "+s.Name(), func() bool {
 			return banktest.Scan[int](t, s, `SELECT count(*) FROM pg_prepared_xacts`) == 0
 		})
 	}
-	alice := banktest.Scan[int](t, serverA, `SELECT bal FROM acct WHERE id = 'alice'`)
-	bob := banktest.Scan[int](t, serverB, `SELECT bal FROM acct WHERE id = 'bob'`)
-	if alice != 100-10*n || bob != 100+10*n {
-		t.Errorf("alice has %d and bob %d, want %d transfers of 10", alice, bob, n)
-	}
+	b.WantNow(100-10*n, 100+10*n)
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

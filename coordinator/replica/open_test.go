@@ -37,18 +37,18 @@ func openWithoutResources(t *testing.T, log pglog.Config, advertise string) (*Re
 }
 
 func TestOpenMakesNoLog(t *testing.T) {
-	log := pglog.Config{DSN: serverB.DSN("postgres")}
+	log := pglog.Config{DSN: banktest.B.DSN("postgres")}
 	if _, err := openWithoutResources(t, log, ""); !errors.Is(err, txlog.ErrNotALog) {
 		t.Errorf("got %v, want no log", err)
 	}
-	if banktest.Scan[bool](t, serverB, `SELECT to_regclass('gavel.log_head') IS NOT NULL`) {
+	if banktest.Scan[bool](t, banktest.B, `SELECT to_regclass('gavel.log_head') IS NOT NULL`) {
 		t.Error("the tables were made")
 	}
 }
 
 // TestOpenNeedsAWitnessElsewhere: that of bank_b is at the log's own server.
 func TestOpenNeedsAWitnessElsewhere(t *testing.T) {
-	cfg := newConfig(t, newLog(t), newResource(t, "bank_b", serverB.DSN("postgres")))
+	cfg := newConfig(t, newLog(t), newResource(t, "bank_b", banktest.B.DSN("postgres")))
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, witness.ErrNoWitness) {
 		t.Fatalf("got %v, want no witness", err)
 	}

@@ -20,21 +20,21 @@ type worker struct {
 	commits atomic.Int64
 }
 
-func (b *bank) startWorker() *worker {
-	w := &worker{testNode: b.start(func(c *Config) { c.Drain = time.Minute })}
-	working, stop := context.WithCancel(b.t.Context())
+func startWorker(b *banktest.World) *worker {
+	w := &worker{testNode: startReplica(b, func(c *Config) { c.Drain = time.Minute })}
+	working, stop := context.WithCancel(b.T.Context())
 	var loop sync.WaitGroup
 	loop.Go(func() {
 		for working.Err() == nil {
-			if err := w.client.InTx(context.Background(), b.transfer); err != nil {
-				b.t.Errorf("a transaction has failed: %v", err)
+			if err := w.client.InTx(context.Background(), b.Transfer); err != nil {
+				b.T.Errorf("a transaction has failed: %v", err)
 				return
 			}
 			w.commits.Add(1)
 		}
 	})
 	w.stop = func() { stop(); loop.Wait() }
-	b.t.Cleanup(w.stop)
+	b.T.Cleanup(w.stop)
 	return w
 }
 
@@ -42,10 +42,10 @@ func (b *bank) startWorker() *worker {
 // change the same rows.
 func TestRollingRestartFailsNoTransaction(t *testing.T) {
 	b := newBank(t)
-	must(t, serverA.Exec(t.Context(), "postgres", `UPDATE acct SET bal = bal + 10000000`))
+	must(t, banktest.A.Exec(t.Context(), "postgres", `UPDATE acct SET bal = bal + 10000000`))
 	var workers [3]*worker
 	for i := range workers {
-		workers[i] = b.startWorker()
+		workers[i] = startWorker(b)
 	}
 	var commits int64
 	leave := func(w *worker) {
@@ -62,13 +62,14 @@ func TestRollingRestartFailsNoTransaction(t *testing.T) {
 		}
 		i := turn % len(workers)
 		leave(workers[i])
-		workers[i] = b.startWorker()
+		workers[i] = startWorker(b)
 	}
 	for _, w := range workers {
 		leave(w)
 	}
-	paid := banktest.Scan[int64](t, serverA, `SELECT 10000100 - bal FROM acct WHERE id = 'alice'`)
-	got := banktest.Scan[int64](t, serverB, `SELECT bal - 100 FROM acct WHERE id = 'bob'`)
+	paid := banktest.Scan[int64](t, banktest.A,
+		`SELECT 10000100 - bal FROM acct WHERE id = 'alice'`)
+	got := banktest.Scan[int64](t, banktest.B, `SELECT bal - 100 FROM acct WHERE id = 'bob'`)
 	if paid != 10*commits || got != paid {
 		t.Errorf("alice has paid %d and bob got %d in %d transfers of 10", paid, got, commits)
 	}

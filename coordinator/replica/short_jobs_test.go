@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -17,23 +18,24 @@ import (
 func TestShortJobsRollBackOrphans(t *testing.T) {
 	b := newBank(t)
 	longGrace := func(c *Config) { c.Coordinator.Grace = time.Hour }
-	killed := b.start(longGrace, func(c *Config) { c.Drain = time.Nanosecond })
+	killed := startReplica(b, longGrace, func(c *Config) { c.Drain = time.Nanosecond })
 	begun, err := killed.Begin(t.Context(),
 		txn.BeginRequest{Resources: []string{"bank_a", "bank_b"}})
 	must(t, err)
 	must(t, killed.Close())
 	name := begun.Branches[1].Name
-	must(t, serverB.Exec(t.Context(), "postgres",
-		fmt.Sprintf("BEGIN; UPDATE acct SET bal = 0; PREPARE TRANSACTION '%s'", name)))
+	must(t, banktest.B.Exec(t.Context(), "postgres",
+		fmt.Sprintf("BEGIN; UPDATE acct SET bal = 0; SET ROLE %s; PREPARE TRANSACTION '%s'",
+			rig.OwnerRole, name)))
 
 	count := fmt.Sprintf("SELECT count(*) FROM pg_prepared_xacts WHERE gid = '%s'", name)
-	for jobs := 0; banktest.Scan[int](t, serverB, count) > 0; jobs++ {
+	for jobs := 0; banktest.Scan[int](t, banktest.B, count) > 0; jobs++ {
 		if jobs == 10 {
 			t.Error("the orphan has survived 10 jobs")
-			must(t, serverB.Exec(context.Background(), "postgres",
+			must(t, banktest.B.Exec(context.Background(), "postgres",
 				fmt.Sprintf("ROLLBACK PREPARED '%s'", name)))
 		}
-		must(t, b.start(longGrace).Close())
+		must(t, startReplica(b, longGrace).Close())
 	}
-	b.wantTransfers(0)
+	wantTransfers(b, 0)
 }

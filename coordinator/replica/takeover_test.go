@@ -24,24 +24,24 @@ import (
 func TestSurvivorFinishesWhatTheOwnerLeft(t *testing.T) {
 	b := newBank(t)
 	gauges := [2]*metrics.Metrics{metrics.New(), metrics.New()}
-	owner := b.start(func(c *Config) { c.Coordinator.Observer = gauges[0] })
-	must(t, owner.client.InTx(t.Context(), b.transfer))
+	owner := startReplica(b, func(c *Config) { c.Coordinator.Observer = gauges[0] })
+	must(t, owner.client.InTx(t.Context(), b.Transfer))
 	owner.toB.Silence(proxy.ToTarget)
-	must(t, owner.client.InTx(t.Context(), b.transfer, client.Ack(txn.AckDecided),
+	must(t, owner.client.InTx(t.Context(), b.Transfer, client.Ack(txn.AckDecided),
 		client.Plan(txn.PlanClassic)))
 	wantOwnerGauge(t, gauges[0], 1)
 	owner.toLog.Silence(proxy.ToTarget)
-	survivor := b.start(func(c *Config) { c.Coordinator.Observer = gauges[1] })
-	b.wantTransfers(2)
-	must(t, survivor.client.InTx(t.Context(), b.transfer))
+	survivor := startReplica(b, func(c *Config) { c.Coordinator.Observer = gauges[1] })
+	wantTransfers(b, 2)
+	must(t, survivor.client.InTx(t.Context(), b.Transfer))
 
 	owner.resume()
 	testmain.Await(t, "the old owner forwards", func() bool {
 		return owner.router.current.Load().conn != nil
 	})
 	owner.toLog.Silence(proxy.ToTarget) // It cannot take the log back from a slow survivor.
-	must(t, owner.client.InTx(t.Context(), b.transfer))
-	b.wantTransfers(4)
+	must(t, owner.client.InTx(t.Context(), b.Transfer))
+	wantTransfers(b, 4)
 	wantOwnerGauge(t, gauges[0], 0)
 	wantOwnerGauge(t, gauges[1], 1)
 }
@@ -74,13 +74,13 @@ func TestInterruptedCommitTellsWhatHappened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBank(t)
-			owner, survivor := b.start(), b.startForwarder()
+			owner, survivor := startReplica(b), startForwarder(b)
 			caller := map[bool]*testNode{false: owner, true: survivor}[c.isForwarded]
-			must(t, caller.client.InTx(t.Context(), b.transfer))
+			must(t, caller.client.InTx(t.Context(), b.Transfer))
 			result := make(chan error, 1)
 			go func() {
 				result <- caller.client.InTx(t.Context(), func(ctx context.Context) error {
-					err := b.transfer(ctx)
+					err := b.Transfer(ctx)
 					_, idErr := client.IDFrom(ctx)
 					owner.toLog.Silence(c.silent)
 					survivor.resume()
@@ -93,9 +93,9 @@ func TestInterruptedCommitTellsWhatHappened(t *testing.T) {
 			}
 			if err := <-result; err != nil || c.silent == proxy.ToTarget {
 				banktest.WantAborted(t, err)
-				b.wantTransfers(1)
+				wantTransfers(b, 1)
 			} else {
-				b.wantTransfers(2)
+				wantTransfers(b, 2)
 			}
 		})
 	}
@@ -105,10 +105,10 @@ func TestInterruptedCommitTellsWhatHappened(t *testing.T) {
 // up, and commits afterwards.
 func TestUnansweredCommitIsInDoubt(t *testing.T) {
 	b := newBank(t)
-	owner := b.start()
-	must(t, owner.client.InTx(t.Context(), b.transfer))
+	owner := startReplica(b)
+	must(t, owner.client.InTx(t.Context(), b.Transfer))
 	err := owner.client.InTx(t.Context(), func(ctx context.Context) error {
-		err := b.transfer(ctx)
+		err := b.Transfer(ctx)
 		_, idErr := client.IDFrom(ctx)
 		owner.toLog.Silence(proxy.ToClient)
 		return errors.Join(err, idErr)
@@ -118,16 +118,16 @@ func TestUnansweredCommitIsInDoubt(t *testing.T) {
 	}
 	owner.resume()
 	must(t, owner.client.Await(t.Context(), client.IDOf(err)))
-	b.wantTransfers(2)
+	wantTransfers(b, 2)
 }
 
 // TestCloseFailsNoTransaction: a running one is waited for, although it needs a row that a new one
 // holds. A later one goes to the next owner.
 func TestCloseFailsNoTransaction(t *testing.T) {
 	b := newBank(t)
-	owner := b.start(func(c *Config) { c.Drain = time.Minute })
-	other := b.startForwarder()
-	must(t, other.client.InTx(t.Context(), b.transfer))
+	owner := startReplica(b, func(c *Config) { c.Drain = time.Minute })
+	other := startForwarder(b)
+	must(t, other.client.InTx(t.Context(), b.Transfer))
 	closed, next, hasRows := make(chan error, 1), make(chan error, 1), make(chan struct{})
 	must(t, other.client.InTx(t.Context(), func(ctx context.Context) error {
 		_, err := client.IDFrom(ctx)
@@ -140,16 +140,16 @@ func TestCloseFailsNoTransaction(t *testing.T) {
 		go func() {
 			next <- other.client.InTx(t.Context(), func(ctx context.Context) error {
 				defer close(hasRows)
-				return b.transfer(ctx)
+				return b.Transfer(ctx)
 			})
 		}()
 		<-hasRows
-		return b.transfer(ctx)
+		return b.Transfer(ctx)
 	}))
 	must(t, errors.Join(<-next, <-closed))
 	other.resume()
-	must(t, other.client.InTx(t.Context(), b.transfer))
-	b.wantTransfers(4)
+	must(t, other.client.InTx(t.Context(), b.Transfer))
+	wantTransfers(b, 4)
 }
 
 // awaitRefusal waits until Begin is refused for a reason, which it repeats until its context ends.
@@ -168,9 +168,9 @@ func awaitRefusal(t *testing.T, n *testNode, reason txn.Reason) {
 // TestReplicaFailsWithItsLog: a log that has stopped is reported, and not used.
 func TestReplicaFailsWithItsLog(t *testing.T) {
 	b := newBank(t)
-	owner := b.start()
-	must(t, serverB.Exec(t.Context(), "logs",
-		`UPDATE gavel.log_head SET system = system + 1 WHERE name = '`+b.log.Name+`'`))
+	owner := startReplica(b)
+	must(t, banktest.B.Exec(t.Context(), "logs",
+		`UPDATE gavel.log_head SET system = system + 1 WHERE name = '`+b.Name+`'`))
 	<-owner.Failed()
 	if err := owner.Err(); err == nil || !strings.Contains(err.Error(), "has stopped") {
 		t.Errorf("Err is %v", err)

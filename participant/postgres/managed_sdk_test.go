@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -54,20 +55,10 @@ func (r *blockable) Commit(
 	return r.Resource.Commit(ctx, f, b)
 }
 
-// auroraBanks are two databases without positions, one for each driver of the SDK.
-type auroraBanks struct {
-	*gaveltest.Gavel
-	server *pghost.Server
-	pools  [2]*pgxpool.Pool
-	a      *pgxtx.DB
-	b      *sqltx.DB
-	second *blockable
-}
-
-func startAuroraBanks(t *testing.T) *auroraBanks {
+// openManagedBanks returns two databases of s, one for each driver of the SDK, and the resource of
+// the second database.
+func openManagedBanks(t *testing.T, s *pghost.Server) (*banktest.World, *blockable) {
 	t.Helper()
-	s := startAurora(t)
-	declareLossless(t, s)
 	connect(t, s, "admin").run("CREATE DATABASE b")
 	err := s.Exec(t.Context(), "b", `CREATE TABLE effects (key text PRIMARY KEY);
 		GRANT ALL ON effects TO app;`+testdb.HideWAL())
@@ -76,23 +67,24 @@ func startAuroraBanks(t *testing.T) *auroraBanks {
 	}
 	second := config(s)
 	second.Name, second.DSN = "bank_b", s.DSN("b")+"&user=gavel"
-	w := &auroraBanks{server: s, second: &blockable{Resource: openResource(t, second)},
-		pools: [2]*pgxpool.Pool{openPool(t, dsn(s, "app")), openPool(t, s.DSN("b")+"&user=app")}}
-	standard := stdlib.OpenDBFromPool(w.pools[1])
+	w := &banktest.World{T: t, PoolA: openPool(t, dsn(s, "app")),
+		PoolB: openPool(t, s.DSN("b")+"&user=app")}
+	standard := stdlib.OpenDBFromPool(w.PoolB)
 	t.Cleanup(func() { standard.Close() })
-	w.a, w.b = pgxtx.New("bank_a", w.pools[0]), sqltx.New("bank_b", standard, sqltx.PostgreSQL)
-	w.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", openResource(t, config(s))),
-		gaveltest.Of("bank_b", w.second))
-	return w
+	w.A, w.SQLB = pgxtx.New("bank_a", w.PoolA), sqltx.New("bank_b", standard, sqltx.PostgreSQL)
+	b := &blockable{Resource: openResource(t, second)}
+	w.SetDecider(gaveltest.New(t, gaveltest.Of("bank_a", openResource(t, config(s))),
+		gaveltest.Of("bank_b", b)))
+	return w, b
 }
 
-func (w *auroraBanks) transfer(t *testing.T, key string, options ...client.Option) {
+func insertAtBoth(t *testing.T, w *banktest.World, key string, options ...client.Option) {
 	t.Helper()
-	err := client.New(w).InTx(t.Context(), func(ctx context.Context) error {
-		if _, err := w.a.Exec(ctx, insertEffect, key); err != nil {
+	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := w.A.Exec(ctx, insertEffect, key); err != nil {
 			return err
 		}
-		_, err := w.b.ExecContext(ctx, insertEffect, key)
+		_, err := w.SQLB.ExecContext(ctx, insertEffect, key)
 		return err
 	}, options...)
 	if err != nil {
@@ -100,14 +92,14 @@ func (w *auroraBanks) transfer(t *testing.T, key string, options ...client.Optio
 	}
 }
 
-// count reads both databases at one moment.
-func (w *auroraBanks) count(t *testing.T, key string) int {
+// countAtBoth reads both databases at one moment.
+func countAtBoth(t *testing.T, w *banktest.World, key string) int {
 	t.Helper()
 	var a, b int
-	err := client.New(w).ReadTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(w.a.QueryRow(ctx, countEffect, key).Scan(&a),
-			w.b.QueryRowContext(ctx, countEffect, key).Scan(&b))
-	}, w.a, w.b, client.Strict)
+	err := w.Client.ReadTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(w.A.QueryRow(ctx, countEffect, key).Scan(&a),
+			w.SQLB.QueryRowContext(ctx, countEffect, key).Scan(&b))
+	}, w.A, w.SQLB, client.Strict)
 	if err != nil {
 		t.Fatalf("read %s: %v", key, err)
 	}
@@ -116,42 +108,45 @@ func (w *auroraBanks) count(t *testing.T, key string) int {
 
 func TestManagedTransfersSurviveKills(t *testing.T) {
 	t.Parallel()
-	w := startAuroraBanks(t)
+	s := startAurora(t)
+	declareLossless(t, s)
+	w, second := openManagedBanks(t, s)
 	for key, option := range map[string]client.Option{
 		"classic": client.Plan(txn.PlanClassic), "decided": client.Ack(txn.AckDecided),
 		"delegate": client.Delegate("bank_a"),
 		"barriers": client.GlobalIsolation(client.ReadCommitted),
 	} {
-		if w.transfer(t, key, option); w.count(t, key) != 2 {
+		if insertAtBoth(t, w, key, option); countAtBoth(t, w, key) != 2 {
 			t.Errorf("%s: the transfer is not at both databases", key)
 		}
 	}
-	err := client.New(w).InTx(t.Context(), func(ctx context.Context) error {
-		_, err := w.a.Exec(ctx, insertEffect, "alone")
+	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
+		_, err := w.A.Exec(ctx, insertEffect, "alone")
 		return err
 	})
-	if err != nil || w.count(t, "alone") != 1 {
+	if err != nil || countAtBoth(t, w, "alone") != 1 {
 		t.Errorf("a commit in one phase: %v", err)
 	}
 
 	var result txn.Result
-	w.second.isBlocked.Store(true)
-	w.transfer(t, "killed", client.Ack(txn.AckDecided), client.Report(&result))
-	w.server.Kill()
-	if err := w.server.Restart(t.Context()); err != nil {
+	second.isBlocked.Store(true)
+	insertAtBoth(t, w, "killed", client.Ack(txn.AckDecided), client.Report(&result))
+	s.Kill()
+	if err := s.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if connect(t, w.server, "app").run(`SELECT count(*) FROM pg_prepared_xacts
+	if connect(t, s, "app").run(`SELECT count(*) FROM pg_prepared_xacts
 		WHERE database = 'b' AND gid LIKE 'gavel1.%'`) != "1" {
 		t.Error("no branch is left to recover")
 	}
-	w.Restart()
-	w.second.isBlocked.Store(false)
-	w.Settle()
-	w.pools[0].Reset()
-	w.pools[1].Reset()
-	result, err = w.Outcome(t.Context(), result.ID)
-	if err != nil || result.Outcome != txn.OutcomeCommitted || w.count(t, "killed") != 2 {
+	gavel := w.Decider.(*gaveltest.Gavel)
+	gavel.Restart()
+	second.isBlocked.Store(false)
+	gavel.Settle()
+	w.PoolA.Reset()
+	w.PoolB.Reset()
+	result, err = gavel.Outcome(t.Context(), result.ID)
+	if err != nil || result.Outcome != txn.OutcomeCommitted || countAtBoth(t, w, "killed") != 2 {
 		t.Errorf("after the kills: %+v, %v", result, err)
 	}
 }

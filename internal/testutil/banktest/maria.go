@@ -39,14 +39,19 @@ func NewWithMaria(t testing.TB) *World {
 	}
 	CloseOnCleanup(t, m)
 	pool := MariaPool(t)
-	return newWorld(t, func() (bal int) {
+	w := New(t, func(c *coordinator.Config) {
+		c.Resources = append(c.Resources,
+			coordinator.Resource{Name: "bank_m", Kind: "mysql", Manager: m})
+	})
+	w.readBob = func() (bal int) {
 		// The lock waits for prepared branches.
 		row := pool.QueryRow(`SELECT bal FROM acct WHERE id = 'bob' FOR UPDATE`)
 		if err := row.Scan(&bal); err != nil {
 			t.Fatal(err)
 		}
 		return bal
-	}, coordinator.Resource{Name: "bank_m", Kind: "mysql", Manager: m})
+	}
+	return w
 }
 
 // MariaPool makes connections to bank_m, until the test ends.

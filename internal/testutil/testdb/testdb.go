@@ -27,7 +27,7 @@ func Postgres(at **pghost.Server, conf pghost.Config, sql ...string) testmain.Ne
 		}
 		*at = srv
 		s.Cleanup(func() error { return srv.Stop(s.Context()) })
-		s.Cleanup(func() error { return keepLog(s, srv.LogFile()) })
+		s.Cleanup(func() error { return KeepLog(s, srv.LogFile()) })
 		for _, text := range sql {
 			if err := srv.Exec(s.Context(), "postgres", text); err != nil {
 				return err
@@ -75,7 +75,7 @@ func MariaDB(at **mariahost.Server, conf mariahost.Config, statements ...string)
 		}
 		*at = srv
 		s.Cleanup(func() error { return srv.Stop(s.Context()) })
-		s.Cleanup(func() error { return keepLog(s, srv.LogFile()) })
+		s.Cleanup(func() error { return KeepLog(s, srv.LogFile()) })
 		return srv.Exec(s.Context(), statements...)
 	})
 }
@@ -96,8 +96,8 @@ func LongConnectTimeout() testmain.Need {
 	})
 }
 
-// keepLog copies the log of a server whose tests have failed: Stop removes the server's directory.
-func keepLog(s *testmain.Shared, name string) error {
+// KeepLog copies the log of a server whose tests have failed: Stop removes the server's directory.
+func KeepLog(s *testmain.Shared, name string) error {
 	if !s.Failed() {
 		return nil
 	}

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package connecttx_test
+package httptx_test
 
 import (
 	"context"
@@ -32,8 +32,8 @@ func gateway(web *http.Client, url string, options ...connect.Option) http.Handl
 // TestCallWithinCall: the votes of both services come home with the first answer, and none twice.
 func TestCallWithinCall(t *testing.T) {
 	w := banktest.New(t)
-	web, pays := web(t), credits(t)
-	refuses := func(ctx context.Context) error { return errors.Join(pays(ctx), errShut) }
+	web, pays := newHTTP2Client(t), creditByConnect(t)
+	refuses := func(ctx context.Context) error { return errors.Join(pays(ctx), errShutByConnect) }
 	for fine, do := range map[bool]work{true: pays, false: refuses} {
 		url := listen(t, gateway(web, listen(t, handlers(do, tx(w))), tx(w)))
 		for name, protocol := range map[string]connect.ClientOption{
@@ -58,14 +58,14 @@ func TestCallWithinCall(t *testing.T) {
 // TestDetachedCall: what it does remains, whatever becomes of the transaction.
 func TestDetachedCall(t *testing.T) {
 	w := banktest.New(t)
-	db := pgxtx.New("bank_b", banktest.Pool(t, banktest.B), pgxtx.AllowAutocommit())
+	db := pgxtx.New("bank_b", banktest.AppPool(t, banktest.B), pgxtx.AllowAutocommit())
 	url := listen(t, handlers(func(ctx context.Context) error {
 		_, err := db.Exec(ctx, banktest.Credit, 30)
 		return err
 	}, tx(w)))
-	call := byConnect(web(t), tx(w))
+	call := byConnect(newHTTP2Client(t), tx(w))
 	banktest.WantAborted(t, w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(w.Debit(ctx), call(client.Detach(ctx), url, one), errShut)
+		return errors.Join(w.Debit(ctx), call(client.Detach(ctx), url, one), errShutByConnect)
 	}))
 	w.Want(100, 130)
 }
@@ -73,8 +73,8 @@ func TestDetachedCall(t *testing.T) {
 // TestCallerWithoutInterceptor: the service cannot know of the transaction, and does nothing.
 func TestCallerWithoutInterceptor(t *testing.T) {
 	w := banktest.New(t)
-	url := listen(t, handlers(credits(t), tx(w)))
-	web := web(t)
+	url := listen(t, handlers(creditByConnect(t), tx(w)))
+	web := newHTTP2Client(t)
 	for _, procedure := range procedures() {
 		w.CheckTransfer(t, false, func(ctx context.Context) error {
 			err := byConnect(web)(ctx, url, procedure)

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package connecttx_test
+package httptx_test
 
 import (
 	"context"
@@ -22,7 +22,6 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/connecttx"
 	"github.com/gavel-tx/gavel/client/grpctx"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
@@ -43,9 +42,9 @@ const (
 
 func procedures() []string { return []string{one, out, in, both} }
 
-// credits pays 30 to bob.
-func credits(t testing.TB) work {
-	db := pgxtx.New("bank_b", banktest.Pool(t, banktest.B))
+// creditByConnect pays 30 to bob.
+func creditByConnect(t testing.TB) work {
+	db := bankB(t)
 	return func(ctx context.Context) error {
 		_, err := db.Exec(ctx, banktest.Credit, 30)
 		return err
@@ -95,25 +94,15 @@ func listen(t testing.TB, h http.Handler) string {
 	return srv.URL
 }
 
-// web speaks HTTP/2.
-func web(t testing.TB) *http.Client {
+// newHTTP2Client speaks HTTP/2.
+func newHTTP2Client(t testing.TB) *http.Client {
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
-// bank is a service of grpc-go. Its streams are served by the handler for unknown services.
-type bank struct {
-	testpb.UnimplementedTestServiceServer
-	do work
-}
-
-func (b *bank) UnaryCall(ctx context.Context, _ *question) (*answer, error) {
-	return &answer{}, b.do(ctx)
-}
-
-// listenGRPC runs a server of grpc-go.
+// listenGRPC runs a server of grpc-go. The handler for unknown services serves its streams.
 func listenGRPC(t testing.TB, do work, options ...grpc.ServerOption) string {
 	srv := grpc.NewServer(append(options,
 		grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
@@ -123,7 +112,7 @@ func listenGRPC(t testing.TB, do work, options ...grpc.ServerOption) string {
 			}
 			return errors.Join(s.SendMsg(&answer{}), do(s.Context()))
 		}))...)
-	testpb.RegisterTestServiceServer(srv, &bank{do: do})
+	testpb.RegisterTestServiceServer(srv, &service{handle: do})
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -137,11 +126,11 @@ func listenGRPC(t testing.TB, do work, options ...grpc.ServerOption) string {
 	return "http://" + lis.Addr().String()
 }
 
-// caller calls a procedure of a service, and reads the answer to its end.
-type caller func(ctx context.Context, url, procedure string) error
+// procedureCaller calls a procedure of a service, and reads the answer to its end.
+type procedureCaller func(ctx context.Context, url, procedure string) error
 
 // byConnect makes a caller of connect-go.
-func byConnect(web *http.Client, options ...connect.ClientOption) caller {
+func byConnect(web *http.Client, options ...connect.ClientOption) procedureCaller {
 	return func(ctx context.Context, url, procedure string) error {
 		c := connect.NewClient[question, answer](web, url+procedure, options...)
 		switch procedure {

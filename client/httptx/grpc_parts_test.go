@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -39,17 +40,17 @@ func TestPartsThatShareABranchRollBack(t *testing.T) {
 	for first, one := range kinds {
 		for second, two := range kinds {
 			t.Run(first+", "+second, func(t *testing.T) {
-				w := newWorld(t)
+				w := banktest.New(t)
 				d := older{w.Coord}
 				c, b := client.New(d), bankB(t)
-				called := w.serve(two(bankB(t)), setup{decider: d})
-				again := w.serve(one(bankB(t)), setup{decider: d})
+				called := serveGRPC(w, two(bankB(t)), grpcOptions{decider: d})
+				again := serveGRPC(w, one(bankB(t)), grpcOptions{decider: d})
 				for name, f := range map[string]handler{
 					"caller and service": func(ctx context.Context) error {
-						return errors.Join(one(b)(ctx), call(ctx, called))
+						return errors.Join(one(b)(ctx), callGRPC(ctx, called))
 					},
 					"two services": func(ctx context.Context) error {
-						return errors.Join(call(ctx, again), call(ctx, called))
+						return errors.Join(callGRPC(ctx, again), callGRPC(ctx, called))
 					},
 				} {
 					err := c.InTx(t.Context(), func(ctx context.Context) error {
@@ -71,10 +72,10 @@ func TestPartsThatShareABranchRollBack(t *testing.T) {
 // A service at a coordinator from before parts is as good as any where nobody else is at its
 // database.
 func TestAnOlderCoordinatorCommitsWhatIsApart(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	d := older{w.Coord}
-	svc := w.serve(credits(bankB(t)), setup{decider: d})
-	if err := client.New(d).InTx(t.Context(), w.transfer(svc)); err != nil {
+	svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{decider: d})
+	if err := client.New(d).InTx(t.Context(), transferByGRPC(w, svc)); err != nil {
 		t.Fatal(err)
 	}
 	w.Want(70, 130)

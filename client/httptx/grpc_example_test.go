@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func ExampleUnaryServer() {
 			grpc.ChainUnaryInterceptor(grpctx.UnaryServer(c)),
 			grpc.ChainStreamInterceptor(grpctx.StreamServer(c)))
 		testpb.RegisterTestServiceServer(srv, &service{
-			handle: credits(pgxtx.New("bank_b", pool)),
+			handle: creditByGRPC(pgxtx.New("bank_b", pool)),
 		})
 		return srv.Serve(lis)
 	}

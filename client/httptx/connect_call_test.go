@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package connecttx_test
+package httptx_test
 
 import (
 	"context"
@@ -16,30 +16,30 @@ import (
 	"github.com/gavel-tx/gavel/client/connecttx"
 	"github.com/gavel-tx/gavel/client/grpctx"
 	"github.com/gavel-tx/gavel/client/httptx"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-var errShut = connect.NewError(connect.CodeFailedPrecondition, errors.New("the shop is shut"))
+var errShutByConnect = connect.NewError(connect.CodeFailedPrecondition,
+	errors.New("the shop is shut"))
 
 // TestCallIsPartOfTransaction: services of connect-go and grpc-go, called by both, in all ways to
 // stream. Each commits with its caller, and makes it roll back if its handler fails.
 func TestCallIsPartOfTransaction(t *testing.T) {
 	w := banktest.New(t)
-	pays := credits(t)
+	pays := creditByConnect(t)
 	server := client.New(w.Coord)
-	refuses := func(ctx context.Context) error { return errors.Join(pays(ctx), errShut) }
+	refuses := func(ctx context.Context) error { return errors.Join(pays(ctx), errShutByConnect) }
 	byGo := func(do work) string {
 		return listenGRPC(t, do, grpc.ChainUnaryInterceptor(grpctx.UnaryServer(server)),
 			grpc.ChainStreamInterceptor(grpctx.StreamServer(server)))
 	}
-	web := web(t)
+	web := newHTTP2Client(t)
 	connects := map[bool]string{
 		true: listen(t, handlers(pays, tx(w))), false: listen(t, handlers(refuses, tx(w))),
 	}
 	grpcs := map[bool]string{true: byGo(pays), false: byGo(refuses)}
 	for name, tc := range map[string]struct {
-		call caller
+		call procedureCaller
 		urls map[bool]string
 	}{
 		"Connect":             {byConnect(web, tx(w)), connects},
@@ -73,8 +73,8 @@ func outside(f func(connect.UnaryFunc) connect.UnaryFunc) connect.Option {
 	return connect.WithInterceptors(connect.UnaryInterceptorFunc(f))
 }
 
-// hides makes a success of each error.
-func hides(next connect.UnaryFunc) connect.UnaryFunc {
+// hideConnectError makes a success of each error.
+func hideConnectError(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		a, err := next(ctx, r)
 		if err != nil {
@@ -84,8 +84,8 @@ func hides(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
-// recovers makes an error of each panic.
-func recovers(next connect.UnaryFunc) connect.UnaryFunc {
+// recoverConnect makes an error of each panic.
+func recoverConnect(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (_ connect.AnyResponse, err error) {
 		defer func() {
 			if p := recover(); p != nil {
@@ -100,20 +100,20 @@ func recovers(next connect.UnaryFunc) connect.UnaryFunc {
 // nothing of the transaction remains, also if the caller ignores the error.
 func TestFailedCallRollsBack(t *testing.T) {
 	w := banktest.New(t)
-	pays := credits(t)
-	b := pgxtx.New("bank_b", banktest.Pool(t, banktest.B))
+	pays := creditByConnect(t)
+	b := bankB(t)
 	panics := func(ctx context.Context) error {
 		_ = pays(ctx)
 		panic("oops")
 	}
-	fails := func(context.Context) error { return errShut }
+	fails := func(context.Context) error { return errShutByConnect }
 	nothing := func(context.Context) error { return nil }
 	ignores := func(ctx context.Context) error {
 		_, _ = b.Exec(ctx, banktest.Credit, -1000)
 		return nil
 	}
-	web := web(t)
-	rescue := outside(recovers)
+	web := newHTTP2Client(t)
+	rescue := outside(recoverConnect)
 	const (
 		aborted  = connect.CodeAborted
 		internal = connect.CodeInternal
@@ -127,7 +127,7 @@ func TestFailedCallRollsBack(t *testing.T) {
 		"a panic":                      {handlers(panics, tx(w)), internal, ""},
 		"a panic is recovered outside": {handlers(panics, rescue, tx(w)), internal, "recovered"},
 		"a panic is recovered inside":  {handlers(panics, tx(w), rescue), internal, "recovered"},
-		"an error is called a success": {handlers(fails, outside(hides), tx(w)), aborted,
+		"an error is called a success": {handlers(fails, outside(hideConnectError), tx(w)), aborted,
 			"makes a success of errors"},
 		"no interceptor": {handlers(pays), connect.CodeUnknown, "install grpctx, connecttx"},
 		"no interceptor and no work": {handlers(nothing), aborted,
@@ -155,8 +155,8 @@ func TestFailedCallRollsBack(t *testing.T) {
 // TestStreamThatIsLeft: the votes come after its last message.
 func TestStreamThatIsLeft(t *testing.T) {
 	w := banktest.New(t)
-	url := listen(t, handlers(credits(t), tx(w)))
-	c := connect.NewClient[question, answer](web(t), url+out, tx(w))
+	url := listen(t, handlers(creditByConnect(t), tx(w)))
+	c := connect.NewClient[question, answer](newHTTP2Client(t), url+out, tx(w))
 	for name, tc := range map[string]struct {
 		leave func(*connect.ServerStreamForClient[answer]) error
 		says  string
@@ -193,7 +193,7 @@ func TestCallOutsideOfTransaction(t *testing.T) {
 		}
 	}
 	url := listen(t, handlers(func(context.Context) error { return nil }, outside(seen), tx(w)))
-	web := web(t)
+	web := newHTTP2Client(t)
 	ctx, info := connect.NewClientContext(t.Context())
 	info.RequestHeader().Set("Gavel-Transaction-Id", "stale")
 	for _, procedure := range procedures() {
@@ -225,15 +225,15 @@ func TestCallOutsideOfTransaction(t *testing.T) {
 // TestErrorNamesWhatToInstall: a caller whose package does not match the service.
 func TestErrorNamesWhatToInstall(t *testing.T) {
 	w := banktest.New(t)
-	pays := credits(t)
+	pays := creditByConnect(t)
 	server := client.New(w.Coord)
 	connects := listen(t, handlers(pays, tx(w)))
 	layers := listen(t, httptx.Handler(server, handlers(pays, tx(w))))
-	shared := web(t)
+	shared := newHTTP2Client(t)
 	inside := &http.Client{Transport: httptx.Transport(shared.Transport)}
 	grpcs := listenGRPC(t, pays, grpc.ChainUnaryInterceptor(grpctx.UnaryServer(server)))
 	for name, tc := range map[string]struct {
-		call caller
+		call procedureCaller
 		url  string
 		is   error
 		says string

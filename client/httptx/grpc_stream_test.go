@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -68,8 +68,8 @@ func readAll(
 func TestAStreamIsPartOfTheTransaction(t *testing.T) {
 	for name, stream := range streams() {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			svc := w.serve(credits(bankB(t)), setup{})
+			w := banktest.New(t)
+			svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{})
 			err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 				return errors.Join(w.Debit(ctx), stream(ctx, svc))
 			})
@@ -100,14 +100,14 @@ func TestAStreamThatFailsRollsBack(t *testing.T) {
 			}, codes.Aborted, true},
 		} {
 			t.Run(name+", "+how, func(t *testing.T) {
-				w := newWorld(t)
+				w := banktest.New(t)
 				b := bankB(t)
-				svc := w.serve(func(ctx context.Context) error {
+				svc := serveGRPC(w, func(ctx context.Context) error {
 					return h.handle(ctx, func(ctx context.Context) error {
 						_, err := b.Exec(ctx, `UPDATE acct SET bal = bal - 60 WHERE id = 'bob'`)
 						return err
 					})
-				}, setup{bare: h.bare})
+				}, grpcOptions{bare: h.bare})
 				var heard error
 				err := w.Client.InTx(t.Context(), swallow(func(ctx context.Context) error {
 					heard = errors.Join(w.Debit(ctx), stream(ctx, svc))
@@ -163,8 +163,8 @@ func TestAStreamThatIsLeft(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			svc := w.serve(credits(bankB(t)), setup{})
+			w := banktest.New(t)
+			svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{})
 			err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 				return errors.Join(leave(ctx, svc), w.Debit(ctx))
 			})
@@ -178,8 +178,8 @@ func TestAStreamThatIsLeft(t *testing.T) {
 
 // What cannot be sent, or cannot even be opened, has failed.
 func TestAStreamThatCannotBeSent(t *testing.T) {
-	w := newWorld(t)
-	svc := w.serve(credits(bankB(t)), setup{dial: []grpc.DialOption{
+	w := banktest.New(t)
+	svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{dial: []grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(10))}})
 	large := &testpb.StreamingOutputCallRequest{
 		Payload: &testpb.Payload{Body: make([]byte, 100)}}
@@ -217,9 +217,9 @@ func TestAStreamThatCannotBeSent(t *testing.T) {
 
 // Outside of a transaction a stream is only a stream.
 func TestAStreamWithoutATransaction(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	ran := 0
-	svc := w.serve(func(context.Context) error { ran++; return nil }, setup{})
+	svc := serveGRPC(w, func(context.Context) error { ran++; return nil }, grpcOptions{})
 	for name, stream := range streams() {
 		if err := stream(t.Context(), svc); err != nil {
 			t.Errorf("%s: %v", name, err)

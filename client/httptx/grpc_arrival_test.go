@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/grpctx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -33,9 +34,9 @@ func byHand(t *testing.T, svc testpb.TestServiceClient, entries ...string) (meta
 
 // A call that arrives when its transaction cannot take it any more does nothing.
 func TestACallThatArrivesTooLate(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b := bankB(t)
-	svc := w.plain(credits(b))
+	svc := servePlainGRPC(w, creditByGRPC(b))
 	for name, end := range map[string]func(txn.Begun) error{
 		"committed": func(begun txn.Begun) error {
 			_, err := w.Coord.Commit(t.Context(), txn.CommitRequest{ID: begun.ID,
@@ -75,17 +76,17 @@ func TestACallThatArrivesTooLate(t *testing.T) {
 	w.Want(100, 100)
 }
 
-// plain is a service that is called without interceptors.
-func (w *world) plain(h handler) testpb.TestServiceClient {
+// servePlainGRPC is a service that is called without interceptors.
+func servePlainGRPC(w *banktest.World, h handler) testpb.TestServiceClient {
 	srv := grpc.NewServer(grpc.ChainUnaryInterceptor(grpctx.UnaryServer(client.New(w.Coord))),
 		grpc.ChainStreamInterceptor(grpctx.StreamServer(client.New(w.Coord))))
 	testpb.RegisterTestServiceServer(srv, &service{handle: h})
-	return testpb.NewTestServiceClient(connect(w.T, srv))
+	return testpb.NewTestServiceClient(connectGRPC(w.T, srv))
 }
 
 // A handler hears of the deadline, and its votes are sent whether there is work or not.
 func TestTheDeadlineComesAlong(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var left time.Duration
 	look := func(ctx context.Context) error {
 		deadline, ok := ctx.Deadline()
@@ -94,12 +95,12 @@ func TestTheDeadlineComesAlong(t *testing.T) {
 		}
 		return nil
 	}
-	err := w.Client.InTx(t.Context(), w.transfer(w.serve(look, setup{})),
+	err := w.Client.InTx(t.Context(), transferByGRPC(w, serveGRPC(w, look, grpcOptions{})),
 		client.Timeout(20*time.Second))
 	if err != nil || left <= 0 || left > 20*time.Second {
 		t.Errorf("%v are left: %v", left, err)
 	}
-	svc := w.plain(look)
+	svc := servePlainGRPC(w, look)
 	begun, err := w.Coord.Begin(t.Context(), txn.BeginRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -121,9 +122,9 @@ func TestTheDeadlineComesAlong(t *testing.T) {
 
 // What came with a call and cannot be right is refused before anything is done.
 func TestWhatIsNoTransaction(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var called atomic.Bool
-	svc := w.plain(func(context.Context) error { called.Store(true); return nil })
+	svc := servePlainGRPC(w, func(context.Context) error { called.Store(true); return nil })
 	id, other := txn.NewID(w.Coord.LogID(), 7).String(), txn.NewID(w.Coord.LogID(), 8).String()
 	for name, entries := range map[string][]string{
 		"no id":             {"gavel-transaction-id", "x"},
@@ -148,12 +149,12 @@ func TestWhatIsNoTransaction(t *testing.T) {
 
 // What the application sends along stays, and what belongs to another call does not.
 func TestMetadataIsAppended(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var got metadata.MD
-	svc := w.serve(func(ctx context.Context) error {
+	svc := serveGRPC(w, func(ctx context.Context) error {
 		got, _ = metadata.FromIncomingContext(ctx)
 		return nil
-	}, setup{})
+	}, grpcOptions{})
 	handedOn := metadata.Pairs("x-app", "one", "x-app", "two", "gavel-transaction-id", "stale",
 		"gavel-deadline", "stale")
 	for _, inTx := range []bool{true, false} {
@@ -166,7 +167,7 @@ func TestMetadataIsAppended(t *testing.T) {
 			}
 			ctx = metadata.AppendToOutgoingContext(
 				metadata.NewOutgoingContext(ctx, handedOn.Copy()), "x-app", "three")
-			return errors.Join(err, call(ctx, svc))
+			return errors.Join(err, callGRPC(ctx, svc))
 		}
 		err := f(t.Context())
 		if inTx {

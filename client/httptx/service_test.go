@@ -16,16 +16,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// world is that of package banks, with whatever services a test starts. Each of them is another
-// process, as far as one test binary can have it: it shares nothing with the caller but the
-// coordinator.
-type world struct{ *banktest.World }
-
-func newWorld(t testing.TB) *world {
-	t.Helper()
-	return &world{banktest.New(t)}
-}
-
 const (
 	debit  = banktest.Debit
 	credit = banktest.Credit
@@ -44,19 +34,19 @@ func credits(db *pgxtx.DB) http.HandlerFunc {
 }
 
 // bankB is the database of a service.
-func bankB(t testing.TB) *pgxtx.DB { return pgxtx.New("bank_b", banktest.Pool(t, banktest.B)) }
+func bankB(t testing.TB) *pgxtx.DB { return pgxtx.New("bank_b", banktest.AppPool(t, banktest.B)) }
 
-// serve starts a service, and returns its address. Around is what its answers pass through.
-func (w *world) serve(h http.Handler, around func(http.Handler) http.Handler) string {
+// serveHTTP starts a service, and returns its address. Around is what its answers pass through.
+func serveHTTP(w *banktest.World, h http.Handler, around func(http.Handler) http.Handler) string {
 	w.T.Helper()
 	h = httptx.Handler(client.New(w.Coord), h)
 	if around != nil {
 		h = around(h)
 	}
-	return w.listen(h)
+	return listenHTTP(w, h)
 }
 
-func (w *world) listen(h http.Handler) string {
+func listenHTTP(w *banktest.World, h http.Handler) string {
 	srv := httptest.NewUnstartedServer(h)
 	srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	srv.Start()
@@ -64,9 +54,9 @@ func (w *world) listen(h http.Handler) string {
 	return srv.URL
 }
 
-// serveTLS is serve over HTTP/2, and returns a client for it.
-func (w *world) serveTLS(
-	t *testing.T, h http.Handler, around func(http.Handler) http.Handler,
+// serveHTTPS is serve over HTTP/2, and returns a client for it.
+func serveHTTPS(
+	w *banktest.World, t *testing.T, h http.Handler, around func(http.Handler) http.Handler,
 ) (*http.Client, string) {
 	h = httptx.Handler(client.New(w.Coord), h)
 	if around != nil {
@@ -104,8 +94,10 @@ func callBy(
 
 var web = &http.Client{Transport: httptx.Transport(nil)}
 
-// transfer debits here and calls a service for the rest.
-func (w *world) transfer(ctx context.Context, url string) (*http.Response, string, error) {
+// transferByHTTP debits here and calls a service for the rest.
+func transferByHTTP(
+	ctx context.Context, w *banktest.World, url string,
+) (*http.Response, string, error) {
 	if err := w.Debit(ctx); err != nil {
 		return nil, "", err
 	}

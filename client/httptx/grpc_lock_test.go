@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -17,21 +17,21 @@ import (
 // TestCallsForOneRow: a service waits for a row that its caller has changed, or an earlier call. It
 // cannot get it, which the error says.
 func TestCallsForOneRow(t *testing.T) {
-	w := newWorld(t)
-	atB := w.serve(credits(bankB(t)), setup{})
-	db := pgxtx.New("bank_a", banktest.Pool(t, banktest.A))
-	atA := w.serve(func(ctx context.Context) error {
+	w := banktest.New(t)
+	atB := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{})
+	db := pgxtx.New("bank_a", banktest.AppPool(t, banktest.A))
+	atA := serveGRPC(w, func(ctx context.Context) error {
 		_, err := db.Exec(ctx, debit, 30)
 		return err
-	}, setup{})
+	}, grpcOptions{})
 	for name, tc := range map[string]struct {
 		before, waits func(context.Context) error
 		called        bool
 	}{
-		"the caller's row": {w.Debit, func(ctx context.Context) error { return call(ctx, atA) },
+		"the caller's row": {w.Debit, func(ctx context.Context) error { return callGRPC(ctx, atA) },
 			true},
-		"an earlier call's": {func(ctx context.Context) error { return call(ctx, atB) },
-			func(ctx context.Context) error { return call(ctx, atB) }, false},
+		"an earlier call's": {func(ctx context.Context) error { return callGRPC(ctx, atB) },
+			func(ctx context.Context) error { return callGRPC(ctx, atB) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := banktest.B
@@ -60,10 +60,10 @@ func TestCallsForOneRow(t *testing.T) {
 
 // TestCallsForOneRowEnd: they wait no longer than the transaction may live.
 func TestCallsForOneRowEnd(t *testing.T) {
-	w := newWorld(t)
-	svc := w.serve(credits(bankB(t)), setup{})
+	w := banktest.New(t)
+	svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{})
 	banktest.WantAborted(t, w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(w.Debit(ctx), call(ctx, svc), call(ctx, svc))
+		return errors.Join(w.Debit(ctx), callGRPC(ctx, svc), callGRPC(ctx, svc))
 	}, client.Timeout(time.Second)))
 	w.Want(100, 100)
 }

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -20,13 +20,13 @@ func TestErrorNamesResourceOfCall(t *testing.T) {
 		"in other words": func(error) error { return errors.New("payment failed") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := banktest.New(t)
 			db := bankB(t)
-			svc := w.serve(func(ctx context.Context) error {
+			svc := serveGRPC(w, func(ctx context.Context) error {
 				_, err := db.Exec(ctx, credit, -1000)
 				return end(err)
-			}, setup{})
-			err := w.Client.InTx(t.Context(), w.transfer(svc))
+			}, grpcOptions{})
+			err := w.Client.InTx(t.Context(), transferByGRPC(w, svc))
 			a := banktest.WantAborted(t, err)
 			if a.Resource != "bank_b" || a.SQLState != "23514" || a.ID.IsZero() {
 				t.Errorf("resource %q, SQLSTATE %q, id %s", a.Resource, a.SQLState, a.ID)

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -23,14 +23,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// bankB is the database of a service.
-func bankB(t testing.TB) *pgxtx.DB { return pgxtx.New("bank_b", banktest.Pool(t, banktest.B)) }
-
 func TestACallIsPartOfTheTransaction(t *testing.T) {
-	w := newWorld(t)
-	svc := w.serve(credits(bankB(t)), setup{})
+	w := banktest.New(t)
+	svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{})
 	var r txn.Result
-	if err := w.Client.InTx(t.Context(), w.transfer(svc), client.Report(&r)); err != nil {
+	if err := w.Client.InTx(t.Context(), transferByGRPC(w, svc), client.Report(&r)); err != nil {
 		t.Fatal(err)
 	}
 	w.Want(70, 130)
@@ -45,7 +42,7 @@ func TestACallIsPartOfTheTransaction(t *testing.T) {
 
 // The service is reached over one wire, and the coordinator by each side over another.
 func TestACallWithTheCoordinatorElsewhere(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	srv := grpc.NewServer()
 	server.New(w.Coord, server.Options{}).Register(srv)
 	way := dialTo(t, srv)
@@ -58,13 +55,14 @@ func TestACallWithTheCoordinatorElsewhere(t *testing.T) {
 		return conn
 	}
 	b := bankB(t)
-	svc := w.serve(credits(b), setup{decider: dialled()})
-	notes := w.serve(note(b), setup{decider: dialled()})
+	svc := serveGRPC(w, creditByGRPC(b), grpcOptions{decider: dialled()})
+	notes := serveGRPC(w, note(b), grpcOptions{decider: dialled()})
 	c := client.New(dialled())
 	for _, last := range []error{nil, errPoor} {
 		err := c.InTx(t.Context(), func(ctx context.Context) error {
 			// Three parts at one database.
-			return errors.Join(call(ctx, notes), w.transfer(svc)(ctx), call(ctx, notes), last)
+			return errors.Join(callGRPC(ctx, notes), transferByGRPC(w, svc)(ctx),
+				callGRPC(ctx, notes), last)
 		})
 		if last != nil {
 			banktest.WantAborted(t, err)
@@ -92,31 +90,31 @@ func noted(t testing.TB) int {
 	return banktest.Scan[int](t, banktest.B, `SELECT count(*) FROM notes`)
 }
 
-// failure is a way for a call to go wrong.
-type failure struct {
+// grpcFailure is a way for a call to go wrong.
+type grpcFailure struct {
 	name string
 	// handler is the service's, which may use its database.
 	handler func(*pgxtx.DB) handler
-	setup   setup
+	setup   grpcOptions
 	code    codes.Code
 	says    string
 }
 
-// failures are those of services.
-func failures() []failure {
+// listGRPCFailures are those of services.
+func listGRPCFailures() []grpcFailure {
 	tooMuch := status.Error(codes.OutOfRange, "too much")
 	panics := func(db *pgxtx.DB) handler {
 		return func(ctx context.Context) error {
-			_ = credits(db)(ctx)
+			_ = creditByGRPC(db)(ctx)
 			panic("oops")
 		}
 	}
 	nothing := func(*pgxtx.DB) handler { return func(context.Context) error { return nil } }
-	return []failure{
+	return []grpcFailure{
 		{name: "the handler fails", code: codes.OutOfRange, says: "too much",
 			handler: func(db *pgxtx.DB) handler {
 				return func(ctx context.Context) error {
-					_ = credits(db)(ctx)
+					_ = creditByGRPC(db)(ctx)
 					return tooMuch
 				}
 			}},
@@ -127,7 +125,7 @@ func failures() []failure {
 		{name: "an error is called a success", code: codes.Aborted, says: "without the votes",
 			handler: func(*pgxtx.DB) handler {
 				return func(context.Context) error { return tooMuch }
-			}, setup: setup{outer: hides}},
+			}, setup: grpcOptions{outer: hideGRPCError}},
 		{name: "the handler ignores an error", code: codes.Aborted, says: "acct_bal_check",
 			handler: func(db *pgxtx.DB) handler {
 				return func(ctx context.Context) error {
@@ -136,46 +134,47 @@ func failures() []failure {
 				}
 			}},
 		{name: "the handler panics", code: codes.Internal, says: "oops",
-			handler: panics, setup: setup{outer: recovers(codes.Internal)}},
+			handler: panics, setup: grpcOptions{outer: recoverGRPC(codes.Internal)}},
 		{name: "a panic is called a success", code: codes.Aborted, says: "without the votes",
-			handler: panics, setup: setup{outer: recovers(codes.OK)}},
+			handler: panics, setup: grpcOptions{outer: recoverGRPC(codes.OK)}},
 		{name: "the service has no interceptor", code: codes.Unknown, says: "no transaction",
-			handler: credits, setup: setup{bare: true}},
+			handler: creditByGRPC, setup: grpcOptions{bare: true}},
 		{name: "the service has no interceptor and no database", code: codes.Aborted,
-			says: "without the votes", handler: nothing, setup: setup{bare: true}},
+			says: "without the votes", handler: nothing, setup: grpcOptions{bare: true}},
 	}
 }
 
 // losses are those of what is between.
-func losses() []failure {
-	cut := func(name string, entries ...string) failure {
-		return failure{name: name, code: codes.Aborted, says: "without the votes",
-			handler: credits, setup: setup{inner: withTrailer(metadata.Pairs(entries...))}}
+func losses() []grpcFailure {
+	cut := func(name string, entries ...string) grpcFailure {
+		return grpcFailure{name: name, code: codes.Aborted, says: "without the votes",
+			handler: creditByGRPC,
+			setup:   grpcOptions{inner: withTrailer(metadata.Pairs(entries...))}}
 	}
 	const none = "\x01\x00"
-	return []failure{
+	return []grpcFailure{
 		cut("the trailer is lost"),
 		cut("the trailer is no votes", "gavel-votes-bin", "nonsense"),
 		cut("the trailer stands twice", "gavel-votes-bin", none, "gavel-votes-bin", none),
 		{name: "the answer is lost", code: codes.Unavailable, says: "lost",
-			handler: credits, setup: setup{outer: answers(codes.Unavailable, "lost")}},
+			handler: creditByGRPC, setup: grpcOptions{outer: answers(codes.Unavailable, "lost")}},
 	}
 }
 
 // Whatever goes wrong in a call, and whoever ignores it: nothing of the transaction remains.
 func TestAFailedCallRollsBack(t *testing.T) {
 	returned := func(f func(context.Context) error) func(context.Context) error { return f }
-	for _, tc := range append(failures(), losses()...) {
+	for _, tc := range append(listGRPCFailures(), losses()...) {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t)
-			svc := w.serve(tc.handler(bankB(t)), tc.setup)
+			w := banktest.New(t)
+			svc := serveGRPC(w, tc.handler(bankB(t)), tc.setup)
 			for name, how := range map[string]func(
 				func(context.Context) error) func(context.Context) error{
 				"returned": returned, "swallowed": swallow,
 			} {
 				var heard error
 				err := w.Client.InTx(t.Context(), how(func(ctx context.Context) error {
-					heard = w.transfer(svc)(ctx)
+					heard = transferByGRPC(w, svc)(ctx)
 					return heard
 				}))
 				if banktest.WantAborted(t, err); !strings.Contains(err.Error(), tc.says) {
@@ -190,8 +189,8 @@ func TestAFailedCallRollsBack(t *testing.T) {
 	}
 }
 
-// recovers turns a panic into a status, as an interceptor around ours would.
-func recovers(code codes.Code) grpc.UnaryServerInterceptor {
+// recoverGRPC turns a panic into a status, as an interceptor around ours would.
+func recoverGRPC(code codes.Code) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 	) (answer any, err error) {
@@ -204,8 +203,8 @@ func recovers(code codes.Code) grpc.UnaryServerInterceptor {
 	}
 }
 
-// hides answers in any case, as an interceptor does that has a field for errors in its answers.
-func hides(
+// hideGRPCError always succeeds, like an interceptor whose responses have a field for errors.
+func hideGRPCError(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
 	answer, err := handle(ctx, req)
@@ -247,19 +246,19 @@ func withTrailer(md metadata.MD) grpc.UnaryClientInterceptor {
 // What a service's database says reaches the caller, whatever its handler makes of it: a deadlock
 // there is worth another try here.
 func TestACodeOfTheServiceIsRetryable(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b, tries := bankB(t), 0
-	svc := w.serve(func(ctx context.Context) error {
+	svc := serveGRPC(w, func(ctx context.Context) error {
 		if tries++; tries == 3 {
-			return credits(b)(ctx)
+			return creditByGRPC(b)(ctx)
 		}
 		_, _ = b.Exec(ctx, `DO $$ BEGIN RAISE SQLSTATE '40001'; END $$`)
 		if tries == 1 {
 			return status.Error(codes.Internal, "the database has failed")
 		}
 		return nil
-	}, setup{})
-	if err := w.Client.InTx(t.Context(), w.transfer(svc), client.Retry(2)); err != nil {
+	}, grpcOptions{})
+	if err := w.Client.InTx(t.Context(), transferByGRPC(w, svc), client.Retry(2)); err != nil {
 		t.Fatal(err)
 	}
 	w.Want(70, 130)
@@ -267,10 +266,10 @@ func TestACodeOfTheServiceIsRetryable(t *testing.T) {
 
 // The service is gone between its PREPARE and its answer: nobody has its vote.
 func TestAServiceThatDiesWhenItIsPrepared(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var srv *grpc.Server
 	var stopped atomic.Bool
-	svc := w.serve(credits(bankB(t)), setup{
+	svc := serveGRPC(w, creditByGRPC(bankB(t)), grpcOptions{
 		server: func(s *grpc.Server) { srv = s },
 		outer: func(
 			ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
@@ -286,7 +285,7 @@ func TestAServiceThatDiesWhenItIsPrepared(t *testing.T) {
 			<-ctx.Done()
 			return answer, err
 		}})
-	err := w.Client.InTx(t.Context(), swallow(w.transfer(svc)))
+	err := w.Client.InTx(t.Context(), swallow(transferByGRPC(w, svc)))
 	banktest.WantAborted(t, err)
 	if status.Code(errors.Unwrap(err)) != codes.Unavailable || !stopped.Load() {
 		t.Errorf("%v, stopped %v", err, stopped.Load())
@@ -296,9 +295,9 @@ func TestAServiceThatDiesWhenItIsPrepared(t *testing.T) {
 
 // An attempt of which the caller has heard nothing must not commit beside the one that it heard.
 func TestACallThatIsMadeTwice(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var tries atomic.Int32
-	svc := w.serve(note(bankB(t)), setup{
+	svc := serveGRPC(w, note(bankB(t)), grpcOptions{
 		outer: func(
 			ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 		) (any, error) {
@@ -313,7 +312,7 @@ func TestACallThatIsMadeTwice(t *testing.T) {
 			"maxBackoff": "0.001s", "backoffMultiplier": 1,
 			"retryableStatusCodes": ["UNAVAILABLE"]}}]}`)},
 	})
-	err := w.Client.InTx(t.Context(), w.transfer(svc))
+	err := w.Client.InTx(t.Context(), transferByGRPC(w, svc))
 	if e := banktest.WantAborted(t, err); e.Cause != txn.CauseVoteUnknown || tries.Load() != 2 {
 		t.Errorf("after %d tries: %v", tries.Load(), err)
 	}
@@ -326,23 +325,23 @@ func TestACallThatIsMadeTwice(t *testing.T) {
 // Caller and services work at one database, each in a branch of its own.
 func TestSeveralPartsAtOneDatabase(t *testing.T) {
 	for _, fails := range []bool{false, true} {
-		w := newWorld(t)
+		w := banktest.New(t)
 		b := bankB(t)
-		svc := w.serve(note(bankB(t)), setup{})
+		svc := serveGRPC(w, note(bankB(t)), grpcOptions{})
 		var r txn.Result
 		err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 			if err := w.Debit(ctx); err != nil {
 				return err
 			}
 			for range 2 {
-				if err := call(ctx, svc); err != nil {
+				if err := callGRPC(ctx, svc); err != nil {
 					return err
 				}
 			}
-			if err := credits(b)(ctx); err != nil || fails {
+			if err := creditByGRPC(b)(ctx); err != nil || fails {
 				return errors.Join(err, errPoor)
 			}
-			return call(ctx, svc)
+			return callGRPC(ctx, svc)
 		}, client.Report(&r))
 		if fails {
 			banktest.WantAborted(t, err)
@@ -360,12 +359,12 @@ func TestSeveralPartsAtOneDatabase(t *testing.T) {
 
 // Calls may be made at once.
 func TestCallsAtOnce(t *testing.T) {
-	w := newWorld(t)
-	svc := w.serve(note(bankB(t)), setup{})
+	w := banktest.New(t)
+	svc := serveGRPC(w, note(bankB(t)), grpcOptions{})
 	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 		answers := make(chan error, 8)
 		for range cap(answers) {
-			go func() { answers <- call(ctx, svc) }()
+			go func() { answers <- callGRPC(ctx, svc) }()
 		}
 		var errs []error
 		for range cap(answers) {
@@ -383,16 +382,16 @@ func TestCallsAtOnce(t *testing.T) {
 func TestACallWithinACall(t *testing.T) {
 	for name, last := range map[string]error{"goes well": nil, "fails": errPoor} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			c := w.serve(func(ctx context.Context) error {
+			w := banktest.New(t)
+			c := serveGRPC(w, func(ctx context.Context) error {
 				return errors.Join(note(bankB(t))(ctx), last)
-			}, setup{})
+			}, grpcOptions{})
 			b := bankB(t)
-			svc := w.serve(func(ctx context.Context) error {
-				_ = call(ctx, c)
-				return credits(b)(ctx)
-			}, setup{})
-			err := w.Client.InTx(t.Context(), swallow(w.transfer(svc)))
+			svc := serveGRPC(w, func(ctx context.Context) error {
+				_ = callGRPC(ctx, c)
+				return creditByGRPC(b)(ctx)
+			}, grpcOptions{})
+			err := w.Client.InTx(t.Context(), swallow(transferByGRPC(w, svc)))
 			if last != nil {
 				if banktest.WantAborted(t, err); !strings.Contains(err.Error(), "balance too low") {
 					t.Error(err)
@@ -413,17 +412,17 @@ func TestACallWithinACall(t *testing.T) {
 
 // A call that has not been answered when the function returns.
 func TestACallUnderWay(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	b, entered := bankB(t), make(chan struct{})
-	svc := w.serve(func(ctx context.Context) error {
-		err := credits(b)(ctx)
+	svc := serveGRPC(w, func(ctx context.Context) error {
+		err := creditByGRPC(b)(ctx)
 		close(entered)
 		<-ctx.Done()
 		return err
-	}, setup{})
+	}, grpcOptions{})
 	answer := make(chan error, 1)
 	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		go func() { answer <- w.transfer(svc)(ctx) }()
+		go func() { answer <- transferByGRPC(w, svc)(ctx) }()
 		<-entered
 		return nil
 	})
@@ -438,9 +437,12 @@ func TestACallUnderWay(t *testing.T) {
 }
 
 func TestACallAfterTheEnd(t *testing.T) {
-	w := newWorld(t)
+	w := banktest.New(t)
 	var called atomic.Bool
-	svc := w.serve(func(context.Context) error { called.Store(true); return nil }, setup{})
+	svc := serveGRPC(w, func(context.Context) error {
+		called.Store(true)
+		return nil
+	}, grpcOptions{})
 	var late context.Context
 	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
 		late = ctx
@@ -449,7 +451,7 @@ func TestACallAfterTheEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = call(late, svc)
+	err = callGRPC(late, svc)
 	if !errors.Is(err, client.ErrFinished) || status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("%v", err)
 	}
@@ -463,18 +465,19 @@ func TestACallAfterTheEnd(t *testing.T) {
 
 // What is detached stays, whatever becomes of the transaction.
 func TestADetachedCall(t *testing.T) {
-	w := newWorld(t)
-	pool := banktest.Pool(t, banktest.B)
-	svc := w.serve(credits(pgxtx.New("bank_b", pool, pgxtx.AllowAutocommit())), setup{})
+	w := banktest.New(t)
+	pool := banktest.AppPool(t, banktest.B)
+	svc := serveGRPC(w, creditByGRPC(pgxtx.New("bank_b", pool, pgxtx.AllowAutocommit())),
+		grpcOptions{})
 	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(w.Debit(ctx), call(client.Detach(ctx), svc), errPoor)
+		return errors.Join(w.Debit(ctx), callGRPC(client.Detach(ctx), svc), errPoor)
 	})
 	banktest.WantAborted(t, err)
 	w.Want(100, 130)
 	// A detached call that fails is the application's own business.
-	bad := w.serve(func(context.Context) error { return errPoor }, setup{})
+	bad := serveGRPC(w, func(context.Context) error { return errPoor }, grpcOptions{})
 	err = w.Client.InTx(t.Context(), func(ctx context.Context) error {
-		_ = call(client.Detach(ctx), bad)
+		_ = callGRPC(client.Detach(ctx), bad)
 		return w.Debit(ctx)
 	})
 	if err != nil {

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package grpctx_test
+package httptx_test
 
 import (
 	"context"
@@ -21,26 +21,11 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// world is that of package banks, with whatever services a test starts. Each of them is another
-// process, as far as one test binary can have it: it shares nothing with the caller but the
-// coordinator.
-type world struct{ *banktest.World }
-
-func newWorld(t testing.TB) *world {
-	t.Helper()
-	return &world{banktest.New(t)}
-}
-
-const (
-	debit  = banktest.Debit
-	credit = banktest.Credit
-)
-
 // handler is what a service does about a request.
 type handler func(ctx context.Context) error
 
-// credits is a handler that pays 30 to bob.
-func credits(db *pgxtx.DB) handler {
+// creditByGRPC is a handler that pays 30 to bob.
+func creditByGRPC(db *pgxtx.DB) handler {
 	return func(ctx context.Context) error {
 		_, err := db.Exec(ctx, credit, 30)
 		return err
@@ -104,8 +89,8 @@ func (s *service) FullDuplexCall(stream testpb.TestService_FullDuplexCallServer)
 	}
 }
 
-// setup changes how a service is reached.
-type setup struct {
+// grpcOptions changes how a service is reached.
+type grpcOptions struct {
 	// decider is the service's own way to the coordinator. Defaults to the one of this process.
 	decider client.Decider
 	// bare: the server has no interceptors of ours.
@@ -119,8 +104,8 @@ type setup struct {
 	server func(*grpc.Server)
 }
 
-// serve starts a service and connects to it.
-func (w *world) serve(h handler, s setup) testpb.TestServiceClient {
+// serveGRPC starts a service and connects to it.
+func serveGRPC(w *banktest.World, h handler, s grpcOptions) testpb.TestServiceClient {
 	w.T.Helper()
 	var unary []grpc.UnaryServerInterceptor
 	var streams []grpc.StreamServerInterceptor
@@ -149,11 +134,11 @@ func (w *world) serve(h handler, s setup) testpb.TestServiceClient {
 	if s.inner != nil {
 		dial = append(dial, grpc.WithChainUnaryInterceptor(s.inner))
 	}
-	return testpb.NewTestServiceClient(connect(w.T, srv, append(dial, s.dial...)...))
+	return testpb.NewTestServiceClient(connectGRPC(w.T, srv, append(dial, s.dial...)...))
 }
 
-// connect runs a server, and dials it in memory.
-func connect(t testing.TB, srv *grpc.Server, dial ...grpc.DialOption) *grpc.ClientConn {
+// connectGRPC runs a server, and dials it in memory.
+func connectGRPC(t testing.TB, srv *grpc.Server, dial ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///service", append(dial, dialTo(t, srv),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))...)
@@ -178,19 +163,19 @@ func dialTo(t testing.TB, srv *grpc.Server) grpc.DialOption {
 	})
 }
 
-// call calls a service that has one thing to do.
-func call(ctx context.Context, svc testpb.TestServiceClient) error {
+// callGRPC calls a service that has one thing to do.
+func callGRPC(ctx context.Context, svc testpb.TestServiceClient) error {
 	_, err := svc.UnaryCall(ctx, &testpb.SimpleRequest{})
 	return err
 }
 
-// transfer debits here and calls a service for the rest.
-func (w *world) transfer(svc testpb.TestServiceClient) func(context.Context) error {
+// transferByGRPC debits here and calls a service for the rest.
+func transferByGRPC(w *banktest.World, svc testpb.TestServiceClient) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if err := w.Debit(ctx); err != nil {
 			return err
 		}
-		return call(ctx, svc)
+		return callGRPC(ctx, svc)
 	}
 }
 
