@@ -1,9 +1,0 @@
-package main
-
-import (
-	"testing"
-
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-)
-
-func TestMain(m *testing.M) { testmain.Run(m) }
