@@ -42,8 +42,8 @@ func TestRealCallerLeaves(t *testing.T) {
 	})
 }
 
-// TestRealSlowClient delays a Commit after its votes. Several sweeps see the branches, which are not
-// orphans.
+// TestRealSlowClient delays a Commit after its votes. Several sweeps see the branches, which are
+// not orphans.
 func TestRealSlowClient(t *testing.T) {
 	runLayouts(t, drawSample(newRandom(t), 1, bankLayouts...), layout{}, func(s *scenario) {
 		for range 3 {

@@ -18,32 +18,33 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// partitionColumn is a column of the table in docs/reference/failover.md. inject returns the
-// addresses that a client still reaches.
+// partitionColumn is a column of the table in docs/reference/failover.md.
 type partitionColumn struct {
-	title  string
-	inject func(*scenario) (reachable string, heal func())
+	title string
+	// reachable returns the addresses that the client has.
+	reachable func(*scenario) string
+	inject    func(*scenario) (heal func())
 }
 
 var partitionColumns = []partitionColumn{
-	{"most of etcd is reachable", func(s *scenario) (string, func()) {
-		return s.GRPC(), s.killPart(rig.EtcdMember{Member: s.Etcd.Members[0]})
+	{"most of etcd is reachable", (*scenario).GRPC, func(s *scenario) func() {
+		return s.killPart(rig.EtcdMember{Member: s.Etcd.Members[0]})
 	}},
-	{"only an owner that is cut off from etcd", func(s *scenario) (string, func()) {
-		// The standbys are paused, because a takeover would turn the owner into a standby.
-		owner, standbys := s.splitCoordinators()
-		return owner.GRPC, joinHeals(s.pauseProcess(standbys[0].PID()),
-			s.pauseProcess(standbys[1].PID()), s.cutCoordinator(owner, s.hosts.etcd...))
-	}},
-	{"only a standby", func(s *scenario) (string, func()) {
-		_, standbys := s.splitCoordinators()
-		return standbys[0].GRPC, func() {}
-	}},
-	{"etcd has no majority", func(s *scenario) (string, func()) {
+	{"only an owner that is cut off from etcd",
+		func(s *scenario) string { return s.awaitOwner().GRPC },
+		func(s *scenario) func() {
+			// The standbys are paused, because a takeover would turn the owner into a standby.
+			owner, standbys := s.awaitOwner(), s.listStandbys()
+			return joinHeals(s.pauseProcess(standbys[0].PID()), s.pauseProcess(standbys[1].PID()),
+				s.cutCoordinator(owner, s.hosts.etcd...))
+		}},
+	{"only a standby", func(s *scenario) string { return s.listStandbys()[0].GRPC },
+		func(*scenario) func() { return func() {} }},
+	{"etcd has no majority", (*scenario).GRPC, func(s *scenario) func() {
 		a, b := s.Etcd.Members[0], s.Etcd.Members[1]
 		a.Kill()
 		b.Kill()
-		return s.GRPC(), func() {
+		return func() {
 			first := make(chan error, 1)
 			go func() { first <- a.Launch(s.ctx) }()
 			s.must(errors.Join(b.Launch(s.ctx), <-first))
@@ -51,9 +52,9 @@ var partitionColumns = []partitionColumn{
 	}},
 }
 
-func (s *scenario) splitCoordinators() (owner *rig.Process, standbys []*rig.Process) {
+func (s *scenario) listStandbys() []*rig.Process {
 	i := slices.Index(s.Coordinators, s.awaitOwner())
-	return s.Coordinators[i], slices.Delete(slices.Clone(s.Coordinators), i, i+1)
+	return slices.Delete(slices.Clone(s.Coordinators), i, i+1)
 }
 
 // TestPartition stages each column of the table, and compares each cell with what a client sees.
@@ -115,32 +116,36 @@ func (s *scenario) observePartition(column partitionColumn, wantBegin string) []
 	if wantBegin == "works" {
 		patience, limit, timeout = testmain.Timeout, testmain.Timeout, testmain.Timeout
 	}
+	conn, err := remote.Dial(column.reachable(s), remote.WithInsecure(),
+		remote.WithPatience(patience))
+	s.must(err)
+	defer conn.Close()
+	readOutcome := func(id txn.ID) string {
+		result, err := conn.Outcome(s.ctx, id)
+		return describeResult(result.Outcome, err)
+	}
+	// A new connection to several addresses would skip an owner that is no longer ready.
+	committedID := s.Ledger.Transfers()[0].ID
+	s.await("a connection", func() bool { return readOutcome(committedID) != "unknown" })
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	var heal func()
 	decider := &switchingDecider{s.Conn, func() *remote.Client {
-		var reachable string
-		reachable, heal = column.inject(s)
+		heal = column.inject(s)
 		time.AfterFunc(limit, cancel)
-		conn, err := remote.Dial(reachable, remote.WithInsecure(), remote.WithPatience(patience))
-		s.must(err)
 		return conn
 	}}
 	err = s.Transfer(ctx, client.New(decider), client.Timeout(timeout))
 	if heal == nil {
 		s.t.Fatalf("the transfer ended before its commit: %v", err)
 	}
-	defer decider.Close()
 	cells := []string{wantBegin, describeResult(txn.OutcomeCommitted, err)}
 	// A coordinator needs a moment to notice that etcd is silent.
 	s.await(column.title+": a new transaction "+wantBegin, func() bool {
-		_, err := decider.Begin(s.ctx, request)
+		_, err := conn.Begin(s.ctx, request)
 		return describeResult(txn.OutcomeCommitted, err) == wantBegin
 	})
-	for _, id := range []txn.ID{s.Ledger.Transfers()[0].ID, undecided.ID} {
-		result, err := decider.Outcome(s.ctx, id)
-		cells = append(cells, describeResult(result.Outcome, err))
-	}
+	cells = append(cells, readOutcome(committedID), readOutcome(undecided.ID))
 	heal()
 	return cells
 }

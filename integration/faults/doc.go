@@ -8,11 +8,11 @@
 //	replicas     three applications with coordinator/replica, and a log with a standby (soak)
 //
 // A round starts the load, injects a fault, heals it, and stops the load. The audit then compares
-// the rows, the client's answers, the outcomes and the log. Nothing may stay prepared, and no server
-// log may have an error. The tests named TestChecker… plant faults that the audit must find.
+// the rows, the client's answers, the outcomes and the log. Nothing may stay prepared, and no
+// server log may have an error. The tests named TestChecker… plant faults that the audit must find.
 //
-// The first three layouts run builds that report the steps of internal/testutil/point, so a test can
-// hold a process at a step. Only the duration of a fault depends on a clock.
+// The first three layouts run builds that report the steps of internal/testutil/point, so a test
+// can hold a process at a step. Only the duration of a fault depends on a clock.
 //
 // Network namespaces need root. These variables select the faults:
 //

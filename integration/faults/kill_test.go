@@ -26,7 +26,9 @@ func (s *scenario) listKills() []fault {
 	}
 	return append(kills, map[string][]fault{
 		sidecars: {
-			{"sidecar", func(s *scenario) func() { return s.killProcess(s.pickPostgres().Sidecar) }},
+			{"sidecar", func(s *scenario) func() {
+				return s.killProcess(s.pickPostgres().Sidecar)
+			}},
 		},
 		ring: {
 			{"mariadbd", (*scenario).killMariaDB},
@@ -99,8 +101,9 @@ func (s *scenario) runStorm(kills int) {
 	if isFullRun() {
 		kills *= 20
 	}
-	victims := append(s.listKills(),
-		fault{"postmaster", func(s *scenario) func() { return s.killPart(s.pickPostgres().Server()) }})
+	victims := append(s.listKills(), fault{"postmaster", func(s *scenario) func() {
+		return s.killPart(s.pickPostgres().Server())
+	}})
 	drawn := drawEvenly(s.random, victims, countFaults(s.t, max(kills, len(victims))))
 	for round := range slices.Chunk(drawn, killsPerRound) {
 		s.startRound()
@@ -154,8 +157,8 @@ func (s *scenario) pickPostgres() *rig.Database {
 	return pickOne(s.random, s.Databases)
 }
 
-// pickBackend prefers the coordinator's backends to the client's. The choice is the same for
-// each call with one number, so retries do not change the later faults of a seed.
+// pickBackend prefers the coordinator's backends to the client's. The caller draws the random
+// number once, so retries do not change the later faults of a seed.
 func (s *scenario) pickBackend(conn *pgx.Conn, number int32) (pid int, err error) {
 	err = conn.QueryRow(s.ctx, `SELECT pid FROM pg_stat_activity
 		WHERE datname = current_database() AND usename IN ($1, $2)

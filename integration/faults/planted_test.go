@@ -90,7 +90,8 @@ func TestCheckerComplains(t *testing.T) {
 	gid := "'" + txn.NameOf(txn.NewID(1, 1), 1).String() + "'"
 	answer := func(n int64, wrong, right rig.Answer) func(int64) {
 		return func(sign int64) {
-			s.Ledger.Record(rig.Event{N: n, Answer: map[int64]rig.Answer{1: wrong, -1: right}[sign]})
+			answers := map[int64]rig.Answer{1: wrong, -1: right}
+			s.Ledger.Record(rig.Event{N: n, Answer: answers[sign]})
 		}
 	}
 	s.plantEach([]plantedFault{
@@ -161,8 +162,8 @@ func TestCheckerComplainsOfRing(t *testing.T) {
 		{"moved money with rows", func(sign int64) {
 			moveMoney(sign)
 			for i, amount := range []int64{-sign, sign} {
-				s.must(s.Databases[i].Exec(s.ctx,
-					fmt.Sprintf("UPDATE ledger SET amount = amount + (%d) WHERE n = %d", amount, n)))
+				s.must(s.Databases[i].Exec(s.ctx, fmt.Sprintf(
+					"UPDATE ledger SET amount = amount + (%d) WHERE n = %d", amount, n)))
 			}
 		}, kinds{rig.WrongAmount}},
 	})

@@ -61,8 +61,8 @@ func (h *history) addMessage(payload string) {
 	h.messages[payload] = true
 }
 
-// finalState is what the banks and the log hold in the end.
-type finalState struct {
+// endState is what the banks and the log hold in the end.
+type endState struct {
 	// debits and credits are the amounts in the ledgers, by N.
 	debits, credits map[int64][]int64
 	outcomes        map[string]txn.Outcome
@@ -70,14 +70,14 @@ type finalState struct {
 }
 
 // check returns the broken promises.
-func (h *history) check(s finalState) []string {
+func (h *history) check(s endState) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Concat(h.checkTransfers(s), h.checkKeys(s), h.checkMessages(s), h.checkReads(),
 		h.checkLocks())
 }
 
-func (h *history) checkTransfers(s finalState) (broken []string) {
+func (h *history) checkTransfers(s endState) (broken []string) {
 	state := rig.State{Resources: s.resources}
 	for _, a := range h.attempts {
 		one := rig.Transfer{N: a.N, Answer: a.Answer, Error: fmt.Sprint(a.Plan, " ", a.Error),
@@ -96,7 +96,7 @@ func (h *history) checkTransfers(s finalState) (broken []string) {
 	return broken
 }
 
-func (h *history) checkKeys(s finalState) (broken []string) {
+func (h *history) checkKeys(s endState) (broken []string) {
 	applied := map[string][]int64{}
 	for _, a := range h.attempts {
 		if a.Key != "" && len(s.debits[a.N]) > 0 {
@@ -116,7 +116,7 @@ func (h *history) checkKeys(s finalState) (broken []string) {
 	return broken
 }
 
-func (h *history) checkMessages(s finalState) (broken []string) {
+func (h *history) checkMessages(s endState) (broken []string) {
 	others := maps.Clone(h.messages)
 	for n := range s.debits {
 		if !others[fmt.Sprint(n)] {
@@ -181,7 +181,7 @@ func (h *history) count() map[string]int {
 
 // newSoundHistory has a commit with a key, a rollback with that key, its repetition, and two
 // holders of the lock.
-func newSoundHistory() (*history, finalState) {
+func newSoundHistory() (*history, endState) {
 	h := newHistory()
 	for i, out := range []response{{Answer: rig.Committed, HasRun: true},
 		{Answer: rig.RolledBack, HasRun: true}, {Answer: rig.Committed}} {
@@ -191,7 +191,7 @@ func newSoundHistory() (*history, finalState) {
 	h.addSum(total)
 	h.addHolder([]locks.Call{{Session: "a", Answer: locks.Yes, Token: 2, Ended: 1, Until: 5}})
 	h.addHolder([]locks.Call{{Session: "b", Answer: locks.Yes, Token: 3, Begun: 2, Ended: 6}})
-	return h, finalState{debits: map[int64][]int64{1: {-5}},
+	return h, endState{debits: map[int64][]int64{1: {-5}},
 		credits: map[int64][]int64{1: {5}}}
 }
 
@@ -199,22 +199,22 @@ func TestCheckNoticesPlantedFaults(t *testing.T) {
 	if h, s := newSoundHistory(); h.check(s) != nil {
 		t.Fatalf("without a fault: %q", h.check(s))
 	}
-	lose := func(_ *history, s finalState) { clear(s.debits); clear(s.credits) }
-	repeat := func(_ *history, s finalState) {
+	lose := func(_ *history, s endState) { clear(s.debits); clear(s.credits) }
+	repeat := func(_ *history, s endState) {
 		s.debits[2], s.credits[2] = s.debits[1], s.credits[1]
 	}
-	for want, plant := range map[string]func(*history, finalState){
+	for want, plant := range map[string]func(*history, endState){
 		string(rig.FalseCommit):        lose,
 		"acknowledged and not applied": lose,
 		string(rig.FalseRollback):      repeat,
 		"key k is applied twice":       repeat,
-		string(rig.HalfTransfer):       func(_ *history, s finalState) { clear(s.credits) },
-		"reads saw half a transfer":    func(h *history, _ finalState) { h.addSum(total - 5) },
-		"has not arrived":              func(h *history, _ finalState) { clear(h.messages) },
-		"arrived without a commit":     func(h *history, _ finalState) { h.addMessage("2") },
-		"token 2 is given twice":       func(h *history, _ finalState) { h.holders[1][0].Token = 2 },
-		"no order of these calls":      func(h *history, _ finalState) { h.holders[1][0].Token = 1 },
-		"two hold the lock at once":    func(h *history, _ finalState) { h.holders[1][0].Ended = 4 },
+		string(rig.HalfTransfer):       func(_ *history, s endState) { clear(s.credits) },
+		"reads saw half a transfer":    func(h *history, _ endState) { h.addSum(total - 5) },
+		"has not arrived":              func(h *history, _ endState) { clear(h.messages) },
+		"arrived without a commit":     func(h *history, _ endState) { h.addMessage("2") },
+		"token 2 is given twice":       func(h *history, _ endState) { h.holders[1][0].Token = 2 },
+		"no order of these calls":      func(h *history, _ endState) { h.holders[1][0].Token = 1 },
+		"two hold the lock at once":    func(h *history, _ endState) { h.holders[1][0].Ended = 4 },
 	} {
 		h, s := newSoundHistory()
 		plant(h, s)

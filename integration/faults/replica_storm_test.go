@@ -45,7 +45,7 @@ func TestStormKeepsEveryPromise(t *testing.T) {
 	r.await("the outbox is empty", func() bool {
 		return rig.Value[int](t, r.Databases[0], `SELECT count(*) FROM gavel.outbox`) == 0
 	})
-	broken := append(r.history.check(r.readFinalState()), r.readAlarms()...)
+	broken := append(r.history.check(r.readEndState()), r.readAlarms()...)
 	for _, text := range broken[:min(len(broken), maxReported)] {
 		t.Error(text)
 	}
@@ -162,9 +162,9 @@ func (l *replicaLoad) awaitRecovery() (doubt, stall time.Duration) {
 	return doubt, stall
 }
 
-// readFinalState is called after the load has stopped.
-func (r *replicaSet) readFinalState() finalState {
-	s := finalState{debits: map[int64][]int64{}, credits: map[int64][]int64{},
+// readEndState is called after the load has stopped.
+func (r *replicaSet) readEndState() endState {
+	s := endState{debits: map[int64][]int64{}, credits: map[int64][]int64{},
 		outcomes: map[string]txn.Outcome{}}
 	state, err := r.ReadState(r.ctx, nil)
 	r.must(err)

@@ -48,8 +48,8 @@ func (s *scenario) startRingResources() []string {
 	return []string{"kv", "service"}
 }
 
-// awaitRingFinished restarts MariaDB if only hidden branches remain. MariaDB can acknowledge the end
-// of a branch, do nothing, and hide the branch until a restart (see package xabranch).
+// awaitRingFinished restarts MariaDB if only hidden branches remain. MariaDB can acknowledge the
+// end of a branch, do nothing, and hide the branch until a restart (see package xabranch).
 func (s *scenario) awaitRingFinished() {
 	// A branch that is being finished is also unlisted, but not for this long.
 	const maxHiddenTime = 3 * time.Second

@@ -6,6 +6,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
@@ -21,18 +22,20 @@ type scenario struct {
 	t      *testing.T
 	ctx    context.Context
 	random *rand.Rand
-	// hosts is set by startCluster.
-	hosts clusterHosts
 
-	// The other fields are set by startLayout.
+	// These fields are for the layout cluster.
+	hosts       clusterHosts
+	isThrottled atomic.Bool
+
+	// These fields are set by startLayout.
 	layout layout
 	steps  *stepServer
 	client *clientProcess
 	ring   *ringResources
 	relays []*proxy.Relay
 
-	// The audit accepts this known damage. reminders has each heuristic transaction, with the number
-	// of alarms that restarts of the coordinator still owe.
+	// The audit accepts this known damage. reminders has each heuristic transaction, with the
+	// number of alarms that restarts of the coordinator still owe.
 	decoys     []string
 	reminders  map[txn.ID]int
 	wantChange int64

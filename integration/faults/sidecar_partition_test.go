@@ -23,7 +23,8 @@ func TestRealPartition(t *testing.T) {
 		local, far := createHosts(t, 1)
 		runLayouts(t, []string{sidecars}, layout{sidecarHost: &far[0], flags: flags},
 			func(s *scenario) {
-				s.runPartitions(3, func(d direction) func() { return local.cutFrom(s.t, d, far...) })
+				cut := func(d direction) func() { return local.cutFrom(s.t, d, far...) }
+				s.runPartitions(len(directions), cut)
 			})
 	})
 	t.Run("relays", func(t *testing.T) {

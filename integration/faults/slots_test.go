@@ -11,8 +11,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
-// TestRealSlotsExhausted fills the prepared slots of a server. Transfers roll back with that reason,
-// and commit again when slots are free.
+// TestRealSlotsExhausted fills the prepared slots of a server. Transfers roll back with that
+// reason, and commit again when slots are free.
 func TestRealSlotsExhausted(t *testing.T) {
 	names := drawSample(newRandom(t), 1, bankLayouts...)
 	runLayouts(t, names, layout{isPrivate: true}, func(s *scenario) {

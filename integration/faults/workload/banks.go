@@ -51,7 +51,8 @@ func VariantOf(n int64) Variant {
 }
 
 // moveBetweenBanks takes its locks in a fixed order, which prevents deadlocks.
-func (a *application) moveBetweenBanks(ctx context.Context, n int64, random *rand.Rand) (err error) {
+func (a *application) moveBetweenBanks(ctx context.Context, n int64, random *rand.Rand) error {
+	var err error
 	variant, credit := VariantOf(n), 1+random.Int64N(9)
 	for i, amount := range []int64{-credit, credit} {
 		db, account := a.postgres[i], random.IntN(rig.Accounts)
