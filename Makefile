@@ -73,7 +73,7 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
-SLOW    := $(addprefix ./integration/,clients mutants guides crash cluster)
+SLOW    := $(addprefix ./integration/,clients mutants guides faults)
 
 GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
@@ -137,7 +137,7 @@ soak: ## the packages with tests of the tag soak, with a fresh seed
 soak-long: ## the explorer, the simulations and the crash tests at their largest size
 	@echo SEED=$(SEED) && scripts/install-tools etcd mariadb-11.8
 	@GAVEL_EXPLORE=deep GAVEL_FULL=1 GAVEL_KILLS=200 GAVEL_READS=100000 \
-		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,model/explore crash cluster isolation))
+		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,model/explore faults isolation))
 	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/model/sim/...)
 	@$(call run_tests,-tags=soak -run=TestUnderFire -fire=10,./txlog)
 	@$(call run_tests,-tags=soak -run=TestKeysLevelOff -keys.duration=10m -keys.retention=2m,./txlog/pglog)

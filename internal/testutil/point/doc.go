@@ -1,6 +1,6 @@
 // Package point names the steps in the life of a transaction at which a crash is worth trying.
 //
-// The source of the product does not use it. Package integration/crash builds copies that do: a
+// The source of the product does not use it. Package integration/faults builds copies that do: a
 // process whose environment names a socket in GAVEL_POINTS then reports every step there and waits
 // for a response, so a test can kill a process, or its neighbour, exactly between two steps. No
 // step is reached by waiting for a time.
