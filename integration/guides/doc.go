@@ -1,5 +1,5 @@
 // Package guides runs the code and the steps of the pages in docs/guides, and of the clients'
-// pages in docs/reference.
+// pages in docs/reference. It also follows the tutorials, and runs the programs in examples.
 //
 // # Quotations
 //
@@ -19,5 +19,6 @@
 // # Set-up
 //
 // Most steps run against gavel dev, after its grant of the application's role to the coordinator
-// has been revoked. Steps that need a settings file or other servers run after gavel init.
+// has been revoked. Steps that need a settings file or other servers run after gavel init. The
+// examples run in an installation of package rig.
 package guides

@@ -1,4 +1,4 @@
-//go:build integration || soak
+//go:build soak
 
 package guides
 
@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,35 +14,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 )
-
-// buildJava compiles the reader's Java files with the starter and a profile of its driver's
-// libraries. $JAVA then runs them.
-func (r *reader) buildJava(profile string) {
-	r.Helper()
-	home, client := r.env["CLONE"]+"/clients/java", languages.JavaClient(r, root)
-	starter := languages.Javac(r, root,
-		slices.Concat(client, languages.JavaLibraries(r, root, "boot3,web")),
-		home+"/jta/src/main", home+"/starter/src/main")
-	path := append([]string{"classes", client[0], starter, home + "/starter/src/main/resources",
-		home + "/jta/src/main/resources"}, languages.JavaLibraries(r, root, profile)...)
-	r.env["CLASSPATH"] = strings.Join(path, ":")
-	// Without this property, ActiveMQ opens a socket to generate its ids.
-	r.env["JAVA"] = strings.Join(languages.JVM(path...), " ") +
-		" -Dactivemq.idgenerator.localport=1"
-	r.run("javac -J" + languages.QuickJVM + " -Xlint:all,-classfile,-path -Werror -proc:none " +
-		"-parameters -d classes */*.java")
-}
-
-// setJDBCAddresses points the Java guides' URLs and passwords to the banks.
-func (r *reader) setJDBCAddresses() {
-	r.Helper()
-	for _, letter := range []string{"A", "B"} {
-		bank := r.parseURL("BANK_" + letter)
-		r.env[letter], _ = bank.User.Password()
-		r.env["JDBC_"+letter] = languages.JDBC(r, bank.String())
-		r.replace("//"+strings.ToLower(letter)+"/", "//"+bank.Host+"/")
-	}
-}
 
 func TestJava(t *testing.T) {
 	t.Parallel()

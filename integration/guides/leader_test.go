@@ -3,11 +3,11 @@
 package guides
 
 import (
-	"context"
-	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -15,40 +15,32 @@ import (
 // nothing, and leads again once the second one is killed.
 func TestLeader(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	b := w.banks[0]
-	b.exec(t, `CREATE TABLE tick (n bigint PRIMARY KEY, leader text NOT NULL)`)
-	b.exec(t, `GRANT ALL ON tick TO app`)
-	must(t, []string{"ADMIN=" + strings.TrimSuffix(b.dsn, "&user=app")}, w.program("gavel"),
-		"fence", "--resource", "bank_a=env:ADMIN", "--application", "app", "--apply")
+	r, binary := startWithSidecars(t), buildExample(t, "leader")
+	b := r.Databases[0]
+	rig.Must(t,
+		b.Exec(t.Context(), `CREATE TABLE tick (n bigint PRIMARY KEY, leader text NOT NULL)`))
 	members := map[string]*testproc.Process{}
 	for _, name := range []string{"one", "two"} {
-		members[name] = testproc.Start(t, testproc.Command(
-			[]string{"GAVEL_ADDR=" + w.gavel.GRPC, "BANK_A=" + b.dsn},
-			w.program("leader"), name))
+		members[name] = testproc.Start(t, testproc.Command(listExampleEnv(t, r), binary, name))
 	}
 	// changes is how often the leader has changed.
 	const changes = `SELECT count(*) FROM (SELECT leader, lag(leader) OVER (ORDER BY n) AS before
 		FROM tick) AS t WHERE leader <> before`
+	count := func(query string) int { return rig.Value[int](t, b, query) }
 	awaitChanges := func(want int) (leader string) {
-		w.await("another leader", func(context.Context) bool {
-			return b.number(t, changes) >= want && b.number(t, `SELECT count(*) FROM tick`) > 0
+		testmain.Await(t, "another leader", func() bool {
+			return count(changes) >= want && count(`SELECT count(*) FROM tick`) > 0
 		})
-		err := b.conn.QueryRow(t.Context(),
-			`SELECT leader FROM tick ORDER BY n DESC LIMIT 1`).Scan(&leader)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return leader
+		return rig.Value[string](t, b, `SELECT leader FROM tick ORDER BY n DESC LIMIT 1`)
 	}
 	first := awaitChanges(0)
 	signal(t, members[first], syscall.SIGSTOP)
 	second := awaitChanges(1)
 	signal(t, members[first], syscall.SIGCONT)
 	signal(t, members[second], syscall.SIGKILL)
-	if third := awaitChanges(2); first == second || third != first || b.number(t, changes) != 2 {
+	if third := awaitChanges(2); first == second || third != first || count(changes) != 2 {
 		t.Errorf("%s, %s and %s have led, with %d changes", first, second, third,
-			b.number(t, changes))
+			count(changes))
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 )
 
@@ -40,10 +41,10 @@ func (l *lossy) env() []string {
 func (l *lossy) loses() bool { return l.calls.Add(1) == 1 }
 
 // losingHTTP makes a way to the coordinator's HTTP address that loses an answer of a method.
-func (w *world) losingHTTP(method string) func(*testing.T) *lossy {
-	return func(t *testing.T) *lossy {
+func losingHTTP(method string) func(*testing.T, *rig.Rig) *lossy {
+	return func(t *testing.T, r *rig.Rig) *lossy {
 		t.Helper()
-		to, err := url.Parse(w.url())
+		to, err := url.Parse(r.URL())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,9 +64,9 @@ func (w *world) losingHTTP(method string) func(*testing.T) *lossy {
 }
 
 // losingGRPC makes a way to the coordinator's gRPC address.
-func (w *world) losingGRPC(t *testing.T) *lossy {
+func losingGRPC(t *testing.T, r *rig.Rig) *lossy {
 	t.Helper()
-	conn, err := grpc.NewClient(w.gavel.GRPC,
+	conn, err := grpc.NewClient(r.GRPC(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)

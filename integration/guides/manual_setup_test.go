@@ -3,13 +3,12 @@
 package guides
 
 import (
-	"fmt"
-	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // shown is an indented block of a document: what is to be typed.
@@ -30,34 +29,31 @@ func block(t *testing.T, word string) string {
 	return found[0]
 }
 
-// setUp makes the role of the application, and follows the manual set-up.
-func (b *bank) setUp(t *testing.T) {
-	b.exec(t, `CREATE ROLE app LOGIN`)
-	for line := range strings.Lines(block(t, "CREATE ROLE")) {
-		b.exec(t, line)
-	}
-}
-
-// checkSetUp does what that page says about the coordinator, and asks it whether it could work
-// so.
-func (w *world) checkSetUp(t *testing.T) {
-	script := block(t, "gavel log init /var")
-	replace := []string{"/var/lib/gavel", filepath.Join(t.TempDir(), "log")}
-	for i, b := range w.banks {
-		b.exec(t, `CREATE DATABASE bank`)
-		at, err := url.Parse(b.dsn)
-		if err != nil {
-			t.Fatal(err)
-		}
-		host := fmt.Sprintf("db-%c/bank?", 'a'+i)
+// TestManualSetUpCommits creates the roles and the log as the reference does, without gavel init.
+func TestManualSetUpCommits(t *testing.T) {
+	t.Parallel()
+	r := newReader(t)
+	script := strings.ReplaceAll(block(t, "gavel log init /var"), "/var/lib/gavel", "log")
+	for letter, owner := range map[string]string{"A": "alice", "B": "bob"} {
+		s := r.startPostgres(letter, nil)
+		testdb.Exec(t, s, "postgres", strings.Split(block(t, "CREATE ROLE"), "\n")...)
+		testdb.Exec(t, s, "postgres", testdb.Accounts, "GRANT ALL ON acct TO app",
+			"INSERT INTO acct VALUES ('"+owner+"', 100)")
+		host := "db-" + strings.ToLower(letter) + "/bank?"
 		if strings.Count(script, host) != 1 {
-			t.Fatalf("the manual does not say %s once:\n%s", host, script)
+			t.Fatalf("the manual must contain %s once:\n%s", host, script)
 		}
-		replace = append(replace, host, "/bank?"+at.RawQuery+"&")
+		_, socket, _ := strings.Cut(s.DSN("postgres"), "?")
+		script = strings.Replace(script, host, "/postgres?"+socket+"&", 1)
 	}
-	script = strings.TrimSpace(strings.NewReplacer(replace...).Replace(script)) + " --check"
-	env := []string{"PATH=" + w.bin + string(os.PathListSeparator) + os.Getenv("PATH")}
-	if s := run(t, env, "sh", "-euc", script); s.code != 0 {
-		t.Errorf("exit %d\n%s\n%s", s.code, script, s.text)
-	}
+	script = strings.TrimSpace(script) + listenFlags
+	r.run(script + " --check")
+
+	_, script, _ = strings.Cut(script, "\n") // The first line has created the log.
+	p := testproc.Start(t, r.newCommand(strings.Replace(script, " gavel ", " exec gavel ", 1)))
+	r.must(p.AwaitBanner())
+	p.AwaitResources(t, "bank_a", "bank_b")
+	r.run(`"$CLONE/examples/curl/transfer.sh" alice bob 30
+		psql "$BANK_A" -Atc 'TABLE acct FOR SHARE'; psql "$BANK_B" -Atc 'TABLE acct FOR SHARE'`,
+		"alice|70\nbob|130\n")
 }

@@ -8,16 +8,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// startService starts an example, and returns the address that it prints after the title.
-func startService(t *testing.T, title string, env []string, program string) string {
-	t.Helper()
-	address, err := testproc.Start(t, testproc.Command(env, program)).AwaitAddress(title)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return address
-}
-
 // said is how a program ended, and everything that it printed.
 type said struct {
 	code int

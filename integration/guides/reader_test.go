@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -23,7 +24,9 @@ import (
 // gavel is the path of the program.
 var gavel string
 
-func TestMain(m *testing.M) { testmain.Run(m, testdb.SharedGavel(&gavel), languages.Bytecode()) }
+func TestMain(m *testing.M) {
+	testmain.Run(m, rig.Share(), testdb.SharedGavel(&gavel), languages.Bytecode())
+}
 
 // reader follows guides in a terminal, in an empty directory.
 type reader struct {
