@@ -23,6 +23,7 @@ import (
 // TestLoadBalancer gives each client one address, which leads new connections to the owner. With
 // -v, it prints how long the first transaction after each fault takes.
 func TestLoadBalancer(t *testing.T) {
+	t.Parallel()
 	newWorld(t).runInEachLanguage(t, []behaviour{
 		{name: "reset", check: brokenConnections((*proxy.Relay).Cut)},
 		{name: "dropped", check: brokenConnections((*proxy.Relay).Drop)},
@@ -68,13 +69,13 @@ func (w *world) runInEachLanguage(t *testing.T, behaviours []behaviour) {
 func (c *trial) findOwner() (owner, standby *testproc.Process) {
 	i, err := c.awaitOwner()
 	c.must(err)
-	return c.coordinators[i].Load(), c.coordinators[1-i].Load()
+	return c.Coordinators[i].Current(), c.Coordinators[1-i].Current()
 }
 
 // addressOf returns the address of a coordinator for the trial's client.
 func (c *trial) addressOf(p *testproc.Process) string {
 	if c.library == goLibrary {
-		return testproc.Address(p.Output(), "gRPC")
+		return p.GRPC
 	}
 	return p.HTTP
 }

@@ -255,6 +255,7 @@ func barrierBypassed(c *trial) {
 // TestBarrierAtTheCoordinator has the answers that the rows imitate: the coordinator holds a commit
 // up at a paused database, and then it fails over.
 func TestBarrierAtTheCoordinator(t *testing.T) {
+	t.Parallel()
 	w, chosen := newWorld(t), strings.Fields("asyncpg pg jdbc copied-jdbc")
 	for _, language := range allLanguages {
 		d := &drivers{t: t, language: language}

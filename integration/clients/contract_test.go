@@ -12,6 +12,7 @@ import (
 // TestSampledContract runs all behaviours with some libraries of each language. The others are
 // built on the same code.
 func TestSampledContract(t *testing.T) {
+	t.Parallel()
 	libraries := strings.Fields(`psycopg asyncpg psycopg2 sqlalchemy-session django
 		pg-client typeorm jdbc jpa-boot4 copied-jdbc`)
 	// These take long, and depend little on the library.

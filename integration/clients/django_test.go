@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 var djangoMutants = []mutant{
@@ -29,15 +30,15 @@ var djangoMutants = []mutant{
 }
 
 // developerDSN returns the address of a database for a role that can create tables and databases.
-func developerDSN(t *testing.T, database string) string {
+func developerDSN(t *testing.T, d *rig.Database) string {
 	t.Helper()
-	if err := server.Exec(t.Context(), database, `DO $$BEGIN
+	if err := d.Exec(t.Context(), `DO $$BEGIN
 		IF to_regrole('developer') IS NULL THEN
 			CREATE ROLE developer LOGIN CREATEDB PASSWORD 'secret' IN ROLE app;
 		END IF; END$$; GRANT CREATE ON SCHEMA public TO developer`); err != nil {
 		t.Fatal(err)
 	}
-	return "postgres://developer:secret@" + direct() + "/" + database
+	return "postgres://developer:secret@" + d.Addr() + "/" + d.Database
 }
 
 // forbiddenURL returns a setting of GAVEL_URL that makes the test fail if it is used.
@@ -53,13 +54,15 @@ func (w *world) runDjango(t *testing.T, command ...string) string {
 	t.Helper()
 	return languages.Output(t, append([]string{"env",
 		pythonPath(copyClient(t, t.TempDir(), pythonClient)),
-		"BANK_A=" + developerDSN(t, bankA), "BANK_B=" + developerDSN(t, bankB),
-		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
+		"BANK_A=" + developerDSN(t, w.Databases[0]),
+		"BANK_B=" + developerDSN(t, w.Databases[1]),
+		"GAVEL_URL=" + w.URL(),
 	}, command...)...)
 }
 
 // TestDjangoProject tests a project with a router, a query cache and Django REST framework.
 func TestDjangoProject(t *testing.T) {
+	t.Parallel()
 	w, python := newWorld(t), languages.PythonEnvironment(t, root)
 	t.Run("coordinator", func(t *testing.T) {
 		w.runDjango(t, python, "-m", "django", "test", "project.live",
@@ -74,6 +77,7 @@ func TestDjangoProject(t *testing.T) {
 // TestDjangoEngine tests that project on gavel's ENGINE, and compares seeded programs with Django's
 // own backend.
 func TestDjangoEngine(t *testing.T) {
+	t.Parallel()
 	newWorld(t).runDjangoEngine(t, "DRIVER=psycopg", "PROGRAMS=30")
 }
 

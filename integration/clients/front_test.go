@@ -48,7 +48,7 @@ func (w *world) frontOf(l *library) *front {
 	defer w.mu.Unlock()
 	if w.fronts[l] == nil {
 		f := &front{postgres: sync.OnceValues(w.startProxy)}
-		for i := range w.coordinators {
+		for i := range w.Coordinators {
 			serve := func(out http.ResponseWriter, r *http.Request) { f.serve(out, r, w, i) }
 			f.urls = append(f.urls, w.startServer(serve).URL)
 		}
@@ -58,7 +58,7 @@ func (w *world) frontOf(l *library) *front {
 }
 
 func (w *world) startProxy() (*proxy.Postgres, error) {
-	p, err := proxy.ListenPostgres(direct())
+	p, err := proxy.ListenPostgres(w.direct)
 	if err == nil {
 		w.t.Cleanup(func() { p.Close() })
 	}
@@ -105,7 +105,9 @@ func (c *trial) useProxy() *proxy.Postgres {
 	return p
 }
 
-func (c *trial) usePooler() { c.settings.Databases, c.settings.Pooler = banksAt(pooler), true }
+func (c *trial) usePooler() {
+	c.settings.Databases, c.settings.Pooler = banksAt(c.pooler), true
+}
 
 func banksAt(address string) map[string]string {
 	return map[string]string{bankA: dsn(address, bankA), bankB: dsn(address, bankB)}
@@ -128,7 +130,7 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 	x := exchange{}
 	x.forward = func() object {
 		if err == nil && status == 0 {
-			url := w.coordinators[coordinator].Load().URL() + r.URL.Path
+			url := w.Coordinators[coordinator].URL() + r.URL.Path
 			status, body, err = w.sendWith(r.Context(), r.Method, url, header, request)
 		}
 		if answer == nil && status == http.StatusOK {
@@ -161,6 +163,6 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 
 // owns reports whether a coordinator owns the log.
 func (w *world) owns(r *http.Request, coordinator int) bool {
-	return w.post(r.Context(), w.coordinators[coordinator].Load().URL()+web.Path+"ListTransactions",
+	return w.post(r.Context(), w.Coordinators[coordinator].URL()+web.Path+"ListTransactions",
 		object{"pageSize": 1}, &object{}) == nil
 }

@@ -2,20 +2,6 @@
 
 package clients
 
-import (
-	"strings"
-	"testing"
-
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-)
-
-func setUpMarks(t *testing.T) {
-	for _, bank := range databases {
-		testdb.Exec(t, server, bank, strings.Join(pgbranch.WatchSchema("gavel", "app"), ";"))
-	}
-}
-
 // isolationMutant is a client without one protection of the levels that use snapshots. A test of
 // the client's isolation suite must fail for it. The other fields are as in mutant.
 type isolationMutant struct{ name, file, old, new, test, says string }

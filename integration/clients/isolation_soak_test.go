@@ -46,7 +46,6 @@ func TestJavaIsolationMutants(t *testing.T) {
 func killIsolationMutants(
 	t *testing.T, l *language, run func(t *testing.T, dir string, m isolationMutant) string,
 ) {
-	setUpMarks(t)
 	for _, m := range isolationMutants(l) {
 		t.Run(m.name, func(t *testing.T) {
 			dir := copyClient(t, t.TempDir(), l)

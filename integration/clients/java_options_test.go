@@ -16,12 +16,13 @@ import (
 )
 
 // TestJavaPoolsAndOptions checks routers, factories, embedded databases and idempotency keys.
-func TestJavaPoolsAndOptions(t *testing.T) { newJTASuite(t).checkPools(t, "boot3") }
+func TestJavaPoolsAndOptions(t *testing.T) {
+	t.Parallel()
+	newJTASuite(t).checkPools(t, "boot3")
+}
 
 func (s jtaSuite) checkPools(t *testing.T, boot string) {
-	// A standby needs at least the limits of its primary.
-	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: server,
-		Settings: map[string]string{"max_connections": "900", "max_prepared_transactions": "900"}})
+	standby := testdb.StartPostgres(t, newServerConfig(s.w.server))
 	url := languages.JDBC(t, dsn(fmt.Sprint("127.0.0.1:", standby.Port()), bankA))
 	path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",embedded")...)
 	publisher, subscriber := startSubscription(t)
@@ -58,7 +59,7 @@ func (s jtaSuite) startOutageGateway(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	target := s.w.coordinators[owner].Load().URL()
+	target := s.w.Coordinators[owner].URL()
 	var outage exchange
 	refuseForOutage(&outage)
 	return s.w.startServer(func(out http.ResponseWriter, r *http.Request) {

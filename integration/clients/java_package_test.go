@@ -40,10 +40,7 @@ func runJavaChecks(t *testing.T, boot, arguments string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := languages.Output(t, append(append([]string{"env", "SCHEMA=" + schema,
-		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
-		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
-		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
+	out := w.runProgram(t, append(append([]string{"SCHEMA=" + schema},
 		b.on(t, boot, checks, home+"/driver/checks/resources")...),
 		junit(strings.Fields(arguments)...)...)...)
 	logJUnitCount(t, out)
@@ -120,10 +117,6 @@ func TestJavaCopiedFiles(t *testing.T) {
 	b := buildJava(t, home)
 	checks := languages.Javac(t, root, append(languages.JavaLibraries(t, root, "boot3"), b.core),
 		home+"/driver/copiedchecks")
-	out := languages.Output(t, append(append([]string{"env",
-		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
-		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
-		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
-		b.on(t, "boot3", checks)...), junit(".CopiedChecks")...)...)
+	out := w.runProgram(t, append(b.on(t, "boot3", checks), junit(".CopiedChecks")...)...)
 	logJUnitCount(t, out)
 }

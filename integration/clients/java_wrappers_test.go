@@ -29,11 +29,7 @@ func TestJavaWrappers(t *testing.T) {
 	for _, layout := range []string{"postgres-postgres", "mariadb-mysql"} {
 		t.Run(layout, func(t *testing.T) {
 			w := newMixedWorld(t, layout)
-			urls := w.withMySQL(map[string]string{bankA: languages.JDBC(t, dsn(direct(), bankA)),
-				bankB: languages.JDBC(t, dsn(direct(), bankB))})
-			coordinators := w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL()
-			cmd := testproc.Command([]string{"GAVEL_URL=" + coordinators,
-				"JDBC_A=" + urls[bankA], "JDBC_B=" + urls[bankB]},
+			cmd := testproc.Command(w.listEnv(),
 				append(languages.JVM(path...), junit("WrapperChecks")...)...)
 			cmd.Dir = t.TempDir() // P6Spy writes a log there.
 			testproc.MustRun(t, cmd)

@@ -14,12 +14,14 @@ import (
 // TestSampledJTA runs a Spring Boot application with gavel.jta: true, and checks which beans stop
 // the start with and without that setting.
 func TestSampledJTA(t *testing.T) {
+	t.Parallel()
 	s := newJTASuite(t)
 	s.mustRun(t, s.shop(t, "boot3"), junit("JtaModeChecks", "BootChecks")...)
 }
 
 // TestJavaSeams checks the client's layers, and its use of wrappers and of other libraries' names.
 func TestJavaSeams(t *testing.T) {
+	t.Parallel()
 	s := newJTASuite(t)
 	path := slices.Concat(s.gavel, []string{s.base}, languages.JavaLibraries(t, root, "boot3"))
 	units := languages.Javac(t, root, path, s.home+"/client/src/test", s.home+"/starter/src/test")
@@ -80,10 +82,7 @@ func (s jtaSuite) run(t *testing.T, classPath []string, args ...string) (string,
 	command := append(languages.JVM(classPath...), args...)
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(cmd.Environ(), "SCHEMA="+schema,
-		"GAVEL_URL="+s.w.coordinators[0].Load().URL()+","+s.w.coordinators[1].Load().URL(),
-		"JDBC_A="+languages.JDBC(t, dsn(direct(), bankA)),
-		"JDBC_B="+languages.JDBC(t, dsn(direct(), bankB)))
+	cmd.Env = append(cmd.Environ(), append(s.w.listEnv(), "SCHEMA="+schema)...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

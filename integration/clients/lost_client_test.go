@@ -14,13 +14,16 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // TestLostClient stops each client between its two PREPAREs. The transactions have longTimeout, so
 // only the detection of lost clients can free their rows. With -v, it prints how long that takes.
 func TestLostClient(t *testing.T) {
-	w := newWorld(t, "--silent-client", "5s")
+	t.Parallel()
+	// Without the other flags, the setting silent-client of gavel init applies.
+	w := newWorld(t, func(c *rig.Config) { c.Flags = []string{"--grace", "1s"} })
 	_, err := w.admin[bankB].Exec(t.Context(),
 		`CREATE TABLE IF NOT EXISTS gate (id text UNIQUE INITIALLY DEFERRED);
 		GRANT ALL ON gate TO PUBLIC`)

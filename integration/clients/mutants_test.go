@@ -67,7 +67,10 @@ func TestEveryBehaviourHasAMutant(t *testing.T) {
 	}
 }
 
-func TestSampledMutants(t *testing.T) { killMutants(t, true) }
+func TestSampledMutants(t *testing.T) {
+	t.Parallel()
+	killMutants(t, true)
+}
 
 func killMutants(t *testing.T, sample bool) {
 	w := newWorld(t)

@@ -35,7 +35,7 @@ func attachedBehaviours() []behaviour {
 
 func atProduct(product string, check func(*trial, string)) func(*trial) {
 	return atEachMySQL(func(c *trial, bank string) {
-		if c.mysql[bank].product == product {
+		if productOf(c.mysql[bank]) == product {
 			check(c, bank)
 		}
 	})
@@ -59,7 +59,7 @@ func attachedMetadataLock(c *trial, bank string) {
 	c.exec(bank, "CREATE TABLE "+table+" (n INT)")
 	var isLocked atomic.Bool
 	c.interceptCommits(func(*exchange) {
-		err := c.mysql[bank].exec(c.t.Context(), "DROP TABLE "+table+" NOWAIT")
+		err := execMySQL(c.t.Context(), c.mysql[bank], "DROP TABLE "+table+" NOWAIT")
 		isLocked.Store(xabranch.Number(err) == lockTimeout)
 	}, nil)
 	c.expectCommit(c.attempt(c.transferThen(sql(bank, "SELECT * FROM "+table))))

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -50,94 +50,75 @@ var mysqlSchema = []string{
 	END`,
 }
 
-// mysqlBank is a bank on a private server of MySQL or MariaDB.
-type mysqlBank struct {
-	// product is "mysql" or "mariadb", as in the URL of its JDBC driver.
-	product, name string
-	port          int
-	admin         *stdsql.DB
-}
-
 // newMixedWorld starts a world with the products of a layout, such as "postgres-mysql".
 func newMixedWorld(t *testing.T, layout string) *world {
 	t.Helper()
-	mysql := map[string]*mysqlBank{}
-	for i, product := range strings.Split(layout, "-") {
-		if product != "postgres" {
-			m := &mysqlBank{product: product, name: banks[i], port: testmain.ReservedPort(t)}
-			if err := m.start(t); err != nil {
-				t.Fatal(err)
+	w := newWorld(t, func(c *rig.Config) {
+		for i, product := range strings.Split(layout, "-") {
+			if product != "postgres" {
+				c.Databases[i] = rig.DatabaseConfig{Database: banks[i], Schema: []string{},
+					MariaDBServer: startMySQL(t, product, banks[i])}
 			}
-			mysql[m.name] = m
-		}
-	}
-	return newWorldWith(t, mysql)
-}
-
-func (m *mysqlBank) findInstallation(t *testing.T) (mariahost.Installation, error) {
-	if m.product == "mariadb" || strings.HasPrefix(os.Getenv(testdb.MySQLEnv), "mysql-") {
-		return testdb.FindMariaDB()
-	}
-	program := filepath.Join(testmain.Tool(t, "mysql-8.4"), "bin", "mysqld")
-	return mariahost.Installation{Server: program}, nil
-}
-
-func (m *mysqlBank) start(t *testing.T) error {
-	installation, err := m.findInstallation(t)
-	if err != nil {
-		return err
-	}
-	// The server's lock timeout must not end a wait that the client has to end.
-	settings := []string{"skip-networking=0", "bind-address=127.0.0.1", fmt.Sprint("port=", m.port),
-		"innodb-lock-wait-timeout=600", "sync-binlog=1", "server-id=7",
-		fmt.Sprint("innodb-rollback-on-timeout=", m.name == bankB)}
-	if m.hasBinlog() {
-		settings = append(settings, "log-bin=binlog")
-	}
-	s, err := installation.Start(t.Context(), mariahost.Config{Name: m.name, Settings: settings})
-	if err != nil {
-		return err
-	}
-	t.Cleanup(func() {
-		s.Kill()
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
 		}
 	})
-	setup := append(xabranch.Schema(), "CREATE DATABASE "+m.name, "CREATE DATABASE "+unregistered,
-		"CREATE USER app, gavel, stranger", "GRANT ALL ON "+m.name+".* TO app, gavel, stranger",
-		"GRANT ALL ON "+unregistered+".* TO app", "USE "+m.name)
-	if s.MySQL() {
-		setup = append(setup, "GRANT SESSION_VARIABLES_ADMIN ON *.* TO app")
+	for bank, m := range w.mysql {
+		rig.Must(t, m.Exec(t.Context(), mysqlSchema...))
+		rig.Must(t, m.Exec(t.Context(), "CREATE DATABASE "+unregistered, "CREATE USER stranger",
+			"GRANT ALL ON "+bank+".* TO stranger", "GRANT ALL ON "+unregistered+".* TO app",
+			// A coordinator that kills sessions would hide a branch that the client has left.
+			"REVOKE "+xabranch.ForEither("CONNECTION ADMIN", "CONNECTION_ADMIN")+
+				" ON *.* FROM "+rig.CoordinatorRole))
+		if m.MariaDB.MySQL() {
+			rig.Must(t, m.Exec(t.Context(), "GRANT SESSION_VARIABLES_ADMIN ON *.* TO app"))
+		}
 	}
-	// The coordinator may not kill sessions, which would hide a branch that the client has left.
-	err = s.Exec(t.Context(), slices.Concat(setup, xabranch.ApplicationGrants("app"),
-		xabranch.FinishGrants("gavel"), mysqlSchema)...)
-	if err != nil {
-		return err
-	}
-	if m.admin, err = stdsql.Open("mysql", s.DSN("root", m.name)); err == nil {
-		t.Cleanup(func() { m.admin.Close() })
-	}
-	return err
+	// The owner's open sessions still have the revoked privilege.
+	rig.Must(t, w.failOver())
+	return w
 }
 
-// hasBinlog is false for one MariaDB, which commits in one phase only without a binary log.
-func (m *mysqlBank) hasBinlog() bool { return m.product == "mysql" || m.name == bankA }
-
-func (m *mysqlBank) resourceURL() string {
-	return fmt.Sprintf("mysql://gavel@127.0.0.1:%d/%s", m.port, m.name)
+func startMySQL(t *testing.T, product, bank string) *mariahost.Server {
+	programs, err := testdb.FindMariaDB()
+	rig.Must(t, err)
+	if product == "mysql" && !strings.HasPrefix(os.Getenv(testdb.MySQLEnv), "mysql-") {
+		programs = mariahost.Installation{Server: testmain.Tool(t, "mysql-8.4") + "/bin/mysqld"}
+	}
+	// The server's lock timeout must not end a wait that the client has to end.
+	settings := []string{"skip-networking=0", "bind-address=127.0.0.1",
+		fmt.Sprint("port=", testmain.ReservedPort(t)), "innodb-lock-wait-timeout=600",
+		"sync-binlog=1", "server-id=7", fmt.Sprint("innodb-rollback-on-timeout=", bank == bankB)}
+	// One MariaDB has no binary log, because only then does it commit in one phase.
+	if product == "mysql" || bank == bankA {
+		settings = append(settings, "log-bin=binlog")
+	}
+	s, err := programs.Start(t.Context(), mariahost.Config{Name: bank, Settings: settings})
+	rig.Must(t, err)
+	t.Cleanup(func() {
+		s.Kill()
+		rig.Must(t, s.Stop(context.Background()))
+	})
+	return s
 }
 
-func (m *mysqlBank) jdbcURL(driver, user, database string) string {
-	return fmt.Sprintf("jdbc:%s://127.0.0.1:%d/%s?user=%s&useSSL=false&allowMultiQueries=true",
-		driver, m.port, database, user)
+func (c *trial) hasBinlog(bank string) bool { return c.number(bank, "SELECT @@log_bin") == 1 }
+
+// productOf returns "mysql" or "mariadb", as in the URL of the JDBC driver.
+func productOf(m *rig.Database) string {
+	if m.MariaDB.MySQL() {
+		return "mysql"
+	}
+	return "mariadb"
+}
+
+func formatJDBC(m *rig.Database, driver, user, database string) string {
+	return fmt.Sprintf("jdbc:%s://%s/%s?user=%s&useSSL=false&allowMultiQueries=true",
+		driver, m.Addr(), database, user)
 }
 
 // withMySQL replaces the addresses of the banks that are not at PostgreSQL.
 func (w *world) withMySQL(addresses map[string]string) map[string]string {
 	for bank, m := range w.mysql {
-		addresses[bank] = m.jdbcURL(m.product, "app", bank)
+		addresses[bank] = formatJDBC(m, productOf(m), "app", bank)
 	}
 	return addresses
 }
@@ -181,16 +162,18 @@ func (w *world) translateSteps(steps []step) []step {
 	return steps
 }
 
-func (m *mysqlBank) exec(ctx context.Context, text string, args ...any) error {
-	_, err := m.admin.ExecContext(ctx, toMySQL(text, args...))
+func execMySQL(ctx context.Context, m *rig.Database, text string, args ...any) error {
+	_, err := m.AdminSQL.ExecContext(ctx, toMySQL(text, args...))
 	return err
 }
 
-// readColumn also returns the rows of open and prepared branches.
-func (m *mysqlBank) readColumn(ctx context.Context, query string) (values []string, err error) {
+// readUncommitted also returns the rows of open and prepared branches.
+func readUncommitted(
+	ctx context.Context, m *rig.Database, query string,
+) (values []string, err error) {
 	ctx, rollBack := context.WithCancel(ctx)
 	defer rollBack()
-	tx, err := m.admin.BeginTx(ctx, &stdsql.TxOptions{Isolation: stdsql.LevelReadUncommitted})
+	tx, err := m.AdminSQL.BeginTx(ctx, &stdsql.TxOptions{Isolation: stdsql.LevelReadUncommitted})
 	if err != nil {
 		return nil, err
 	}
@@ -210,8 +193,8 @@ func (m *mysqlBank) readColumn(ctx context.Context, query string) (values []stri
 }
 
 // readBinlog returns the description of each event.
-func (m *mysqlBank) readBinlog(ctx context.Context) (events []string, err error) {
-	rows, err := m.admin.QueryContext(ctx, "SHOW BINLOG EVENTS")
+func readBinlog(ctx context.Context, m *rig.Database) (events []string, err error) {
+	rows, err := m.AdminSQL.QueryContext(ctx, "SHOW BINLOG EVENTS")
 	if err != nil {
 		return nil, err
 	}
@@ -226,13 +209,13 @@ func (m *mysqlBank) readBinlog(ctx context.Context) (events []string, err error)
 	return events, rows.Err()
 }
 
-func (m *mysqlBank) findPrepared(ctx context.Context, account string) (string, error) {
-	touched, err := m.readColumn(ctx,
+func findXABranch(ctx context.Context, m *rig.Database, account string) (string, error) {
+	touched, err := readUncommitted(ctx, m,
 		toMySQL(`SELECT name FROM gavel.touched WHERE account = $1`, account))
 	if err != nil {
 		return "", err
 	}
-	conn, err := m.admin.Conn(ctx)
+	conn, err := m.AdminSQL.Conn(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -246,18 +229,18 @@ func (m *mysqlBank) findPrepared(ctx context.Context, account string) (string, e
 	return "", err
 }
 
-// finishPrepared first kills the session of an attached branch.
-func (m *mysqlBank) finishPrepared(ctx context.Context, verb, text string) error {
+// finishXABranch first kills the session of an attached branch.
+func finishXABranch(ctx context.Context, m *rig.Database, verb, text string) error {
 	name, err := txn.ParseName(text)
 	if err != nil {
 		return err
 	}
-	conn, err := m.admin.Conn(ctx)
+	conn, err := m.AdminSQL.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	if m.product == "mariadb" {
+	if productOf(m) == "mariadb" {
 		seen, err := xabranch.Sight(ctx, conn, []txn.Name{name})
 		if err == nil && seen[name].State == xabranch.StateAttached {
 			err = xabranch.Detach(ctx, conn, seen[name].Session)

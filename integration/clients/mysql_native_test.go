@@ -73,7 +73,7 @@ func nativeCaughtError(c *trial, bank string, tx mode) {
 // written more rows than the test's, so it wins a deadlock. The step makes it request the account.
 func (c *trial) withRival(bank string, run func(held string, closeCycle step)) {
 	held := c.newAccount()
-	rival, err := c.mysql[bank].admin.BeginTx(c.t.Context(), nil)
+	rival, err := c.mysql[bank].AdminSQL.BeginTx(c.t.Context(), nil)
 	if err != nil {
 		c.must(err)
 		return
@@ -162,7 +162,7 @@ func nativeAlone(c *trial, bank string) {
 	alone := transaction(c.update(bank, 1)).over(bank)
 	c.expect(c.attemptOnly(alone), "one database", ok)
 	c.expectSum(1)
-	isUnsafe := c.mysql[bank].product == "mariadb" && c.mysql[bank].hasBinlog()
+	isUnsafe := productOf(c.mysql[bank]) == "mariadb" && c.hasBinlog(bank)
 	rows := c.number(bank, `SELECT count(*) FROM gavel.touched WHERE account = $1`, c.account)
 	if (rows != 0) != isUnsafe {
 		c.errorf("the lone branch wrote %d rows, and one phase is unsafe: %v", rows, isUnsafe)
@@ -187,10 +187,10 @@ func nativeNames(c *trial, bank string) {
 	}
 	c.expect(c.attemptOnly(append(steps, c.joinLate())...), "a busy client", ok)
 	c.expectSum(len(steps))
-	if !c.mysql[bank].hasBinlog() {
+	if !c.hasBinlog(bank) {
 		return
 	}
-	events, err := c.mysql[bank].readBinlog(c.t.Context())
+	events, err := readBinlog(c.t.Context(), c.mysql[bank])
 	c.must(err)
 	seen := map[string]bool{}
 	for _, event := range events {

@@ -5,8 +5,8 @@ package clients
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -23,22 +23,22 @@ type replyCutter struct {
 
 // withLostReply runs a function whose programs reach a bank through a replyCutter.
 func (c *trial) withLostReply(bank, text string, run func()) {
-	relayed := *c.mysql[bank]
-	relay, err := newReplyCutter(relayed.port, text)
+	m := c.mysql[bank]
+	relay, err := newReplyCutter(m.Addr(), text)
 	if err != nil {
 		c.must(err)
 		return
 	}
 	defer relay.close()
 	defer c.withMySQL(c.settings.Databases)
-	relayed.port = relay.port()
-	c.settings.Databases[bank] = relayed.jdbcURL(relayed.product, "app", bank)
+	c.settings.Databases[bank] = strings.Replace(formatJDBC(m, productOf(m), "app", bank),
+		m.Addr(), relay.listener.Addr().String(), 1)
 	if run(); !relay.hasCut.Load() {
 		c.errorf("the client has not sent %s", text)
 	}
 }
 
-func newReplyCutter(port int, text string) (*replyCutter, error) {
+func newReplyCutter(target, text string) (*replyCutter, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
@@ -51,13 +51,11 @@ func newReplyCutter(port int, text string) (*replyCutter, error) {
 			if err != nil {
 				return
 			}
-			p.workers.Go(func() { p.relay(ctx, client, port) })
+			p.workers.Go(func() { p.relay(ctx, client, target) })
 		}
 	})
 	return p, nil
 }
-
-func (p *replyCutter) port() int { return p.listener.Addr().(*net.TCPAddr).Port }
 
 func (p *replyCutter) close() {
 	p.listener.Close()
@@ -65,10 +63,10 @@ func (p *replyCutter) close() {
 	p.workers.Wait()
 }
 
-func (p *replyCutter) relay(ctx context.Context, client net.Conn, port int) {
+func (p *replyCutter) relay(ctx context.Context, client net.Conn, target string) {
 	defer client.Close()
 	defer context.AfterFunc(ctx, func() { client.Close() })()
-	database, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	database, err := net.Dial("tcp", target)
 	if err != nil {
 		return // The client reports the closed connection.
 	}

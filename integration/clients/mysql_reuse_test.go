@@ -11,7 +11,7 @@ import (
 // mysqlMetadataLocks: the session keeps no metadata lock of its finished branch, with or without
 // autocommit. An idle connection would otherwise block a migration.
 func mysqlMetadataLocks(c *trial, bank string) {
-	if c.mysql[bank].product != "mariadb" {
+	if productOf(c.mysql[bank]) != "mariadb" {
 		return
 	}
 	defer c.withMySQL(c.settings.Databases)

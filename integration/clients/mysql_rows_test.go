@@ -65,7 +65,7 @@ func (c *trial) transferThen(rest ...step) step {
 // mysqlTimeout: a lock wait outlasts its closed connection, and keeps the branch's other rows.
 func mysqlTimeout(c *trial, bank string) {
 	held := update(bank, c.newAccount(), 1)
-	job, err := c.mysql[bank].admin.BeginTx(c.t.Context(), nil)
+	job, err := c.mysql[bank].AdminSQL.BeginTx(c.t.Context(), nil)
 	if err != nil {
 		c.must(err)
 		return
@@ -169,15 +169,15 @@ func mysqlHiddenCommit(c *trial, bank string) {
 func mysqlAddresses(c *trial, bank string) {
 	m := c.mysql[bank]
 	defer c.withMySQL(c.settings.Databases)
-	c.settings.Databases[bank] = m.jdbcURL(m.product, "app", unregistered)
+	c.settings.Databases[bank] = formatJDBC(m, productOf(m), "app", unregistered)
 	c.expectAdvice(c.attemptOnly(c.transferThen()), "is registered")
-	c.settings.Databases[bank] = m.jdbcURL(m.product, "stranger", bank)
+	c.settings.Databases[bank] = formatJDBC(m, productOf(m), "stranger", bank)
 	c.expectAdvice(c.attemptOnly(c.transferThen()),
 		"gavel init schema --resource db=env:ADMIN_URL --application 'stranger@")
 	const tuned = "&useServerPrepStmts=true&cachePrepStmts=true&useLocalSessionState=true"
-	for _, driver := range []string{m.product, "mariadb"} {
+	for _, driver := range []string{productOf(m), "mariadb"} {
 		c.openAccount()
-		c.settings.Databases[bank] = m.jdbcURL(driver, "app", bank) + tuned
+		c.settings.Databases[bank] = formatJDBC(m, driver, "app", bank) + tuned
 		c.expectCommit(c.attempt(transaction(c.debit, c.credit)))
 	}
 }
@@ -200,10 +200,10 @@ func mysqlSession(c *trial, bank string) {
 	c.expectKeptSession(bank, "a commit", func() {
 		c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
 	})
-	c.expectAttached(bank, c.mysql[bank].product == "mariadb")
+	c.expectAttached(bank, productOf(c.mysql[bank]) == "mariadb")
 	c.openAccount()
 	attach := "SET xa_detach_on_prepare = OFF"
-	if c.mysql[bank].product == "mariadb" {
+	if productOf(c.mysql[bank]) == "mariadb" {
 		attach = "CREATE TEMPORARY TABLE scratch SELECT 1"
 	}
 	c.expectCommit(c.attemptOnly(local(bank, sql(bank, attach)), c.transferThen()))
@@ -225,7 +225,7 @@ func mysqlSettings(c *trial, bank string) {
 		{"binlog_format", "'STATEMENT'", "'ROW'", "set it to ROW"},
 		{"read_only", "1", "0", "at the primary"},
 	} {
-		if r.setting == "binlog_format" && !c.mysql[bank].hasBinlog() {
+		if r.setting == "binlog_format" && !c.hasBinlog(bank) {
 			continue
 		}
 		set := func(value string) { c.exec(bank, "SET GLOBAL "+r.setting+" = "+value) }
@@ -239,7 +239,7 @@ func mysqlSettings(c *trial, bank string) {
 
 // mysqlBarrierWaits: since MariaDB 11.6, the row's locking read would fail with error 1020.
 func mysqlBarrierWaits(c *trial) {
-	if m := c.mysql[bankA]; m != nil && m.product == "mariadb" {
+	if m := c.mysql[bankA]; m != nil && productOf(m) == "mariadb" {
 		c.settings.Databases[bankA] += "&sessionVariables=innodb_snapshot_isolation=OFF"
 	}
 	barrierWaits(c)

@@ -49,7 +49,7 @@ func checkWithoutCoordinator(t *testing.T, w *world) {
 	command := append(languages.JVM(append(jars, checks)...), junit(".MysqlChecks")...)
 	for bank, m := range w.mysql {
 		env := []string{"GAVEL_URL=http://" + testmain.RefusingAddr(t),
-			"JDBC_URL=" + m.jdbcURL(m.product, "stranger", bank)}
+			"JDBC_URL=" + formatJDBC(m, productOf(m), "stranger", bank)}
 		testproc.MustRun(t, testproc.Command(env, command...))
 	}
 }
@@ -61,10 +61,7 @@ func TestNativeMySQLMatchesPlainJDBC(t *testing.T) {
 	for _, layout := range []string{"mariadb-mysql", "mysql-mariadb"} {
 		t.Run(layout, func(t *testing.T) {
 			w := newMixedWorld(t, layout)
-			urls := w.withMySQL(map[string]string{})
-			env := []string{"JDBC_A=" + urls[bankA], "JDBC_B=" + urls[bankB],
-				"DEAD_URL=http://" + testmain.RefusingAddr(t), "GAVEL_URL=" +
-					w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL()}
+			env := append(w.listEnv(), "DEAD_URL=http://"+testmain.RefusingAddr(t))
 			testproc.MustRun(t,
 				testproc.Command(env, append(languages.JVM(path...), junit(".NativeChecks")...)...))
 		})

@@ -39,6 +39,7 @@ func mysqlContract() []behaviour {
 }
 
 func TestSampledMySQL(t *testing.T) {
+	t.Parallel()
 	sample := strings.Fields(`commits error-ignored prepare-fails stray-commit ended-by-hand
 		deadlock mysql-refusals mysql-alone killed-after-prepare attached-metadata-lock
 		attached-no-release native-caught-error`)

@@ -55,13 +55,13 @@ func calleeOutage(p *pair) {
 
 // silentDatabase: the coordinator ends a statement's wait, and the other bank's row becomes free.
 func silentDatabase(c *trial) {
-	route, err := proxy.Listen(direct())
+	route, err := proxy.Listen(c.direct)
 	if err != nil {
 		c.must(err)
 		return
 	}
 	defer func() { c.must(route.Close()) }()
-	c.settings.Databases = banksAt(direct())
+	c.settings.Databases = banksAt(c.direct)
 	c.settings.Databases[bankB] = dsn(route.Addr(), bankB)
 	var watcher sync.WaitGroup
 	silence := c.call(func() {

@@ -27,31 +27,26 @@ import (
 // TestPoolCycles fills two small pools with transfers in both directions, in each language. The
 // drivers of the contract cannot do that, because their programs share large pools.
 func TestPoolCycles(t *testing.T) {
-	w, a, b := newWorld(t), dsn(direct(), bankA), dsn(direct(), bankB)
-	env := []string{"env", "BANK_A=" + a, "BANK_B=" + b,
-		"JDBC_A=" + languages.JDBC(t, a), "JDBC_B=" + languages.JDBC(t, b),
-		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL()}
-	run := func(t *testing.T, command ...string) {
-		t.Log(languages.Output(t, slices.Concat(env, command)...))
-	}
+	t.Parallel()
+	w := newWorld(t)
 	t.Run("pgxtx", func(t *testing.T) { w.checkGoPools(t, openSmallPgxPool) })
 	t.Run("sqltx", func(t *testing.T) { w.checkGoPools(t, openSmallSQLPool) })
 	t.Run("python", func(t *testing.T) {
 		dir := copyClient(t, t.TempDir(), pythonClient)
-		run(t, pythonPath(dir), languages.PythonEnvironment(t, root), "-m", "unittest", "--verbose",
-			"pool_cycles")
+		w.runProgram(t, pythonPath(dir), languages.PythonEnvironment(t, root),
+			"-m", "unittest", "--verbose", "pool_cycles")
 	})
 	t.Run("typescript", func(t *testing.T) {
 		dir := copyClient(t, t.TempDir(), typeScript)
 		languages.LinkNodeLibraries(t, root, dir)
-		run(t, "node", "--test-reporter=spec", filepath.Join(dir, "driver/pools.test.js"))
+		w.runProgram(t, "node", "--test-reporter=spec", dir+"/driver/pools.test.js")
 	})
 	t.Run("java", func(t *testing.T) {
 		home := filepath.Join(root, "clients", "java")
 		build := buildJava(t, home)
 		checks := languages.Javac(t, root, append(javaWebClient(t), build.starter),
 			home+"/driver/checks", home+"/driver/webchecks")
-		run(t, append(build.on(t, "boot3", checks), junit("PoolChecks")...)...)
+		w.runProgram(t, append(build.on(t, "boot3", checks), junit("PoolChecks")...)...)
 	})
 }
 
@@ -60,8 +55,8 @@ const insertEntry = "INSERT INTO ledger VALUES ($1)"
 // ledgerWriter inserts an entry, with a pool of two connections.
 type ledgerWriter func(ctx context.Context, entry string) error
 
-func openSmallPgxPool(t *testing.T, bank string) ledgerWriter {
-	pool, err := pgxpool.New(t.Context(), dsn(direct(), bank)+"?pool_max_conns=2")
+func openSmallPgxPool(t *testing.T, bank, url string) ledgerWriter {
+	pool, err := pgxpool.New(t.Context(), url+"?pool_max_conns=2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +68,8 @@ func openSmallPgxPool(t *testing.T, bank string) ledgerWriter {
 	}
 }
 
-func openSmallSQLPool(t *testing.T, bank string) ledgerWriter {
-	pool, err := stdsql.Open("pgx", dsn(direct(), bank))
+func openSmallSQLPool(t *testing.T, bank, url string) ledgerWriter {
+	pool, err := stdsql.Open("pgx", url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,14 +82,15 @@ func openSmallSQLPool(t *testing.T, bank string) ledgerWriter {
 	}
 }
 
-func (w *world) checkGoPools(t *testing.T, open func(*testing.T, string) ledgerWriter) {
-	conn, err := remote.Dial(w.grpcAddresses())
+func (w *world) checkGoPools(t *testing.T, open func(*testing.T, string, string) ledgerWriter) {
+	conn, err := remote.Dial(w.GRPC())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	c := client.New(conn, client.Timeout(testmain.Timeout))
-	writers := []ledgerWriter{open(t, bankA), open(t, bankB)}
+	writers := []ledgerWriter{
+		open(t, bankA, dsn(w.direct, bankA)), open(t, bankB, dsn(w.direct, bankB))}
 	// No transfer goes to its second database before this many have their first connection.
 	burst := func(callers int, holders int32, opts ...client.Option) []error {
 		var all sync.WaitGroup

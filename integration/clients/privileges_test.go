@@ -5,8 +5,8 @@ package clients
 import "testing"
 
 // TestEvidenceIsReadAsOwner switches to a role that may not call the functions for the evidence.
-// It changes the package's banks meanwhile, so it does not run in parallel with other tests.
 func TestEvidenceIsReadAsOwner(t *testing.T) {
+	t.Parallel()
 	const privilege = "EXECUTE ON FUNCTION pg_control_system, pg_walfile_name"
 	w, tenant := newWorld(t), newName()
 	run := func(text string) {
@@ -16,7 +16,6 @@ func TestEvidenceIsReadAsOwner(t *testing.T) {
 	}
 	run("CREATE ROLE " + tenant + " ROLE app; GRANT " + privilege + " TO gavel_owner;" +
 		"REVOKE " + privilege + " FROM PUBLIC")
-	defer run("GRANT " + privilege + " TO PUBLIC; DROP ROLE " + tenant)
 
 	row := behaviour{name: "tenant-role", check: func(c *trial) {
 		move := func(what string) {

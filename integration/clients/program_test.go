@@ -11,8 +11,6 @@ var banks = [2]string{bankA, bankB}
 // unregistered is a database with the tables of a bank. The coordinators do not know it.
 const unregistered = "unregistered"
 
-var databases = []string{bankA, bankB, unregistered}
-
 // program is a request to a driver. The package comment has the meaning of its parts.
 type program struct {
 	Library      string            `json:"library"`

@@ -28,6 +28,7 @@ with gavel.Client(url.split(","), connect_timeout=60) as client:
 `
 
 func TestPythonOutageRefusesOnlyRealUse(t *testing.T) {
+	t.Parallel()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
 	python := languages.PythonEnvironment(t, root)
 	check := func(c *trial) {
@@ -39,7 +40,7 @@ func TestPythonOutageRefusesOnlyRealUse(t *testing.T) {
 			})
 		}
 		got := languages.Output(t, "env", pythonPath(dir), python, "-c", nameUnusedDatabase,
-			strings.Join(c.front.urls, ","), dsn(direct(), bankA), dsn(direct(), bankB), c.account)
+			strings.Join(c.front.urls, ","), dsn(w.direct, bankA), dsn(w.direct, bankB), c.account)
 		if !strings.Contains(got, "RESOURCE_UNAVAILABLE True") {
 			c.errorf("the use of the database ended with %q, want a retryable refusal", got)
 		}

@@ -41,7 +41,7 @@ func TestPythonPackage(t *testing.T) {
 		t.Fatalf("the wheels are %q, want one", wheels)
 	}
 	version := strings.Split(filepath.Base(wheels[0]), "-")[1]
-	if binary := languages.Output(t, w.gavel, "version"); !strings.Contains(binary, version) {
+	if binary := languages.Output(t, w.Gavel, "version"); !strings.Contains(binary, version) {
 		t.Errorf("the package has the version %s, and the binary %s", version, binary)
 	}
 	copyClient(t, repository, pythonClient)

@@ -120,6 +120,7 @@ func pythonPath(dir string) string {
 // TestPlainPsycopg2: commit() of a plain connection cannot be intercepted, so a late one makes the
 // next transaction roll back. That row is missing here, and TestPythonMisuse has its outcome.
 func TestPlainPsycopg2(t *testing.T) {
+	t.Parallel()
 	w, d := newWorld(t), &drivers{t: t, language: pythonClient}
 	for _, name := range []string{"commits", "block-fails", "statement-fails", "error-ignored",
 		"prepare-fails", "join-refuses", "read-only-resource", "isolation", "isolation-by-sql",
@@ -139,11 +140,9 @@ func TestPlainPsycopg2(t *testing.T) {
 
 // TestPythonMisuse runs the client's tests of ordinary mistakes, which need real servers.
 func TestPythonMisuse(t *testing.T) {
+	t.Parallel()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
-	languages.Output(t, "env", pythonPath(dir),
-		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
-		"POOLED_A="+dsn(pooler, bankA),
-		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+	w.runProgram(t, pythonPath(dir),
 		languages.PythonEnvironment(t, root), "-m", "unittest", "discover", "--verbose",
 		"--start-directory", filepath.Join(dir, "tests", "misuse"))
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/releases"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
@@ -58,8 +59,8 @@ func TestReleasedSpringChecks(t *testing.T) {
 
 // TestReleasedCoordinator runs the clients of this tree against the previous release.
 func TestReleasedCoordinator(t *testing.T) {
-	t.Setenv(testdb.GavelVariable, releases.Previous().Build(t, "./cmd/gavel"))
-	runBehaviours(t, func(l *library, b behaviour) bool {
+	w := newWorld(t, func(c *rig.Config) { c.Gavel = releases.Previous().Build(t, "./cmd/gavel") })
+	w.runRows(t, behaviours(), func(l *library, b behaviour) bool {
 		return l.can(b) && l.isIn(oneOfEach) && !b.needsCurrentCoordinator
 	}, func(c *trial) { c.front.allowsPrefetch.Store(true) })
 }

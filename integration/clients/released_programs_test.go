@@ -5,7 +5,6 @@ package clients
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -48,6 +47,7 @@ func exemptTests() map[string][]string {
 // TestReleasedPrograms runs examples and tests of each release, unchanged, with the libraries and
 // the coordinator of this tree.
 func TestReleasedPrograms(t *testing.T) {
+	t.Parallel()
 	forEachSample(t, func(t *testing.T, s sample) {
 		t.Run("go", s.checkGo)
 		if s.release.Version == "0.1.0" { // It had no other library.
@@ -109,10 +109,7 @@ type testOutput struct {
 // expectTests runs a command of env, and wants exactly the exempt tests to fail.
 func (s sample) expectTests(t *testing.T, language string, lines testOutput, command ...string) {
 	t.Helper()
-	cmd, a, b := exec.Command("env", command...), dsn(direct(), bankA), dsn(direct(), bankB)
-	cmd.Env = append(cmd.Environ(), "BANK_A="+a, "BANK_B="+b, "POOLED_A="+dsn(pooler, bankA),
-		"JDBC_A="+languages.JDBC(t, a), "JDBC_B="+languages.JDBC(t, b),
-		"GAVEL_URL="+s.w.coordinators[0].Load().URL()+","+s.w.coordinators[1].Load().URL())
+	cmd := testproc.Command(nil, s.w.withEnv(command...)...)
 	code, out := testproc.Run(t, cmd)
 	var failed []string
 	for _, match := range regexp.MustCompile("(?m)"+lines.failed).FindAllStringSubmatch(out, -1) {
@@ -132,10 +129,7 @@ func (s sample) checkGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := testproc.Address(s.w.coordinators[owner].Load().Output(), "gRPC")
-	if address == "" {
-		t.Fatal("the coordinator has printed no gRPC address")
-	}
+	address := s.w.Coordinators[owner].GRPC
 	const example = "examples/pgx/main.go"
 	if dir, isNew := s.extractProgram(t, example); isNew {
 		// The variable has had both names.

@@ -44,15 +44,9 @@ func goDrivers(t *testing.T) *drivers {
 		running: map[string]*testproc.Process{}}
 }
 
-func (w *world) grpcAddresses() string {
-	address := func(i int) string {
-		return testproc.Address(w.coordinators[i].Load().Output(), "gRPC")
-	}
-	return address(0) + "," + address(1)
-}
-
 // TestGoContract runs the rows whose rules come from the Go SDK with that SDK.
 func TestGoContract(t *testing.T) {
+	t.Parallel()
 	w, d := newWorld(t), goDrivers(t)
 	for name := range strings.FieldsSeq(`context inner-transaction unjoined-work unknown-database
 		caller caller-faults callee callee-faults callee-killed`) {

@@ -15,7 +15,10 @@ import (
 // callerKilled is the outcome of a transfer whose caller has died. It may have committed.
 const callerKilled kind = "caller killed"
 
-func TestServiceStorm(t *testing.T) { serviceStorm(t, 2, pythonClient, typeScript) }
+func TestServiceStorm(t *testing.T) {
+	t.Parallel()
+	serviceStorm(t, 2, pythonClient, typeScript)
+}
 
 // service is a library in the storm.
 type service struct {

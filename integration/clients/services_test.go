@@ -137,7 +137,7 @@ func (w *world) deliver(url string, r relayed) (*http.Response, error) {
 		return nil, err
 	}
 	out.Header = r.header.Clone()
-	response, err := w.http.Do(out)
+	response, err := httpClient.Do(out)
 	if err != nil {
 		return nil, err
 	}

@@ -134,7 +134,7 @@ func (c *trial) expectNoOrphan(database string) {
 
 // unknownDatabase: the connection leads to a copy of the bank, such as a test database.
 func unknownDatabase(c *trial) {
-	c.settings.Databases[bankB] = dsn(direct(), unregistered)
+	c.settings.Databases[bankB] = dsn(c.direct, unregistered)
 	c.exec(unregistered, `INSERT INTO acct VALUES ($1, $2)`, c.account, start)
 	c.expectNoOrphan(unregistered)
 
@@ -163,7 +163,7 @@ func changedIdentity(c *trial) {
 func movedDatabase(c *trial) {
 	alias := newName()
 	c.usePooler()
-	c.settings.Databases[bankB] = dsn(pooler, alias)
+	c.settings.Databases[bankB] = dsn(c.pooler, alias)
 	c.must(c.routePooler(alias, bankB))
 	c.warmUp()
 	c.must(c.routePooler(alias, bankB))
@@ -179,7 +179,7 @@ func (w *world) routePooler(alias, database string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	ctx := w.t.Context()
-	console, err := pgconn.Connect(ctx, dsn(pooler, "pgbouncer"))
+	console, err := pgconn.Connect(ctx, dsn(w.pooler, "pgbouncer"))
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (w *world) routePooler(alias, database string) error {
 	}
 	// The last entry for a name counts.
 	text = fmt.Appendf(text, "[databases]\n%s = host=127.0.0.1 port=%d dbname=%s user=app "+
-		"password=secret pool_mode=transaction\n", alias, server.Port(), database)
+		"password=secret pool_mode=transaction\n", alias, w.server.Port(), database)
 	if err := os.WriteFile(file, text, 0o644); err != nil {
 		return err
 	}

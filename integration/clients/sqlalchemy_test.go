@@ -9,7 +9,10 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-func TestSQLAlchemySessions(t *testing.T) { runSessionTests(t, "4") }
+func TestSQLAlchemySessions(t *testing.T) {
+	t.Parallel()
+	runSessionTests(t, "4")
+}
 
 // runSessionTests runs the tests of gavel.sqlalchemy, with a number of seeds for each driver.
 func runSessionTests(t *testing.T, seeds string) {
@@ -27,9 +30,8 @@ func runSessionTests(t *testing.T, seeds string) {
 	if err := c.failure(); err != nil {
 		t.Fatal(err)
 	}
-	languages.Output(t, "env", pythonPath(dir)+":"+filepath.Join(dir, "tests", "misuse"),
-		"SEEDS="+seeds, "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
-		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+	w.runProgram(t, pythonPath(dir)+":"+filepath.Join(dir, "tests", "misuse"),
+		"SEEDS="+seeds,
 		languages.PythonEnvironment(t, root), "-m", "unittest", "discover", "--verbose",
 		"--start-directory", filepath.Join(dir, "tests", "sessions"))
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // A commitFault is applied to a session whose COMMIT waits for the standby.
@@ -47,20 +46,17 @@ func cutConnections(c *trial, _ int) {
 }
 
 // TestPlainCommitWithoutStandby: a commit that the synchronous standby lacks is in doubt, and the
-// error's statement waits until the data shows the outcome. The test replaces the package's server,
-// so it does not run in parallel with other tests.
+// error's statement waits until the data shows the outcome.
 func TestPlainCommitWithoutStandby(t *testing.T) {
-	shared := server
-	server = testdb.StartPostgres(t, pghost.Config{Name: "primary", Settings: map[string]string{
-		"max_connections": "200", "synchronous_standby_names": "*", "synchronous_commit": "local",
-	}}, roles, "ALTER ROLE app SET synchronous_commit = on")
-	t.Cleanup(func() { server = shared })
-	for _, bank := range databases {
-		testdb.CreateDatabase(t, server, bank, schema)
-	}
-	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: server,
-		Settings: map[string]string{"max_connections": "200"}})
-	trials := newStandbyTrials(newWorld(t))
+	t.Parallel()
+	config := newServerConfig(nil)
+	config.Settings["synchronous_standby_names"] = "*"
+	config.Settings["synchronous_commit"] = "local"
+	server := testdb.StartPostgres(t, config)
+	standby := testdb.StartPostgres(t, newServerConfig(server))
+	w := newWorldAt(t, server)
+	testdb.Exec(t, server, bankA, "ALTER ROLE app SET synchronous_commit = on")
+	trials := newStandbyTrials(w)
 	inParallel := func(f func(*standbyTrial)) {
 		var wg sync.WaitGroup
 		for _, c := range trials {
@@ -101,7 +97,7 @@ func newStandbyTrials(w *world) (trials []*standbyTrial) {
 			if l.isIn(transports + " psycopg2") {
 				c := w.newTrial(l, d.get(w.t, l), nil, hang)
 				c.usePlainCommit()
-				c.settings.Databases[bankB] = dsn(direct(), bankB) // Its connection is never cut.
+				c.settings.Databases[bankB] = dsn(c.direct, bankB) // Its connection is never cut.
 				// Java adds the patience to the limit of a COMMIT.
 				c.settings.PatienceMS = 1000
 				trials = append(trials, &standbyTrial{trial: c, commit: c.attemptOnly})
@@ -209,7 +205,7 @@ func (c *standbyTrial) startWait(fault commitFault, o outcome) {
 		c.errorf("%s: the commit ended with %+v, want a doubt with a statement", fault.name, o)
 		return
 	}
-	conn, err := pgx.Connect(c.t.Context(), dsn(direct(), bankA))
+	conn, err := pgx.Connect(c.t.Context(), dsn(c.direct, bankA))
 	if c.must(err); err != nil {
 		return
 	}

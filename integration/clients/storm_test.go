@@ -14,7 +14,10 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-func TestStorm(t *testing.T) { storms(t, 200, pythonClient, typeScript) }
+func TestStorm(t *testing.T) {
+	t.Parallel()
+	storms(t, 200, pythonClient, typeScript)
+}
 
 // storms has all libraries of a language transfer between the same few accounts, with failures.
 // Each transfer also writes its name into a ledger at both banks.
@@ -120,7 +123,7 @@ func (s *storm) transfer(c *trial, random *rand.Rand) {
 func (c *trial) readLedger(bank string) []string {
 	const query = `SELECT transfer FROM ledger`
 	if m := c.mysql[bank]; m != nil {
-		written, err := m.readColumn(c.t.Context(), query)
+		written, err := readUncommitted(c.t.Context(), m, query)
 		c.must(err)
 		return written
 	}

@@ -45,9 +45,9 @@ func (w *world) newTrial(
 	c := &trial{world: w, library: l, driver: driver, front: w.frontOf(l), party: p, limit: limit}
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
-		Databases: w.withMySQL(banksAt(direct()))}
+		Databases: w.withMySQL(banksAt(w.direct))}
 	if l == goLibrary {
-		c.settings.GRPC = w.grpcAddresses()
+		c.settings.GRPC = w.GRPC()
 	}
 	c.openAccount()
 	return c
@@ -236,7 +236,7 @@ func (c *trial) isFree(bank string) bool {
 // prepared is the name of the prepared transaction that has changed the account, or "".
 func (c *trial) prepared(bank string) (name string) {
 	if m := c.mysql[bank]; m != nil {
-		name, err := m.findPrepared(c.t.Context(), c.account)
+		name, err := findXABranch(c.t.Context(), m, c.account)
 		c.must(err)
 		return name
 	}
@@ -249,7 +249,7 @@ func (c *trial) prepared(bank string) (name string) {
 // finishPrepared runs COMMIT or ROLLBACK for a prepared branch, as an operator would.
 func (c *trial) finishPrepared(bank, verb, name string) {
 	if m := c.mysql[bank]; m != nil {
-		c.must(m.finishPrepared(c.t.Context(), verb, name))
+		c.must(finishXABranch(c.t.Context(), m, verb, name))
 		return
 	}
 	c.exec(bank, verb+" PREPARED '"+name+"'")
@@ -268,7 +268,7 @@ func (c *trial) exec(bank, sql string, args ...any) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), c.limit)
 	defer cancel()
 	if m := c.mysql[bank]; m != nil {
-		c.must(m.exec(ctx, sql, args...))
+		c.must(execMySQL(ctx, m, sql, args...))
 		return
 	}
 	_, err := c.admin[bank].Exec(ctx, sql, args...)
@@ -277,7 +277,7 @@ func (c *trial) exec(bank, sql string, args ...any) {
 
 func (c *trial) number(bank, sql string, args ...any) (n int) {
 	if m := c.mysql[bank]; m != nil {
-		c.must(m.admin.QueryRowContext(c.t.Context(), toMySQL(sql, args...)).Scan(&n))
+		c.must(m.AdminSQL.QueryRowContext(c.t.Context(), toMySQL(sql, args...)).Scan(&n))
 		return n
 	}
 	c.must(c.admin[bank].QueryRow(c.t.Context(), sql, args...).Scan(&n))

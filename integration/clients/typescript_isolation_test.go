@@ -6,6 +6,6 @@ import "testing"
 
 // TestTypeScriptIsolation covers the global levels that use snapshots.
 func TestTypeScriptIsolation(t *testing.T) {
-	setUpMarks(t)
+	t.Parallel()
 	runNodeTests(t, "isolation.test.js")
 }

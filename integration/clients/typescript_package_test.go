@@ -80,7 +80,7 @@ func checkNodePackage(t *testing.T, w *world, installed string) {
 	if err := json.Unmarshal([]byte(read(installed, "package.json")), &manifest); err != nil {
 		t.Fatal(err)
 	}
-	binary := languages.Output(t, w.gavel, "version")
+	binary := languages.Output(t, w.Gavel, "version")
 	if !strings.Contains(binary, manifest.Version) || len(manifest.Dependencies) > 0 {
 		t.Errorf("the package is %+v, want no dependencies and the version of %s", manifest, binary)
 	}
@@ -105,7 +105,7 @@ func TestTypeScriptRunners(t *testing.T) {
 	run := func(t *testing.T, command ...string) {
 		t.Log(languages.Output(t, append([]string{"env", "-u", "NODE_ENV", "-C", tests,
 			"GAVEL_URL=" + coordinator.URL, "MEETING=" + t.TempDir(),
-			"BANK_A=" + dsn(direct(), bankA), "BANK_B=" + dsn(direct(), bankB)}, command...)...))
+			"BANK_A=" + dsn(w.direct, bankA), "BANK_B=" + dsn(w.direct, bankB)}, command...)...))
 	}
 	timeout := fmt.Sprint("--testTimeout=", hang.Milliseconds())
 	t.Run("jest", func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestTypeScriptRunners(t *testing.T) {
 	c.must(err)
 	c.exec(bankA, string(schema)+"GRANT ALL ON stock TO app")
 	t.Run("nestjs", func(t *testing.T) {
-		run(t, "DATABASE_URL="+dsn(direct(), bankA), "npm", "test",
+		run(t, "DATABASE_URL="+dsn(w.direct, bankA), "npm", "test",
 			"--prefix", languages.BuildStockService(t, root), "--", timeout)
 	})
 	const accounts = `SELECT count(*) FROM acct WHERE starts_with(id, 'runner ')`

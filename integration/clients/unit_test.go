@@ -10,6 +10,7 @@ import (
 
 // TestClients runs the clients' own tests, with the packages as users have them.
 func TestClients(t *testing.T) {
+	t.Parallel()
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		python := languages.Python(t)

@@ -11,34 +11,39 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
-	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-// world is two coordinators on one log, and the test's own connections to the banks.
+// names counts the names of accounts and locks, which are unique over all tests.
+var names atomic.Int64
+
+func newName() string { return fmt.Sprint("n", names.Add(1)) }
+
+// world is an installation with two coordinators, and the proxies through which drivers reach it.
 type world struct {
-	t            *testing.T
-	gavel, log   string
-	flags        []string
-	admin        map[string]*pgxpool.Pool
-	coordinators [2]atomic.Pointer[testproc.Process]
-	http         *http.Client
-
+	*rig.Rig
+	t *testing.T
+	// server is private, because the clients' tests change roles and use fixed database names.
+	server *pghost.Server
+	// direct is the address of server. pooler is the address of pgbouncer, in transaction mode.
+	direct, pooler string
+	admin          map[string]*pgxpool.Pool
 	// mysql has the banks that are at MySQL or MariaDB instead of PostgreSQL.
-	mysql map[string]*mysqlBank
+	mysql map[string]*rig.Database
 
-	etcd *etcdhost.Cluster
 	// releaseOwner ends a [testdb.KeepOwner]. Without that, a stall of two seconds leads to a
 	// takeover, which rolls back what the tests want committed.
 	releaseOwner atomic.Pointer[func()]
@@ -50,96 +55,97 @@ type world struct {
 	fronts map[*library]*front
 }
 
-// names counts the names of accounts and locks, which are unique over all tests.
-var names atomic.Int64
+// A server may close an idle connection just as it is reused, and a POST is not retried.
+var httpClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-func newName() string { return fmt.Sprint("n", names.Add(1)) }
-
-func newWorld(t *testing.T, flags ...string) *world {
-	t.Helper()
-	return newWorldWith(t, nil, flags...)
+// newServerConfig also serves a standby, which needs at least the limits of its primary.
+func newServerConfig(standbyOf *pghost.Server) pghost.Config {
+	return pghost.Config{Name: "clients", StandbyOf: standbyOf, Settings: map[string]string{
+		"max_connections": "900", "max_prepared_transactions": "900"}}
 }
 
-func newWorldWith(t *testing.T, mysql map[string]*mysqlBank, flags ...string) *world {
+func newWorld(t *testing.T, edits ...func(*rig.Config)) *world {
 	t.Helper()
-	etcd := testdb.Etcd(t, etcdhost.Config{})
-	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{}, flags: flags,
-		etcd: etcd, log: etcd.URL(logName), fronts: map[*library]*front{}, mysql: mysql,
-		// A server may close an idle connection just as it is reused, and a POST is not repeated.
-		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
-	for _, bank := range databases {
-		pool, err := pgxpool.New(t.Context(), server.DSN(bank)+"&pool_max_conns=80")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(pool.Close)
-		t.Cleanup(func() { rollBackPrepared(t, pool) })
-		w.admin[bank] = pool
+	var server *pghost.Server
+	testmain.Provide(t, testdb.Postgres(&server, newServerConfig(nil)))
+	return newWorldAt(t, server, edits...)
+}
+
+func newWorldAt(t *testing.T, server *pghost.Server, edits ...func(*rig.Config)) *world {
+	t.Helper()
+	// The rollback of silent clients would hide a branch that a client has left.
+	config := rig.Config{Schema: []string{schema}, Log: rig.LogInEtcd, Coordinators: 2,
+		Flags: []string{"--grace", "1s", "--silent-client", "0s"}}
+	pooled := map[string]string{}
+	for _, bank := range banks {
+		config.Databases = append(config.Databases,
+			rig.DatabaseConfig{Database: bank, Server: server, Execute: true, MaxConns: 80})
+		pooled[bank] = "dbname=" + bank + " user=app pool_mode=transaction pool_size=50"
 	}
-	languages.Output(t, w.gavel, "log", "init", w.log)
-	for i := range w.coordinators {
-		if err := w.startCoordinator(i); err != nil {
-			t.Fatal(err)
-		}
+	for _, edit := range edits {
+		edit(&config)
 	}
-	if _, err := w.awaitOwner(); err != nil {
-		t.Fatal(err)
-	}
+	w := &world{Rig: rig.New(t, config), t: t, server: server,
+		direct: fmt.Sprint("127.0.0.1:", server.Port()), fronts: map[*library]*front{},
+		admin: map[string]*pgxpool.Pool{}, mysql: map[string]*rig.Database{}}
 	w.keepOwner()
 	t.Cleanup(func() { (*w.releaseOwner.Load())() })
+	testmain.Provide(t, testdb.Pgbouncer(&w.pooler, &server, pooled))
+	for _, d := range w.Databases {
+		if d.MariaDB != nil {
+			w.mysql[d.Name] = d
+		} else {
+			w.admin[d.Name] = d.Admin
+			rig.Must(t, d.Exec(t.Context(), "GRANT ALL ON acct, ledger TO "+rig.OwnerRole))
+		}
+	}
+	w.createUnregistered()
 	return w
 }
 
-const logName = "bank"
+// createUnregistered creates a database and a role that gavel init has not set up.
+func (w *world) createUnregistered() {
+	testdb.CreateDatabase(w.t, w.server, unregistered,
+		testdb.Accounts+"GRANT ALL ON acct TO PUBLIC; CREATE ROLE stranger")
+	pool, err := pgxpool.New(w.t.Context(), w.server.DSN(unregistered)+"&pool_max_conns=80")
+	rig.Must(w.t, err)
+	w.t.Cleanup(pool.Close)
+	w.admin[unregistered] = pool
+}
+
+// listEnv returns the variables in which programs find the servers.
+func (w *world) listEnv() []string {
+	a, b := dsn(w.direct, bankA), dsn(w.direct, bankB)
+	jdbc := w.withMySQL(map[string]string{
+		bankA: languages.JDBC(w.t, a), bankB: languages.JDBC(w.t, b)})
+	return []string{"GAVEL_URL=" + w.URL(), "BANK_A=" + a, "BANK_B=" + b,
+		"POOLED_A=" + dsn(w.pooler, bankA), "JDBC_A=" + jdbc[bankA], "JDBC_B=" + jdbc[bankB]}
+}
+
+// withEnv returns a command line with those variables. It may start with more assignments.
+func (w *world) withEnv(line ...string) []string {
+	return slices.Concat([]string{"env"}, w.listEnv(), line)
+}
+
+// runProgram returns the output of a command line of withEnv, which must succeed.
+func (w *world) runProgram(t *testing.T, line ...string) string {
+	t.Helper()
+	return languages.Output(t, w.withEnv(line...)...)
+}
 
 func (w *world) keepOwner() {
-	release := testdb.KeepOwner(w.t, w.etcd, logName)
+	release := testdb.KeepOwner(w.t, w.Etcd, w.LogName)
 	if before := w.releaseOwner.Swap(&release); before != nil {
 		(*before)()
 	}
-}
-
-// rollBackPrepared ends the branches that a world has left, such as those of a mutant. The
-// coordinators of the next world have another log, and would refuse the database.
-func rollBackPrepared(t *testing.T, pool *pgxpool.Pool) {
-	ctx := context.WithoutCancel(t.Context())
-	rows, _ := pool.Query(ctx, `SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts
-		WHERE database = current_database() AND gid NOT LIKE 'gavelprobe.%'`)
-	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	for _, statement := range statements {
-		_, failure := pool.Exec(ctx, statement)
-		err = errors.Join(err, failure)
-	}
-	if err != nil {
-		t.Error(err)
-	}
-}
-
-func (w *world) startCoordinator(i int) error {
-	args := []string{"coordinator", "--data", w.log, "--witness", w.t.TempDir(),
-		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--sweep", "1s", "--grace", "1s"}
-	for _, bank := range banks {
-		if m := w.mysql[bank]; m != nil {
-			args = append(args, "--resource", bank+"="+m.resourceURL())
-			continue
-		}
-		args = append(args, "--resource",
-			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner",
-			"--execute", bank+"="+dsn(direct(), bank))
-	}
-	p, err := startProcess(w.t, exec.Command(w.gavel, append(args, w.flags...)...), "HTTP")
-	if err == nil {
-		w.coordinators[i].Store(p)
-	}
-	return err
 }
 
 // awaitOwner returns the index of the coordinator that begins transactions at both banks.
 func (w *world) awaitOwner() (owner int, err error) {
 	testmain.Poll(hang, func() bool {
 		err = nil
-		for owner = range w.coordinators {
-			url := w.coordinators[owner].Load().URL() + web.Path
+		for owner = range w.Coordinators {
+			url := w.Coordinators[owner].URL() + web.Path
 			var begun struct {
 				ID string `json:"transactionId"`
 			}
@@ -163,12 +169,12 @@ func (w *world) failOver() error {
 		return err
 	}
 	(*w.releaseOwner.Load())()
-	w.coordinators[owner].Load().Kill()
+	w.Coordinators[owner].Kill()
 	if _, err := w.awaitOwner(); err != nil {
 		return err
 	}
 	w.keepOwner()
-	return w.startCoordinator(owner)
+	return w.Coordinators[owner].Restart(w.t.Context())
 }
 
 // object is one of JSON.
@@ -176,8 +182,8 @@ type object = map[string]any
 
 // ask calls a method of the API at the coordinator that serves.
 func (w *world) ask(path string, request, answer any) (err error) {
-	for i := range w.coordinators {
-		failure := w.post(w.t.Context(), w.coordinators[i].Load().URL()+path, request, answer)
+	for i := range w.Coordinators {
+		failure := w.post(w.t.Context(), w.Coordinators[i].URL()+path, request, answer)
 		if failure == nil {
 			return nil
 		}
@@ -214,7 +220,7 @@ func (w *world) sendWith(
 	}
 	request.Header = header
 	request.Header.Set("Content-Type", "application/json")
-	response, err := w.http.Do(request)
+	response, err := httpClient.Do(request)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -223,14 +229,10 @@ func (w *world) sendWith(
 	return response.StatusCode, body, err
 }
 
-// direct is the address of PostgreSQL.
-func direct() string { return fmt.Sprint("127.0.0.1:", server.Port()) }
-
 // dsn is the application's address of a bank.
 func dsn(address, bank string) string { return "postgres://app:secret@" + address + "/" + bank }
 
-// expectTransfer runs a user's program, and wants it to move 30 from alice to bob. The program
-// finds its servers in GAVEL_URL, BANK_A, BANK_B, JDBC_A and JDBC_B.
+// expectTransfer runs a user's program, and wants it to move 30 from alice to bob.
 func (w *world) expectTransfer(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	owners := map[string]string{bankA: "alice", bankB: "bob"}
@@ -240,10 +242,7 @@ func (w *world) expectTransfer(t *testing.T, cmd *exec.Cmd) {
 			t.Fatal(err)
 		}
 	}
-	a, b := dsn(direct(), bankA), dsn(direct(), bankB)
-	cmd.Env = append(cmd.Environ(), "BANK_A="+a, "BANK_B="+b,
-		"JDBC_A="+languages.JDBC(t, a), "JDBC_B="+languages.JDBC(t, b),
-		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL())
+	cmd.Env = append(cmd.Environ(), w.listEnv()...)
 	testproc.MustRun(t, cmd)
 	for bank, want := range map[string]int{bankA: 70, bankB: 130} {
 		var got int

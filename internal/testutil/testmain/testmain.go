@@ -86,6 +86,27 @@ func Run(m *testing.M, needs ...Need) {
 	os.Exit(code)
 }
 
+// Provide runs the setups of the needs for one test, and their cleanups when that test ends.
+func Provide(t testing.TB, needs ...Need) {
+	t.Helper()
+	var p plan
+	for _, need := range needs {
+		need(&p)
+	}
+	var s Shared
+	t.Cleanup(func() {
+		s.failed = t.Failed()
+		for _, f := range slices.Backward(s.cleanups) {
+			if err := f(); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	if err := s.runSetups(p.setups); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func run(tests func() int, needs []Need) (code int, err error) {
 	var p plan
 	for _, need := range needs {
