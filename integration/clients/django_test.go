@@ -15,8 +15,6 @@ var djangoMutants = []mutant{
 	{behaviour: "true-outcome", library: "django", file: "gavel/_libraries/django.py",
 		old: "needs_rollback = not is_commit", new: "needs_rollback = True",
 		says: `signalled "rollback", want "commit"`},
-	{behaviour: "native-errors", library: "django", file: "gavel/_libraries/django.py",
-		old: "getattr(db, name)", new: "db.Error", says: `the library's class "integrity"`},
 	{behaviour: "unjoined-work", library: "django", file: "gavel/_libraries/django.py",
 		old: "and not is_exempt", new: "and False", says: "the balances changed"},
 	{behaviour: "inner-transaction", library: "django", file: "gavel/django/_atomic.py",

@@ -22,7 +22,7 @@ type language struct {
 	// its folder. It returns the command line of each driver, by the name that libraries use.
 	// It must leave the repository alone, except for build/_clients.
 	prepare func(t *testing.T, dir string) map[string][]string
-	// mutants has at least one for each behaviour.
+	// mutants has at least one for each behaviour, except those in withoutMutants.
 	mutants []mutant
 	// has lists the traits of all its libraries, except the copied ones.
 	has []trait

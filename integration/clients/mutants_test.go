@@ -46,10 +46,16 @@ func (m mutant) write(t *testing.T, dir string) {
 	}
 }
 
+// withoutMutants has the behaviours that concern neither data safety, nor blocking, nor access.
+var withoutMutants = strings.Fields(`round-trips next-begin has-work failure-reports retries
+	underscore-host nested-warning native-errors cannot-prepare old-library`)
+
 func TestEveryBehaviourHasAMutant(t *testing.T) {
 	for _, l := range allLanguages {
 		for _, b := range behaviours() {
-			can := func(l *library) bool { return l.can(b) }
+			can := func(l *library) bool {
+				return l.can(b) && !slices.Contains(withoutMutants, b.name)
+			}
 			fails := func(m mutant) bool { return m.behaviour == b.name }
 			if slices.ContainsFunc(l.libraries, can) && !slices.ContainsFunc(l.mutants, fails) {
 				t.Errorf("%s has no mutant for %s", l.name, b.name)

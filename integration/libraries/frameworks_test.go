@@ -244,14 +244,20 @@ func deeds() map[string]struct {
 	}
 }
 
-// TestFrameworks: whatever a handler does, and wherever the middleware is, the work commits only if
+// TestFrameworks runs each framework without other middleware.
+func TestFrameworks(t *testing.T) { checkMounts(t, false) }
+
+// checkMounts: whatever a handler does, and wherever the middleware is, the work commits only if
 // the caller gets a success, and a success is never rolled back.
-func TestFrameworks(t *testing.T) {
+func checkMounts(t *testing.T, withOtherMiddleware bool) {
 	w := banktest.New(t)
 	db := pgxtx.New("bank_b", banktest.Pool(t, banktest.B))
 	web := &http.Client{Transport: httptx.Transport(&http.Transport{})}
 	t.Cleanup(web.CloseIdleConnections)
 	for framework, mount := range mounts(client.New(w.Coord)) {
+		if strings.Contains(framework, ",") != withOtherMiddleware {
+			continue
+		}
 		for name, deed := range deeds() {
 			t.Run(framework+": "+name, func(t *testing.T) {
 				url := listen(t, mount(func(v visit) error {
