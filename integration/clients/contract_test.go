@@ -3,27 +3,27 @@
 package clients
 
 import (
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 )
+
+// sampledLibraries are in the gate. The soak has all libraries.
+const sampledLibraries = transports + " sqlalchemy-session django typeorm jpa-boot4"
 
 // TestSampledContract runs all behaviours with some libraries of each language. The others are
 // built on the same code.
 func TestSampledContract(t *testing.T) {
 	t.Parallel()
-	libraries := strings.Fields(`psycopg asyncpg psycopg2 sqlalchemy-session django
-		pg-client typeorm jdbc jpa-boot4 copied-jdbc`)
 	// These take long, and depend little on the library.
 	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
 		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
-		"plain-timeout": oneOfEach, "unknown-database": transports + " django", "callee-killed": ""}
+		"soft-time-limit": "psycopg django", "plain-timeout": oneOfEach,
+		"unknown-database": transports + " django", "callee-killed": ""}
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		if only, found := narrow[b.name]; found {
 			return l.isIn(only)
 		}
-		return l.can(b) && slices.Contains(libraries, l.name)
+		return l.can(b) && l.isIn(sampledLibraries)
 	})
 }
 

@@ -28,6 +28,13 @@ type language struct {
 	has []trait
 }
 
+// withOnly returns a copy with the libraries in a list of names.
+func (l language) withOnly(names string) *language {
+	l.libraries = slices.DeleteFunc(slices.Clone(l.libraries),
+		func(l *library) bool { return !l.isIn(names) })
+	return &l
+}
+
 // library is one way to use a client.
 type library struct {
 	// name is what the driver calls it. Title and write are for docs/reference/libraries.md; a

@@ -23,10 +23,8 @@ func forEachLayout(t *testing.T, test func(*testing.T, *world, *language)) {
 		{"postgres-mariadb", "jdbc template-boot4"},
 		{"mysql-postgres", "bare-jdbc jpa-boot3"},
 	} {
-		java := *javaLanguage
-		java.libraries = slices.DeleteFunc(slices.Clone(java.libraries),
-			func(l *library) bool { return !l.isIn(r.libraries) })
-		t.Run(r.layout, func(t *testing.T) { test(t, newMixedWorld(t, r.layout), &java) })
+		java := javaLanguage.withOnly(r.libraries)
+		t.Run(r.layout, func(t *testing.T) { test(t, newMixedWorld(t, r.layout), java) })
 	}
 }
 

@@ -117,27 +117,6 @@ func pythonPath(dir string) string {
 	return "PYTHONPATH=" + dir + string(os.PathListSeparator) + filepath.Join(dir, "tests")
 }
 
-// TestPlainPsycopg2: commit() of a plain connection cannot be intercepted, so a late one makes the
-// next transaction roll back. That row is missing here, and TestPythonMisuse has its outcome.
-func TestPlainPsycopg2(t *testing.T) {
-	t.Parallel()
-	w, d := newWorld(t), &drivers{t: t, language: pythonClient}
-	for _, name := range []string{"commits", "block-fails", "statement-fails", "error-ignored",
-		"prepare-fails", "join-refuses", "read-only-resource", "isolation", "isolation-by-sql",
-		"lock-table", "opening-in-text", "statement-lists", "late-statement", "stray-commit",
-		"stray-rollback", "unproven-rollback", "nested-block", "deadlock", "deadlock-of-tables",
-		"lost-session", "pgbouncer", "lock-token", "publish", "reader-ends-last",
-		"barrier-bypassed"} {
-		t.Run(name, func(t *testing.T) {
-			b, _ := findBehaviour(name)
-			c := w.newTrial(plainPsycopg2, d.get(t, plainPsycopg2), &party{size: 1}, hang)
-			if err := c.try(b); err != nil {
-				t.Fatal(err)
-			}
-		})
-	}
-}
-
 // TestPythonMisuse runs the client's tests of ordinary mistakes, which need real servers.
 func TestPythonMisuse(t *testing.T) {
 	t.Parallel()

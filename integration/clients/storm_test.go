@@ -16,7 +16,7 @@ import (
 
 func TestStorm(t *testing.T) {
 	t.Parallel()
-	storms(t, 200, pythonClient, typeScript)
+	storms(t, 200, pythonClient.withOnly(sampledLibraries), typeScript.withOnly(sampledLibraries))
 }
 
 // storms has all libraries of a language transfer between the same few accounts, with failures.

@@ -37,12 +37,6 @@ func TestTypeScriptApplications(t *testing.T) {
 	runNodeTests(t, "applications.test.js")
 }
 
-// TestTypeScriptSeams removes each private name of a library in turn, and checks the patches.
-func TestTypeScriptSeams(t *testing.T) {
-	t.Parallel()
-	runNodeTests(t, "seams.test.js")
-}
-
 // runNodeTests runs a test file in the driver's folder, with real servers.
 func runNodeTests(t *testing.T, file string) {
 	t.Helper()

@@ -39,3 +39,9 @@ func TestTypeScriptORMs(t *testing.T) {
 		})
 	}
 }
+
+// TestTypeScriptSeams removes each private name of a library in turn, and checks the patches.
+func TestTypeScriptSeams(t *testing.T) {
+	t.Parallel()
+	runNodeTests(t, "seams.test.js")
+}

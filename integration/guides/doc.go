@@ -16,6 +16,9 @@
 // step of its language's program, and add the step with its effect on the data to that language's
 // test. exemptions_test.go lists the blocks that this package does not run.
 //
+// The gate runs the first program of each guide, and the guides for Go and for operators. The other
+// steps in Python, TypeScript and Java have the tag soak.
+//
 // # Set-up
 //
 // Most steps run against gavel dev, after its grant of the application's role to the coordinator

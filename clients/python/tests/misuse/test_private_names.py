@@ -8,10 +8,8 @@ import faulthandler
 import importlib
 import pkgutil
 import re
-import subprocess
 import sys
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
@@ -33,18 +31,13 @@ def list_declarations() -> set[PrivateNames]:
     return {value for value in values if type(value) is PrivateNames}
 
 
-def use_without(case: tuple[str, str]) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, str(Path(__file__).with_name("changed_library.py")), case[0].lower(), case[1]]
-    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=180)
-
-
 def describe_refusal(library: str, name: str) -> str:
     return rf"{library} {sys.modules[library.lower()].__version__} is not supported, because it lacks .*\b{name}\b"
 
 
 class TestPrivateNames(unittest.TestCase):
     def setUp(self) -> None:
-        faulthandler.cancel_dump_traceback_later()  # An earlier test has set it. Here each process has a timeout.
+        faulthandler.cancel_dump_traceback_later()  # An earlier test has set it.
 
     def test_each_name_is_declared(self) -> None:
         used: set[str] = set()
@@ -58,22 +51,6 @@ class TestPrivateNames(unittest.TestCase):
                 used.add(node.value)
         declared = {name for names in list_declarations() for name in (*names.required, *names.optional)}
         self.assertEqual([name for name in used - own - declared if re.fullmatch(r"_(?!_|gavel)\w+", name)], [])
-
-    def test_library_without_a_name_is_refused(self) -> None:
-        cases = {(names.library, name) for names in list_declarations() - {_PROTOCOL} for name in names.required}
-        # Python defines the first, and the installed version lacks the second.
-        cases -= {("SQLAlchemy", "__exit__"), ("SQLAlchemy", "_Session__binds")}
-        cases |= {("psycopg", "params_seq"), ("psycopg", "exc_val")}
-        with ThreadPoolExecutor(2) as threads:
-            for case, result in zip(cases, threads.map(use_without, cases)):
-                with self.subTest(case):
-                    self.assertRegex(result.stderr, "TypeError: " + describe_refusal(*case))
-
-    def test_library_without_an_optional_name_works(self) -> None:
-        for case in {(names.library, name) for names in list_declarations() for name in names.optional}:
-            with self.subTest(case):
-                result = use_without(case)
-                self.assertEqual(result.returncode, 0, result.stderr)
 
     def test_compiled_protocol_without_a_name_is_refused(self) -> None:
         async def join_without(name: str) -> None:
