@@ -40,6 +40,12 @@ type Config struct {
 	// Schema is run as superuser in each PostgreSQL database that has no Schema. AppRole can use
 	// all tables and sequences in the schema public, including later ones. Defaults to [Schema].
 	Schema []string
+	// Template copies databases that gavel init has set up once, which saves most of the CPU time.
+	// The log is then unused, and InitOutput is empty. Template applies only to a log in a
+	// directory with shared PostgreSQL servers; gavel init still runs for other installations.
+	Template bool
+	// OneServer puts all databases that use a shared PostgreSQL server on the first one.
+	OneServer bool
 
 	// Log defaults to LogInDirectory.
 	Log LogKind

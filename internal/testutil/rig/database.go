@@ -57,6 +57,8 @@ func (r *Rig) createDatabases(ctx context.Context) error {
 		var err error
 		if config.MariaDB || config.MariaDBServer != nil {
 			err = d.createAtMariaDB(ctx)
+		} else if r.config.OneServer {
+			err = d.createAtPostgres(ctx, 0)
 		} else {
 			err = d.createAtPostgres(ctx, i%logServerIndex)
 		}

@@ -42,6 +42,9 @@ func (r *Rig) runInit(ctx context.Context) error {
 		return fmt.Errorf("prepare the log: %w", err)
 	}
 	r.SettingsFile = filepath.Join(r.Dir, "init", "coordinator.yaml")
+	if r.templateSettings != nil {
+		return r.copySettings()
+	}
 	cmd := r.Command(ctx, "init", "--apply", "--config", r.SettingsFile, "--data", log,
 		"--application", AppRole, "--grpc", formatAddr(0), "--http", formatAddr(0),
 		"--timeout", testmain.Timeout.String())

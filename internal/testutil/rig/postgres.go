@@ -70,7 +70,11 @@ func (d *Database) openPostgres(ctx context.Context, sharedIndex int) (err error
 			return err
 		}
 	}
-	err = server.CreateDatabase(ctx, d.Database)
+	if d.rig.config.canUseTemplates() {
+		err = d.copyTemplate(ctx, sharedIndex)
+	} else {
+		err = server.CreateDatabase(ctx, d.Database)
+	}
 	if err != nil && pgbranch.SQLState(err) != codeDuplicateDatabase {
 		return err
 	}

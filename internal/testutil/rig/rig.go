@@ -41,6 +41,8 @@ type Rig struct {
 	config  Config
 	servers *serverPool
 	cleanups
+	// templateSettings is set if the databases are copies of templates.
+	templateSettings []byte
 
 	mu        sync.Mutex
 	processes []*Process

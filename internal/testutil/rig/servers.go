@@ -21,6 +21,8 @@ type serverPool struct {
 	postgres [logServerIndex + 1]func() (*pghost.Server, error)
 	mariaDB  func() (*mariahost.Server, error)
 	etcd     func() (*etcdhost.Cluster, error)
+	// templates has an entry for each server of databases.
+	templates [logServerIndex]func() (template, error)
 	// roles is held while roles are created. Concurrent changes of one role fail.
 	roles sync.Mutex
 	// roleSets has a key for each roleSet that exists.
@@ -42,6 +44,11 @@ func newServerPool() *serverPool {
 			return p.startPostgres(ctx, pghost.Installation{}, pghost.Config{
 				Name: fmt.Sprint("shared ", i), Settings: map[string]string{"autovacuum": "off",
 					"max_connections": "500", "max_prepared_transactions": "500"}})
+		})
+	}
+	for i := range p.templates {
+		p.templates[i] = sync.OnceValues(func() (template, error) {
+			return p.createTemplate(ctx, i)
 		})
 	}
 	p.mariaDB = sync.OnceValues(func() (*mariahost.Server, error) {
