@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package guards
+package system
 
 import (
 	"os"

@@ -1,45 +1,40 @@
 //go:build integration || soak
 
-package guards
+package system
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/kv"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func TestMain(m *testing.M) { testmain.Run(m, testdb.QuietDriver()) }
+// These helpers are for tests in which a condition no longer holds that the coordinator has checked
+// at its start. The coordinator must then refuse new work.
 
-func must(t *testing.T, err error) {
+func openCoordinator(t *testing.T, r *rig.Rig, edits ...configEdit) *coordinator.Coordinator {
 	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := openNode(t, r, append(edits, func(cfg *coordinator.Config) {
+		cfg.SweepEvery, cfg.Grace = 250*time.Millisecond, 0
+	})...)
+	closeOnCleanup(t, n)
+	return n.Coordinator
 }
 
-func openCoordinator(t *testing.T, dir string, r ...coordinator.Resource) *coordinator.Coordinator {
-	t.Helper()
-	c, err := coordinator.Open(t.Context(), coordinator.Config{Dir: dir, Resources: r,
-		SegmentSize: testdb.SegmentSize, SweepEvery: 250 * time.Millisecond,
-		CallTimeout: testmain.Timeout, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
-	return c
-}
-
-func openStore(t *testing.T, dir string) coordinator.Resource {
+// withStore adds the resource kv.
+func withStore(t *testing.T, dir string) configEdit {
 	t.Helper()
 	store, err := kv.Open(kv.Config{Dir: dir})
 	must(t, err)
-	t.Cleanup(func() { must(t, store.Close()) })
-	return coordinator.Resource{Name: "kv", Manager: store}
+	closeOnCleanup(t, store)
+	return func(cfg *coordinator.Config) {
+		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: "kv", Manager: store})
+	}
 }
 
 // tryBegin begins a transaction, and discards it.

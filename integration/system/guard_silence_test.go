@@ -1,41 +1,29 @@
 //go:build integration || soak
 
-package guards
+package system
 
 import (
 	"context"
 	"errors"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-func openBank(t *testing.T, name string) (*proxy.Relay, coordinator.Resource, *pgxtx.DB) {
-	route, _, dsn := startRoutedPostgres(t)
-	bank, err := postgres.New(postgres.Config{Name: name, DSN: dsn})
-	must(t, err)
-	t.Cleanup(func() { must(t, bank.Close()) })
-	pool, err := pgxpool.New(t.Context(), dsn)
-	must(t, err)
-	t.Cleanup(pool.Close)
-	return route, coordinator.Resource{Name: name, Manager: bank}, pgxtx.New(name, pool)
-}
 
 // Each transaction needs the lock that the previous transaction held at the healthy database.
 func TestSilentDatabaseKeepsNoLockElsewhere(t *testing.T) {
 	t.Parallel()
-	_, healthy, a := openBank(t, "a")
-	route, silent, b := openBank(t, "b")
-	c := openCoordinator(t, testdb.Log(t), silent, healthy)
+	r := newRig(t, rig.DatabaseConfig{Name: "a"}, rig.DatabaseConfig{Name: "b"})
+	a, silent := r.Databases[0].Tx, r.Databases[1]
+	route := openRoute(t, silent.Addr())
+	b := pgxtx.New("b", newPool(t, routeURL(silent.AppURL(), silent, route)))
+	c := openCoordinator(t, r,
+		withManager("b", newAdapter(t, "b", routeURL(silent.ResourceURL(), silent, route))))
 	t.Cleanup(func() { route.Resume(proxy.ToTarget) })
 	type step func(context.Context) error
 	lock := func(db *pgxtx.DB) step {
@@ -66,7 +54,7 @@ func TestSilentDatabaseKeepsNoLockElsewhere(t *testing.T) {
 		}
 	}
 
-	testmain.Await(t, "b is up", func() bool { return isFirstUp(t, c) })
+	testmain.Await(t, "b is up", func() bool { return isUp(t, c, "b") })
 	wantOutage("a running statement", run(lock(a), lock(b), silence, lock(b)))
 	wantOutage("a new transaction", run(lock(a), lock(b)))
 	route.Resume(proxy.ToTarget)

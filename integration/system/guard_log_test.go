@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package guards
+package system
 
 import (
 	"errors"
@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 func TestMissingLogRefusesNewWork(t *testing.T) {
 	t.Parallel()
-	dir := testdb.Log(t)
-	c := openCoordinator(t, dir, openStore(t, t.TempDir()))
+	r, _ := newBank(t)
+	dir := r.Log
+	c := openCoordinator(t, r, withStore(t, t.TempDir()))
 	awaitAdmission(t, c, "kv")
 	var segments []string
 	testmain.Await(t, "the log has created its files", func() bool {
