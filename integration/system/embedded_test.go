@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
@@ -35,15 +36,21 @@ type volume struct {
 	log txn.LogID
 }
 
-// newVolume creates another log for the databases. No coordinator may be running, because it waits
-// for the end of the sessions of gavel init, which would count as another log's.
-func newVolume(t *testing.T, r *rig.Rig) volume {
+// awaitNoCoordinator waits for the end of earlier sessions, such as those of init's trial commit.
+// They would count as the work of another log.
+func awaitNoCoordinator(t *testing.T, r *rig.Rig) {
 	t.Helper()
 	for _, d := range r.Databases {
-		testmain.Await(t, "the sessions of gavel init have ended", func() bool {
+		testmain.Await(t, "the sessions of coordinators have ended", func() bool {
 			return countSessions(t, d, "gavel/%") == 0
 		})
 	}
+}
+
+// newVolume creates another log for the databases. No coordinator may be running.
+func newVolume(t *testing.T, r *rig.Rig) volume {
+	t.Helper()
+	awaitNoCoordinator(t, r)
 	id, err := txn.NewLogID()
 	must(t, err)
 	v := volume{vfs.NewMem(), id}
@@ -186,4 +193,21 @@ func serveSidecar(t *testing.T, b *rig.Database, opts ...grpc.ServerOption) conf
 		t.Cleanup(func() { _ = c.Close() })
 		withManager(b.Name, c)(cfg)
 	}
+}
+
+// openTestCoordinator opens the coordinator of package gaveltest on a new log. The owner role may
+// be empty.
+func openTestCoordinator(
+	t *testing.T, r *rig.Rig, owner string, more ...gaveltest.Resource,
+) *gaveltest.Gavel {
+	t.Helper()
+	awaitNoCoordinator(t, r)
+	for _, d := range r.Databases {
+		adapter, err := postgres.Open(t.Context(),
+			postgres.Config{Name: d.Name, DSN: d.URL(rig.CoordinatorRole), OwnerRole: owner})
+		must(t, err)
+		closeOnCleanup(t, adapter)
+		more = append(more, gaveltest.Of(d.Name, adapter))
+	}
+	return gaveltest.New(t, more...)
 }
