@@ -3,6 +3,8 @@
 package system
 
 import (
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -75,4 +77,15 @@ func dialCoordinator(t *testing.T, p *rig.Process, options ...remote.Option) *re
 	must(t, err)
 	closeOnCleanup(t, conn)
 	return conn
+}
+
+// fetch makes a request, and returns the status and the text of the answer.
+func fetch(t *testing.T, web *http.Client, r *http.Request) (int, string) {
+	t.Helper()
+	resp, err := web.Do(r)
+	must(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	must(t, err)
+	return resp.StatusCode, string(text)
 }

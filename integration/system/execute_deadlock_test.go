@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package sql_test
+package system
 
 import (
 	"fmt"
@@ -9,8 +9,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -18,17 +16,12 @@ import (
 // one is rolled back and says why, and the other commits. One database is reached through its
 // participant.
 func TestDeadlockOverDatabasesEnds(t *testing.T) {
-	c := coordinator(t, participant(t, "bank_b", t.TempDir(), testmain.ReservedAddr(t)))
-	before := [2]int64{balance(t, "bank_a"), balance(t, "bank_b")}
-	gate, err := pgx.Connect(t.Context(), url("bank_a", "postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer gate.Close(t.Context())
+	t.Parallel()
+	r, c := startExecutor(t, nil)
+
+	gate := connect(t, r.Databases[0].AdminURL())
 	ask := func(sql string) (n int) {
-		if err := gate.QueryRow(t.Context(), sql).Scan(&n); err != nil {
-			t.Fatal(err)
-		}
+		must(t, gate.QueryRow(t.Context(), sql).Scan(&n))
 		return n
 	}
 	ask("SELECT 1 FROM pg_advisory_lock(42)")
@@ -41,12 +34,12 @@ func TestDeadlockOverDatabasesEnds(t *testing.T) {
 	var texts [2]string
 	var join sync.WaitGroup
 	for i, body := range []string{
-		fmt.Sprintf(request, "bank_a", debit, "bank_b", credit),
-		fmt.Sprintf(request, "bank_b", credit, "bank_a", debit),
+		fmt.Sprintf(request, "bank_a", debit30SQL, "bank_b", credit30SQL),
+		fmt.Sprintf(request, "bank_b", credit30SQL, "bank_a", debit30SQL),
 	} {
-		join.Go(func() { codes[i], texts[i] = post(t, c, body) })
+		join.Go(func() { codes[i], texts[i] = executeJSON(t, c, body) })
 	}
-	await(t, "both are at the gate", func() bool {
+	testmain.Await(t, "both are at the gate", func() bool {
 		return ask("SELECT count(*) FROM pg_locks WHERE objid = 42 AND NOT granted") == 2
 	})
 	ask("SELECT pg_advisory_unlock(42)::int")
@@ -60,7 +53,5 @@ func TestDeadlockOverDatabasesEnds(t *testing.T) {
 		!strings.Contains(texts[lost], "40P01") {
 		t.Errorf("%v\n%s\n%s", codes, texts[0], texts[1])
 	}
-	if a, b := balance(t, "bank_a"), balance(t, "bank_b"); a != before[0]-30 || b != before[1]+30 {
-		t.Errorf("balances %d and %d after %v", a, b, before)
-	}
+	wantChanges(t, r, -30, 30)
 }
