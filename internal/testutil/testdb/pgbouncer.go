@@ -1,6 +1,7 @@
 package testdb
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -27,44 +29,67 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 		if err != nil {
 			return err
 		}
-		// It refuses to run as root, and its user must be able to make a socket.
-		if err := os.Chmod(dir, 0o777); err != nil {
-			return err
-		}
-		to, err := pgconn.ParseConfig((*server).DSN("postgres"))
+		port, err := s.ReservedPort()
 		if err != nil {
 			return err
 		}
-		data, err := os.Stat((*server).DataDir())
-		if err != nil {
-			return err
+		*address = fmt.Sprint("127.0.0.1:", port)
+		p, err := startPgbouncer(*server, dir, port, databases)
+		if p != nil {
+			s.Cleanup(func() error { p.Kill(); return nil })
 		}
-		owner := data.Sys().(*syscall.Stat_t)
-		as := &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}
-		var b strings.Builder
-		b.WriteString("[databases]\n")
-		for name, settings := range databases {
-			fmt.Fprintf(&b, "%s = host=%s port=%d %s\n", name, to.Host, to.Port, settings)
-		}
-		*address, err = startPgbouncer(s, as, dir, b.String())
 		return err
 	})
 }
 
-// startPgbouncer runs it with the credential, if this process is root.
-func startPgbouncer(
-	s *testmain.Shared, as *syscall.Credential, dir, databases string,
-) (address string, err error) {
-	port, err := s.ReservedPort()
+// StartPgbouncer is [Pgbouncer] for one test. It returns the HOST:PORT.
+func StartPgbouncer(t testing.TB, server *pghost.Server, databases map[string]string) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "gavel-test-") // Other users cannot reach t.TempDir.
 	if err != nil {
-		return "", err
+		t.Fatal(err)
+	}
+	stopOnCleanup(t, func(context.Context) error { return os.RemoveAll(dir) })
+	port := testmain.ReservedPort(t)
+	p, err := startPgbouncer(server, dir, port, databases)
+	if p != nil {
+		t.Cleanup(p.Kill)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint("127.0.0.1:", port)
+}
+
+// startPgbouncer may return a process together with an error. The caller must kill it.
+func startPgbouncer(
+	server *pghost.Server, dir string, port int, databases map[string]string,
+) (*testproc.Process, error) {
+	// It refuses to run as root, and its user must be able to make a socket.
+	if err := os.Chmod(dir, 0o777); err != nil {
+		return nil, err
+	}
+	to, err := pgconn.ParseConfig(server.DSN("postgres"))
+	if err != nil {
+		return nil, err
+	}
+	data, err := os.Stat(server.DataDir())
+	if err != nil {
+		return nil, err
+	}
+	owner := data.Sys().(*syscall.Stat_t)
+	as := &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}
+	var b strings.Builder
+	b.WriteString("[databases]\n")
+	for name, settings := range databases {
+		fmt.Fprintf(&b, "%s = host=%s port=%d %s\n", name, to.Host, to.Port, settings)
 	}
 	file := filepath.Join(dir, "pgbouncer.ini")
 	settings := fmt.Sprintf("%s[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\n"+
 		"unix_socket_dir = %s\nauth_type = any\nadmin_users = app\nmax_client_conn = 900\n"+
-		"ignore_startup_parameters = extra_float_digits\n", databases, port, dir)
+		"ignore_startup_parameters = extra_float_digits\n", b.String(), port, dir)
 	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
-		return "", err
+		return nil, err
 	}
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
@@ -78,11 +103,10 @@ func startPgbouncer(
 	}
 	p, err := testproc.Launch(cmd, filepath.Join(dir, "log"))
 	if err != nil {
-		return "", fmt.Errorf("start pgbouncer, which is a package of Debian: %w", err)
+		return nil, fmt.Errorf("start pgbouncer, which is a package of Debian: %w", err)
 	}
-	s.Cleanup(func() error { p.Kill(); return nil })
 	// It makes its Unix socket after it has got the port.
-	return fmt.Sprint("127.0.0.1:", port), p.Await("the socket", func() bool {
+	return p, p.Await("the socket", func() bool {
 		conn, err := net.Dial("unix", filepath.Join(dir, fmt.Sprint(".s.PGSQL.", port)))
 		return err == nil && conn.Close() == nil
 	})
