@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -85,3 +86,8 @@ func wantText(t *testing.T, where, text string, parts ...string) {
 		}
 	}
 }
+
+var nameCount atomic.Int64
+
+// newName returns a name that no other test uses.
+func newName(prefix string) string { return fmt.Sprint(prefix, nameCount.Add(1)) }

@@ -1,10 +1,9 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"bytes"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -69,11 +68,8 @@ func allCommands(t *testing.T) (all []command) {
 // their dashes.
 func complete(t *testing.T, words ...string) map[string]string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), shared.gavel,
-		append([]string{"__complete"}, words...)...).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	out, err := newCommand(t, append([]string{"__complete"}, words...)...).Output()
+	must(t, err)
 	// The last line is for the shell.
 	out = out[:bytes.LastIndex(out, []byte("\n:"))+1]
 	found := map[string]string{}

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"context"
@@ -30,10 +30,11 @@ const (
 // TestCrowdLeavesRoomForOthers: a client that makes more calls at a time than it may is refused at
 // both addresses, and every call of another client succeeds meanwhile. The server stays small.
 func TestCrowdLeavesRoomForOthers(t *testing.T) {
-	for name, open := range forts() {
+	t.Parallel()
+	for name, open := range tlsServerKinds() {
 		t.Run(name, func(t *testing.T) {
 			f := open(t, "--max-calls", "100")
-			shop, many := f.named(t, "shop"), f.named(t, "crowd")
+			shop, many := f.connectAs(t, "shop"), f.connectAs(t, "crowd")
 			shop.checkServed(t)
 			before := shop.metric(t, "go_memstats_heap_inuse_bytes")
 			ctx, release := context.WithCancel(t.Context())
@@ -79,11 +80,10 @@ func TestCrowdLeavesRoomForOthers(t *testing.T) {
 
 // TestCallsOfSessionCount: they come in one stream, and each of them needs its place.
 func TestCallsOfSessionCount(t *testing.T) {
-	v := openFort(t, "--max-calls", "100").named(t, "shop")
+	t.Parallel()
+	v := startTLSCoordinator(t, "--max-calls", "100").connectAs(t, "shop")
 	s, err := v.api.Session(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	begin := func() *gavelv1.SessionAnswer {
 		if err := s.Send(&gavelv1.SessionRequest{Calls: []*gavelv1.SessionCall{{
 			Id: 1, Call: &gavelv1.SessionCall_Begin{Begin: &gavelv1.BeginTransactionRequest{}},
@@ -91,9 +91,7 @@ func TestCallsOfSessionCount(t *testing.T) {
 			t.Fatal(err)
 		}
 		r, err := s.Recv()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.GetAnswers()[0]
 	}
 	if a := begin(); a.GetBegin() == nil {
@@ -109,7 +107,7 @@ func TestCallsOfSessionCount(t *testing.T) {
 
 // wait makes a call that stays in progress until ctx ends, and returns the code of its beginning.
 // All servers describe their methods in such a call.
-func (v *visitor) wait(ctx context.Context) codes.Code {
+func (v *tlsClient) wait(ctx context.Context) codes.Code {
 	s, err := grpc_reflection_v1.NewServerReflectionClient(v.conn).ServerReflectionInfo(ctx)
 	if err != nil {
 		return status.Code(err)
@@ -122,7 +120,7 @@ func (v *visitor) wait(ctx context.Context) codes.Code {
 }
 
 // checkServed makes a call over each protocol, which must succeed.
-func (v *visitor) checkServed(t *testing.T) {
+func (v *tlsClient) checkServed(t *testing.T) {
 	t.Helper()
 	if code := v.call(t.Context(), nil); code != codes.OK {
 		t.Errorf("a good client is refused over gRPC: %v", code)
@@ -133,7 +131,7 @@ func (v *visitor) checkServed(t *testing.T) {
 }
 
 // checkCrowded makes a call over each protocol, which must be refused.
-func (v *visitor) checkCrowded(t *testing.T) {
+func (v *tlsClient) checkCrowded(t *testing.T) {
 	t.Helper()
 	if code := v.call(t.Context(), nil); code != codes.ResourceExhausted {
 		t.Errorf("a call beyond the limit: %v", code)
@@ -144,13 +142,11 @@ func (v *visitor) checkCrowded(t *testing.T) {
 }
 
 // metric is the value of one of the server's metrics without labels.
-func (v *visitor) metric(t *testing.T, name string) float64 {
+func (v *tlsClient) metric(t *testing.T, name string) float64 {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+v.http+"/metrics",
 		nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_, text := fetch(t, v.web, r)
 	parser := expfmt.NewTextParser(model.LegacyValidation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(text))

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"bytes"
@@ -21,6 +21,8 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -37,8 +39,8 @@ const rights = `principals:
   shop: {role: client, resources: ["*"], execute: ["*"], token: "sha256:%x"}
 `
 
-// plant is a way to give the password of a database.
-type plant struct {
+// passwordCase is a way to give the password of a database.
+type passwordCase struct {
 	// name is also that of the resource.
 	name string
 	// url is the database's, and by is how it is given: env, file, or in the arguments.
@@ -47,14 +49,17 @@ type plant struct {
 	works bool
 }
 
-func plants(t *testing.T) []plant {
-	_, at, _ := strings.Cut(shared.server.TCPDSN("postgres"), "@")
-	host, _, _ := strings.Cut(at, "?")
+func passwordCases(t *testing.T) []passwordCase {
+	r := newRig(t, rig.DatabaseConfig{})
+	d, login := r.Databases[0], newName("login")
+	execSQL(t, d, "CREATE ROLE "+login+" LOGIN IN ROLE gavel PASSWORD '"+planted+"'")
+	host := d.Addr() + "/" + d.Database
 	gone := testmain.RefusingAddr(t)
-	const user, owner = "postgres://gavel:" + planted, "?gavel_owner_role=gavel_owner"
-	return []plant{
+	user, owner := "postgres://"+login+":"+planted, "?gavel_owner_role=gavel_owner"
+	return []passwordCase{
 		{"working", user + "@" + host + owner, "env", true},
-		{"parameter", "postgres://gavel@" + host + owner + "&password=" + planted, "file", true},
+		{"parameter", "postgres://" + login + "@" + host + owner + "&password=" + planted,
+			"file", true},
 		{"wrong", user + "x@" + host + owner, "file", false},
 		{"refused", user + "@" + gone + "/postgres" + owner, "", false},
 		{"pairs", "host=" + strings.Replace(gone, ":", " port=", 1) + " user=gavel dbname=d " +
@@ -65,10 +70,10 @@ func plants(t *testing.T) []plant {
 	}
 }
 
-// garden is where processes run that know the password of one plant.
-type garden struct {
+// leakSearch is where processes run that know the password of one case.
+type leakSearch struct {
 	*testing.T
-	plant
+	passwordCase
 	// ref leads to the URL, config is a settings file with it, and access has the hashes of tokens.
 	ref, config, access string
 	env                 []string
@@ -79,16 +84,16 @@ type garden struct {
 	id          txn.ID
 }
 
-func (p plant) in(t *testing.T) *garden {
+func (p passwordCase) in(t *testing.T) *leakSearch {
 	t.Helper()
 	dir, secret := t.TempDir(), t.TempDir()
 	gone := testmain.RefusingAddr(t) // No command dials the default address.
-	g := &garden{T: t, plant: p, dir: dir, log: filepath.Join(dir, "log"),
+	g := &leakSearch{T: t, passwordCase: p, dir: dir, log: filepath.Join(dir, "log"),
 		config: filepath.Join(secret, "settings.yaml"),
 		access: filepath.Join(secret, "access.yaml"),
 		env: []string{"PGPASSWORD=" + planted, "TMPDIR=" + dir, "HOME=" + dir,
 			"PLANTED=" + p.url, "TOKEN=" + planted, "GAVEL_ADDR=" + gone,
-			"BROKER=http://gavel:" + planted + "@127.0.0.1:1/", "CLIENT=" + ofClient}}
+			"BROKER=http://gavel:" + planted + "@" + gone + "/", "CLIENT=" + ofClient}}
 	switch p.by {
 	case "env":
 		g.ref = "env:PLANTED"
@@ -102,18 +107,14 @@ func (p plant) in(t *testing.T) *garden {
 			g.log, p.name, g.ref, gone),
 		"access.yaml": fmt.Sprintf(rights, sha256.Sum256([]byte(planted)),
 			sha256.Sum256([]byte(ofClient)))} {
-		if err := os.WriteFile(filepath.Join(secret, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(filepath.Join(secret, name), []byte(text), 0o600))
 	}
-	if r := gavel(t, nil, "log", "init", g.log); r.code != 0 {
-		t.Fatal(r)
-	}
+	must(t, testdb.InitLog(g.log))
 	return g
 }
 
 // arguments are those without which a command does nothing. A new command may need a line here.
-func (g *garden) arguments(name string) []string {
+func (g *leakSearch) arguments(name string) []string {
 	id, file := g.id.String(), func(name string) string { return filepath.Join(g.dir, name) }
 	return map[string][]string{
 		"debug bundle": {"--out", file("bundle.tar.gz")}, "dev": {"--go"},
@@ -130,7 +131,7 @@ func (g *garden) arguments(name string) []string {
 }
 
 // planted gives a command each of its flags that leads to the password.
-func (g *garden) planted(c command) []string {
+func (g *leakSearch) planted(c command) []string {
 	args := append(strings.Fields(c.name), g.arguments(c.name)...)
 	give := func(flag, value string) {
 		if c.has(flag) {
@@ -169,10 +170,10 @@ func (g *garden) planted(c command) []string {
 }
 
 // start starts a command, and returns when it has ended, serves, or follows the transactions.
-func (g *garden) start(c command, args []string) *process {
+func (g *leakSearch) start(c command, args []string) *process {
 	g.Helper()
-	p := launch(g.T, false, g.env, args...)
-	await(g, strings.Join(args, " "), func() bool {
+	p := startProcess(g.T, false, g.env, args...)
+	testmain.Await(g, strings.Join(args, " "), func() bool {
 		if c.name == "tx tail" && g.coordinator != nil {
 			g.begin()
 		}
@@ -185,7 +186,7 @@ func (g *garden) start(c command, args []string) *process {
 }
 
 // stop ends a command, and looks for the password in what it has printed.
-func (g *garden) stop(args []string, p *process) {
+func (g *leakSearch) stop(args []string, p *process) {
 	g.Helper()
 	_ = syscall.Kill(p.PID(), syscall.SIGTERM) // it may have ended
 	<-p.Done()
@@ -193,7 +194,7 @@ func (g *garden) stop(args []string, p *process) {
 }
 
 // begin makes a transaction at the coordinator, and rolls it back.
-func (g *garden) begin() {
+func (g *leakSearch) begin() {
 	g.Helper()
 	c, err := remote.Dial(g.coordinator.grpc, remote.WithToken(ofClient))
 	if err != nil {
@@ -211,7 +212,7 @@ func (g *garden) begin() {
 }
 
 // check fails the test if a text has the password.
-func (g *garden) check(where, text string) {
+func (g *leakSearch) check(where, text string) {
 	g.Helper()
 	if i := strings.Index(strings.ToLower(text), strings.ToLower(planted)); i >= 0 {
 		g.Errorf("%s shows the password: …%s", strings.ReplaceAll(where, planted, "[password]"),
@@ -220,7 +221,7 @@ func (g *garden) check(where, text string) {
 }
 
 // checkFiles looks for the password in every file that was written.
-func (g *garden) checkFiles() {
+func (g *leakSearch) checkFiles() {
 	g.Helper()
 	err := filepath.WalkDir(g.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -250,20 +251,18 @@ func (g *garden) checkFiles() {
 }
 
 // checkPages looks for the password in every page of a server, also for a client that sends it.
-func (g *garden) checkPages(p *process) {
+func (g *leakSearch) checkPages(p *process) {
 	g.Helper()
 	get := func(t *testing.T, path string) (int, string) {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.http+path,
 			nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		r.Header.Set("Authorization", "Bearer "+planted)
 		r.AddCookie(&http.Cookie{Name: "gavel_token", Value: planted})
 		r.Close = true
 		return fetch(t, http.DefaultClient, r)
 	}
-	r := newReader(g.T, get)
+	r := newPageReader(g.T, get)
 	r.most = 20
 	for _, path := range []string{"/", "/livez", "/readyz?verbose", "/ownerz", "/statusz",
 		"/metrics",
@@ -290,7 +289,7 @@ func (g *garden) checkPages(p *process) {
 }
 
 // nameAsLog gives the URL as the place of a log, in each way that a command takes one.
-func (g *garden) nameAsLog(all []command) {
+func (g *leakSearch) nameAsLog(all []command) {
 	g.Helper()
 	for _, c := range all {
 		if args, ok := map[string][]string{"log stat": {"log", "stat", g.ref},
@@ -305,13 +304,16 @@ func reads(c command) bool {
 	return slices.Contains([]string{"debug bundle", "exec", "resource ls", "tx ls"}, c.name)
 }
 
-func TestPasswordIsPrintedNowhere(t *testing.T) { checkPlants(t, plants(t)[:1]) }
+func TestPasswordIsPrintedNowhere(t *testing.T) {
+	t.Parallel()
+	checkPasswordCases(t, passwordCases(t)[:1])
+}
 
-// checkPlants gives a password to every command that takes one, in each way, and looks for it in
-// all that they print, serve and write.
-func checkPlants(t *testing.T, plants []plant) {
+// checkPasswordCases gives a password to every command that takes one, in each way, and looks
+// for it in all that they print, serve and write.
+func checkPasswordCases(t *testing.T, cases []passwordCase) {
 	all := allCommands(t)
-	for i, p := range plants {
+	for i, p := range cases {
 		t.Run(p.name, func(t *testing.T) {
 			g := p.in(t)
 			servers := map[string]*process{}
@@ -357,13 +359,12 @@ func checkPlants(t *testing.T, plants []plant) {
 // TestMisplacedPasswordIsNotRepeated gives each flag of each command a URL with a password, and a
 // file that holds a secret, where it takes something else.
 func TestMisplacedPasswordIsNotRepeated(t *testing.T) {
-	g := plants(t)[0].in(t)
+	t.Parallel()
+	g := passwordCases(t)[0].in(t)
 	secret := filepath.Join(t.TempDir(), "secret")
 	text := "-----BEGIN PRIVATE KEY-----\n" + planted + "\n-----END PRIVATE KEY-----\n"
-	if err := os.WriteFile(secret, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	g.coordinator = serve(t, false, g.env, "coordinator", "--data", g.log)
+	must(t, os.WriteFile(secret, []byte(text), 0o600))
+	g.coordinator = startServer(t, false, g.env, "coordinator", "--data", g.log)
 	g.begin()
 	g.env = append(g.env, "GAVEL_ADDR="+g.coordinator.grpc)
 	tried := map[string]bool{}
@@ -378,6 +379,9 @@ func TestMisplacedPasswordIsNotRepeated(t *testing.T) {
 			tried[help] = true
 			for _, value := range []string{g.url, secret} {
 				args := append(strings.Fields(c.name), g.arguments(c.name)...)
+				if c.has("grpc") { // No command listens at the default addresses.
+					args = append(args, "--grpc=127.0.0.1:0", "--http=127.0.0.1:0")
+				}
 				args = append(args, "--"+flag+"="+value)
 				g.stop(args, g.start(c, args))
 			}

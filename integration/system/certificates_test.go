@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"crypto/ecdsa"
@@ -31,21 +31,15 @@ type authority struct {
 func newAuthority(t *testing.T) *authority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
 		Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &authority{cert: cert, key: key, file: store(t, "CERTIFICATE", der)}
+	must(t, err)
+	return &authority{cert: cert, key: key, file: writePEM(t, "CERTIFICATE", der)}
 }
 
 // issue makes a certificate for a name, which is valid on this machine for an hour. Edits change it
@@ -55,9 +49,7 @@ func (a *authority) issue(
 ) transport.TLS {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	template := &x509.Certificate{SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: name},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
@@ -65,38 +57,30 @@ func (a *authority) issue(
 		edit(template)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, &key.PublicKey, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return transport.TLS{Cert: store(t, "CERTIFICATE", der), Key: store(t, "PRIVATE KEY", private),
+	must(t, err)
+	return transport.TLS{Cert: writePEM(t, "CERTIFICATE", der), Key: writePEM(t, "PRIVATE KEY", private),
 		CA: a.file}
 }
 
-func store(t *testing.T, kind string, der []byte) string {
+func writePEM(t *testing.T, kind string, der []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file.pem")
 	body := pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
-	if err := os.WriteFile(path, body, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(path, body, 0o600))
 	return path
 }
 
-// config is that of a client with these files.
-func config(t *testing.T, files transport.TLS) *tls.Config {
+// newTLSConfig is that of a client with these files.
+func newTLSConfig(t *testing.T, files transport.TLS) *tls.Config {
 	t.Helper()
 	c, err := transport.ClientConfig(files)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return c
 }
 
-// flags give the files to a command.
-func flags(files transport.TLS) []string {
+// formatTLSFlags gives the files to a command.
+func formatTLSFlags(files transport.TLS) []string {
 	return []string{"--tls-cert", files.Cert, "--tls-key", files.Key, "--tls-ca", files.CA}
 }

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"context"
@@ -9,14 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func connectAsGavel(t *testing.T, dsn string) (*pgx.Conn, error) {
 	t.Helper()
 	config, err := pgx.ParseConfig(dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	pgsettings.Configure(&config.Config)
 	conn, err := pgx.ConnectConfig(t.Context(), config)
 	if err == nil {
@@ -28,12 +27,11 @@ func connectAsGavel(t *testing.T, dsn string) (*pgx.Conn, error) {
 // TestOwnSessionsIgnoreOddDefaults: also those of the URL. A SQL_ASCII database may hold bytes that
 // are not UTF-8, and they must not fail a query.
 func TestOwnSessionsIgnoreOddDefaults(t *testing.T) {
-	d := newOddDatabase(t, "own", "SQL_ASCII", "LATIN1")
+	t.Parallel()
+	d := newOddDatabase(t, rig.SharedPostgres(t, 0), "SQL_ASCII", "LATIN1")
 	conn, err := connectAsGavel(t, d.address("gavel")+"&DateStyle=SQL&CLIENT_ENCODING=SJIS"+
 		"&lock_timeout=1h&options=-cidle_session_timeout%3D1h%20-cstatement_timeout%3D1h")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for name, want := range map[string]string{
 		"standard_conforming_strings": "on", "IntervalStyle": "postgres", "bytea_output": "hex",
 		"extra_float_digits": "1", "search_path": "pg_catalog", "exit_on_error": "off",

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"bytes"
@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -24,12 +23,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
-// fort is a server that knows its clients by their certificates.
-type fort struct {
+// tlsServer is a server that knows its clients by their certificates.
+type tlsServer struct {
 	*process
 	authority *authority
 	// method is one of gRPC that the client shop may call, with an empty request.
@@ -39,10 +39,10 @@ type fort struct {
 	page string
 }
 
-// forts start each kind of server, with more flags.
-func forts() map[string]func(*testing.T, ...string) *fort {
-	return map[string]func(*testing.T, ...string) *fort{
-		"coordinator": openFort, "participant": openSidecar}
+// tlsServerKinds start each kind of server, with more flags.
+func tlsServerKinds() map[string]func(*testing.T, ...string) *tlsServer {
+	return map[string]func(*testing.T, ...string) *tlsServer{
+		"coordinator": startTLSCoordinator, "participant": startTLSSidecar}
 }
 
 // crowded is how many transactions the client crowd may run at a time.
@@ -56,55 +56,50 @@ const principals = `principals:
   boss: {role: operator}
 `
 
-// openFort starts a coordinator.
-func openFort(t *testing.T, more ...string) *fort {
+// startTLSCoordinator starts a coordinator.
+func startTLSCoordinator(t *testing.T, more ...string) *tlsServer {
 	t.Helper()
-	f := &fort{authority: newAuthority(t), method: beginPath}
-	dir := t.TempDir()
-	log, access := filepath.Join(dir, "log"), filepath.Join(dir, "access.yaml")
-	if err := os.WriteFile(access, fmt.Appendf(nil, principals, crowded), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if r := gavel(t, nil, "log", "init", log); r.code != 0 {
-		t.Fatal(r)
-	}
-	args := append([]string{"coordinator", "--data", log, "--access", access, "--drain", "10ms"},
-		flags(f.authority.issue(t, "server"))...)
-	f.process = serve(t, false, nil, append(args, more...)...)
+	f := &tlsServer{authority: newAuthority(t), method: beginPath}
+	access := writeFile(t, filepath.Join(t.TempDir(), "access"), fmt.Sprintf(principals, crowded))
+	args := append([]string{"coordinator", "--data", testdb.Log(t), "--access", access,
+		"--drain", "10ms"},
+		formatTLSFlags(f.authority.issue(t, "server"))...)
+	f.process = startServer(t, false, nil, append(args, more...)...)
 	return f
 }
 
-// openSidecar starts a participant that knows its coordinator and its clients by their names.
-func openSidecar(t *testing.T, more ...string) *fort {
+// startTLSSidecar starts a participant that knows its coordinator and its clients by name.
+func startTLSSidecar(t *testing.T, more ...string) *tlsServer {
 	t.Helper()
-	f := &fort{authority: newAuthority(t), method: "/gavel.v1.KvService/Get",
+	f := &tlsServer{authority: newAuthority(t), method: "/gavel.v1.KvService/Get",
 		page: "/debug/pprof/goroutine"}
 	args := append([]string{"participant", "--name", "stock", "--kv", t.TempDir(), "--drain",
 		"10ms", "--coordinator-name", "boss", "--client-name", "shop"},
-		flags(f.authority.issue(t, "server"))...)
-	f.process = serve(t, false, nil, append(args, more...)...)
+		formatTLSFlags(f.authority.issue(t, "server"))...)
+	f.process = startServer(t, false, nil, append(args, more...)...)
 	return f
 }
 
-// visitor is a client by both protocols, with one certificate or none.
-type visitor struct {
-	*fort
+// tlsClient is a client by both protocols, with one certificate or none.
+type tlsClient struct {
+	*tlsServer
 	api   gavelv1.TransactionServiceClient
 	admin gavelv1.AdminServiceClient
 	conn  *grpc.ClientConn
 	web   *http.Client
+	// files has its certificate.
+	files transport.TLS
 }
 
-func (f *fort) admit(t *testing.T, files transport.TLS) *visitor {
+func (f *tlsServer) connect(t *testing.T, files transport.TLS) *tlsClient {
 	t.Helper()
-	trust := config(t, files)
+	trust := newTLSConfig(t, files)
 	conn, err := grpc.NewClient(f.grpc, grpc.WithTransportCredentials(credentials.NewTLS(trust)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	v := &visitor{f, gavelv1.NewTransactionServiceClient(conn), gavelv1.NewAdminServiceClient(conn),
-		conn, &http.Client{Transport: &http.Transport{TLSClientConfig: trust.Clone(),
-			ForceAttemptHTTP2: true}}}
+	must(t, err)
+	v := &tlsClient{f, gavelv1.NewTransactionServiceClient(conn),
+		gavelv1.NewAdminServiceClient(conn), conn,
+		&http.Client{Transport: &http.Transport{TLSClientConfig: trust.Clone(),
+			ForceAttemptHTTP2: true}}, files}
 	t.Cleanup(func() {
 		_ = conn.Close()
 		v.web.CloseIdleConnections()
@@ -112,32 +107,30 @@ func (f *fort) admit(t *testing.T, files transport.TLS) *visitor {
 	return v
 }
 
-// named is a client whose certificate has a name.
-func (f *fort) named(t *testing.T, name string) *visitor {
+// connectAs is a client whose certificate has a name.
+func (f *tlsServer) connectAs(t *testing.T, name string) *tlsClient {
 	t.Helper()
-	return f.admit(t, f.authority.issue(t, name))
+	return f.connect(t, f.authority.issue(t, name))
 }
 
 // begin begins a transaction, and returns its id and the code of the answer.
-func (v *visitor) begin(ctx context.Context) (string, codes.Code) {
+func (v *tlsClient) begin(ctx context.Context) (string, codes.Code) {
 	b, err := v.api.BeginTransaction(ctx, &gavelv1.BeginTransactionRequest{})
 	return b.GetTransactionId(), status.Code(err)
 }
 
 // call makes a call that shop may make, with the fields of a request as bytes.
-func (v *visitor) call(ctx context.Context, fields []byte) codes.Code {
+func (v *tlsClient) call(ctx context.Context, fields []byte) codes.Code {
 	request := &emptypb.Empty{}
 	request.ProtoReflect().SetUnknown(fields)
 	return status.Code(v.conn.Invoke(ctx, v.method, request, &emptypb.Empty{}))
 }
 
 // look asks for a page, and returns the status, or 0 if there was no answer.
-func (v *visitor) look(t *testing.T, path string) int {
+func (v *tlsClient) look(t *testing.T, path string) int {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+v.http+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	resp, err := v.web.Do(r)
 	if err != nil {
 		return 0
@@ -149,7 +142,7 @@ func (v *visitor) look(t *testing.T, path string) int {
 }
 
 // request makes a request over HTTP that shop may make.
-func (v *visitor) request(t *testing.T) int {
+func (v *tlsClient) request(t *testing.T) int {
 	t.Helper()
 	if v.page != "" {
 		return v.look(t, v.page)
@@ -160,12 +153,10 @@ func (v *visitor) request(t *testing.T) int {
 const beginPath = "/gavel.v1.TransactionService/BeginTransaction"
 
 // post sends a request over HTTP, and returns the status, or 0 if there was no answer.
-func (v *visitor) post(t *testing.T, path, kind string, body io.Reader, header ...string) int {
+func (v *tlsClient) post(t *testing.T, path, kind string, body io.Reader, header ...string) int {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+v.http+path, body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Header.Set("Content-Type", kind)
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
@@ -189,11 +180,12 @@ func (v *visitor) post(t *testing.T, path, kind string, body io.Reader, header .
 // TestStrangersAreRefused: a client without a good certificate can do nothing, and reads no more
 // than a probe.
 func TestStrangersAreRefused(t *testing.T) {
+	t.Parallel()
 	type answers struct {
 		grpc codes.Code
 		http int
 	}
-	for server, open := range forts() {
+	for server, open := range tlsServerKinds() {
 		f := open(t)
 		other := newAuthority(t).issue(t, "shop")
 		other.CA = f.authority.file
@@ -220,7 +212,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			t.Run(server+"/"+name, func(t *testing.T) {
 				want := map[string]answers{"coordinator": c.coordinator,
 					"participant": c.participant}[server]
-				v := f.admit(t, c.files)
+				v := f.connect(t, c.files)
 				if got := (answers{v.call(t.Context(), nil), v.request(t)}); got != want {
 					t.Errorf("%v, want %v", got, want)
 				}
@@ -231,42 +223,43 @@ func TestStrangersAreRefused(t *testing.T) {
 
 // TestPrincipalsKeepToTheirRights over gRPC, each with its own certificate.
 func TestPrincipalsKeepToTheirRights(t *testing.T) {
-	f := openFort(t)
-	shop, rival := f.named(t, "shop"), f.named(t, "rival")
+	t.Parallel()
+	f := startTLSCoordinator(t)
+	shop, rival := f.connectAs(t, "shop"), f.connectAs(t, "rival")
 	id, code := shop.begin(t.Context())
 	if code != codes.OK {
 		t.Fatal(code)
 	}
-	commit := func(v *visitor) error {
+	commit := func(v *tlsClient) error {
 		_, err := v.api.CommitTransaction(t.Context(),
 			&gavelv1.CommitTransactionRequest{TransactionId: id})
 		return err
 	}
-	pause := func(v *visitor) error {
+	pause := func(v *tlsClient) error {
 		_, err := v.admin.RetryTransaction(t.Context(),
 			&gavelv1.RetryTransactionRequest{TransactionId: id})
 		return err
 	}
 	for name, err := range map[string]error{"the commit of a rival": commit(rival),
-		"the commit of a viewer":  commit(f.named(t, "reader")),
+		"the commit of a viewer":  commit(f.connectAs(t, "reader")),
 		"an operator's act":       pause(shop),
-		"an operator's act, read": pause(f.named(t, "reader"))} {
+		"an operator's act, read": pause(f.connectAs(t, "reader"))} {
 		if code := status.Code(err); code != codes.PermissionDenied && code != codes.NotFound {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for _, name := range []string{"reader", "boss"} {
-		if _, code := f.named(t, name).begin(t.Context()); code != codes.PermissionDenied {
+		if _, code := f.connectAs(t, name).begin(t.Context()); code != codes.PermissionDenied {
 			t.Errorf("%s begins a transaction: %v", name, code)
 		}
 	}
-	if err := pause(f.named(t, "boss")); status.Code(err) == codes.PermissionDenied {
+	if err := pause(f.connectAs(t, "boss")); status.Code(err) == codes.PermissionDenied {
 		t.Errorf("the operator may do nothing: %v", err)
 	}
 	if err := commit(shop); err != nil {
 		t.Errorf("the client's own transaction: %v", err)
 	}
-	crowd := f.named(t, "crowd")
+	crowd := f.connectAs(t, "crowd")
 	for n := range crowded + 1 {
 		want := map[bool]codes.Code{true: codes.OK, false: codes.ResourceExhausted}[n < crowded]
 		if _, code := crowd.begin(t.Context()); code != want {
@@ -278,10 +271,12 @@ func TestPrincipalsKeepToTheirRights(t *testing.T) {
 // TestBadCallsAreRefused over gRPC by each server, with the code that says whose fault it is. The
 // next call is served.
 func TestBadCallsAreRefused(t *testing.T) {
-	for server, open := range forts() {
+	t.Parallel()
+	for server, open := range tlsServerKinds() {
 		t.Run(server, func(t *testing.T) {
+			t.Parallel()
 			f := open(t)
-			v := f.named(t, "shop")
+			v := f.connectAs(t, "shop")
 			// An unknown field of 3 MiB, and one that ends too early.
 			long := append([]byte{0xfa, 0x7f, 0x80, 0x80, 0xc0, 0x01}, make([]byte, 3<<20)...)
 			if code := v.call(t.Context(), long); code != codes.ResourceExhausted {
@@ -309,6 +304,7 @@ func TestBadCallsAreRefused(t *testing.T) {
 
 // TestBadRequestsAreRefused over HTTP, in the same way.
 func TestBadRequestsAreRefused(t *testing.T) {
+	t.Parallel()
 	const json = "application/json"
 	long := strings.Repeat("x", 128<<10)
 	type request struct {
@@ -332,7 +328,8 @@ func TestBadRequestsAreRefused(t *testing.T) {
 		"an unknown page": {"/nope", json, "{}", nil, 404},
 	}} {
 		t.Run(server, func(t *testing.T) {
-			v := forts()[server](t).named(t, "shop")
+			t.Parallel()
+			v := tlsServerKinds()[server](t).connectAs(t, "shop")
 			for name, c := range requests {
 				got := v.post(t, c.path, c.kind, strings.NewReader(c.body), c.header...)
 				if got != c.want {
@@ -347,9 +344,9 @@ func TestBadRequestsAreRefused(t *testing.T) {
 }
 
 // checkFrames sends broken frames of HTTP/2. The server closes the connection.
-func (f *fort) checkFrames(t *testing.T) {
+func (f *tlsServer) checkFrames(t *testing.T) {
 	t.Helper()
-	trust := config(t, f.authority.issue(t, "shop"))
+	trust := newTLSConfig(t, f.authority.issue(t, "shop"))
 	trust.NextProtos = []string{"h2"}
 	var sending sync.WaitGroup
 	defer sending.Wait()

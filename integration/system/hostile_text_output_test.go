@@ -1,11 +1,10 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"bytes"
 	"encoding/json"
-	"io"
 	"net/http"
 	"regexp"
 	"strings"
@@ -49,12 +48,13 @@ func checkSigns(t *testing.T, where, output string) {
 // TestTextsInTerminals: commands print texts of clients, services and operators so that they move
 // no cursor, make no further line and hide nothing.
 func TestTextsInTerminals(t *testing.T) {
-	s := openSite(t, true)
-	tail := launch(t, true, nil, append([]string{"tx", "tail", "--coordinator", s.grpc},
-		flags(s.operator)...)...)
-	s.live(t)
+	t.Parallel()
+	s, resources := startWithHostileResources(t, true)
+	tail := startProcess(t, true, nil, append([]string{"tx", "tail", "--coordinator", s.grpc},
+		formatTLSFlags(s.files)...)...)
+	ids := s.sendTexts(t, resources)
 	last := nastyTexts()[len(nastyTexts())-1].text
-	await(t, "the watcher has seen the last text", func() bool {
+	testmain.Await(t, "the watcher has seen the last text", func() bool {
 		return strings.Contains(tail.out.String(), last)
 	})
 	_ = syscall.Kill(tail.PID(), syscall.SIGINT)
@@ -69,15 +69,15 @@ func TestTextsInTerminals(t *testing.T) {
 	for i := range lines[:3] {
 		lines[i] = append(lines[i], grpc...)
 	}
-	for _, id := range s.transactions {
+	for _, id := range ids {
 		lines = append(lines, append([]string{"tx", "show", id.String()}, grpc...))
 	}
 	doctor := []string{"doctor", "--http", s.http, "--coordinator", s.grpc}
-	for _, h := range s.resources {
+	for _, h := range resources {
 		doctor = append(doctor, "--resource", h.name+"=grpc://"+h.addr)
 	}
 	for _, line := range append(lines, doctor) {
-		p := launch(t, true, nil, append(line, flags(s.operator)...)...)
+		p := startProcess(t, true, nil, append(line, formatTLSFlags(s.files)...)...)
 		<-p.Done()
 		if p.out.String() == "" || strings.HasPrefix(p.log.String(), "error: ") {
 			t.Errorf("gavel %v: %s", line, p.log)
@@ -85,8 +85,8 @@ func TestTextsInTerminals(t *testing.T) {
 		checkScreen(t, "gavel "+strings.Join(line, " "), p.out.String()+p.log.String())
 	}
 	for _, n := range nastyTexts() {
-		p := launch(t, true, nil, append([]string{"exec", "--coordinator", s.grpc, "db",
-			fail(n.text)}, flags(s.operator)...)...)
+		p := startProcess(t, true, nil, append([]string{"exec", "--coordinator", s.grpc, "db",
+			formatFailingSQL(n.text)}, formatTLSFlags(s.files)...)...)
 		<-p.Done()
 		if p.State().ExitCode() != 6 {
 			t.Errorf("exit code %d: %s", p.State().ExitCode(), p.log)
@@ -107,10 +107,11 @@ func checkScreen(t *testing.T, where, output string) {
 
 // TestTextsInServerLogs: every event is one line, in each format.
 func TestTextsInServerLogs(t *testing.T) {
+	t.Parallel()
 	for _, format := range []string{"json", "text"} {
 		t.Run(format, func(t *testing.T) {
-			s := openSite(t, false, "--log-format", format)
-			s.live(t)
+			s, resources := startWithHostileResources(t, false, "--log-format", format)
+			s.sendTexts(t, resources)
 			_ = syscall.Kill(s.PID(), syscall.SIGTERM)
 			<-s.Done()
 			checkPlain(t, "the server log", s.log.String())
@@ -130,41 +131,24 @@ func TestTextsInServerLogs(t *testing.T) {
 }
 
 // get asks for a page as an operator, and returns its status and text.
-func (s *site) get(t *testing.T, path string) (int, string) {
+func (s *tlsClient) get(t *testing.T, path string) (int, string) {
 	t.Helper()
 	return s.ask(t, http.MethodGet, path, "")
 }
 
-func (s *site) ask(t *testing.T, method, path, body string) (int, string) {
+func (s *tlsClient) ask(t *testing.T, method, path, body string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+s.http+path,
 		strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if body != "" {
 		r.Header.Set("Content-Type", "application/json")
 	}
 	return fetch(t, s.web, r)
 }
 
-// fetch makes a request, and returns the status and the text of the answer.
-func fetch(t *testing.T, client *http.Client, r *http.Request) (int, string) {
-	t.Helper()
-	resp, err := client.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp.StatusCode, string(text)
-}
-
 // checkProbes looks at what programs read: metrics and checks.
-func (s *site) checkProbes(t *testing.T) {
+func (s *tlsClient) checkProbes(t *testing.T) {
 	t.Helper()
 	_, text := s.get(t, "/metrics")
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -183,12 +167,12 @@ func (s *site) checkProbes(t *testing.T) {
 }
 
 // checkJSON finds each text as it was sent, in what commands and the API return.
-func (s *site) checkJSON(t *testing.T) {
+func (s *tlsClient) checkJSON(t *testing.T) {
 	t.Helper()
 	const list = "/gavel.v1.TransactionService/ListTransactions"
 	_, answer := s.ask(t, http.MethodPost, list, `{"finished": true, "pageSize": 1000}`)
-	r := gavel(t, nil, append([]string{"tx", "ls", "--finished", "-o", "json", "--coordinator",
-		s.grpc}, flags(s.operator)...)...)
+	r := runGavel(t, append([]string{"tx", "ls", "--finished", "-o", "json", "--coordinator",
+		s.grpc}, formatTLSFlags(s.files)...)...)
 	checkPlain(t, "gavel tx ls -o json", r.out)
 	for where, body := range map[string]string{list: answer, "gavel tx ls -o json": r.out} {
 		var all struct{ Transactions []struct{ Reason string } }

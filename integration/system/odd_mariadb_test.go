@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"context"
@@ -11,8 +11,11 @@ import (
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -21,8 +24,9 @@ import (
 // the names are not ASCII and every session begins with other settings than the driver has asked
 // for.
 func TestOddMariaDB(t *testing.T) {
+	t.Parallel()
 	const database, account = "银行", "größe"
-	srv := shared.maria
+	srv := testdb.StartMariaDB(t, mariahost.Config{Name: "odd"})
 	if err := srv.Exec(t.Context(), "CREATE DATABASE "+database,
 		"CREATE TABLE "+database+".note (n int) ENGINE = InnoDB",
 		"CREATE USER gavel@localhost, "+account+"@localhost",
@@ -36,20 +40,16 @@ func TestOddMariaDB(t *testing.T) {
 	// These have the effect of init_connect, which accounts with CONNECTION ADMIN skip.
 	const latin1 = "charset=latin1"
 	at, err := driver.ParseDSN(srv.DSN("root", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	gavel(t, nil, "schema", "--resource", "db=mysql://root@/"+database+"?"+latin1+"&socket="+
+	must(t, err)
+	runGavel(t, "schema", "--resource", "db=mysql://root@/"+database+"?"+latin1+"&socket="+
 		url.QueryEscape(at.Addr), "--user", "gavel@localhost", "--application",
-		account+"@localhost", "--apply").want(t, "")
+		account+"@localhost", "--apply").wantOK(t)
 
 	name := txn.Name{Log: 7, Seq: 1, Branch: 1}
 	branch := prepareAtMariaDB(t, srv.DSN(account, database)+"?"+latin1, name)
 	r, err := mysql.Open(t.Context(), mysql.Config{Name: "db",
 		DSN: srv.DSN("gavel", database) + "?charset=cp1251"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Close()
 	d, err := r.Describe(t.Context())
 	if err != nil || d.Identity != branch.Evidence.Identity {
@@ -60,12 +60,10 @@ func TestOddMariaDB(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	}
-	await(t, "the branch is committed", func() bool {
+	testmain.Await(t, "the branch is committed", func() bool {
 		got, err := r.Commit(t.Context(), txn.Fence{Log: 7, Epoch: 1, LSN: 1},
 			[]participant.Branch{branch})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return got[0].Standing == txn.StandingCommitted
 	})
 }
@@ -76,14 +74,10 @@ func prepareAtMariaDB(t *testing.T, dsn string, name txn.Name) participant.Branc
 	ctx := context.Background()
 	db, err := sql.Open("mysql", dsn+
 		"&autocommit=1&completion_type=0&sql_select_limit=100&sql_big_selects=1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer db.Close()
 	conn, err := db.Conn(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer xabranch.Discard(conn)
 	if _, err := conn.ExecContext(ctx, "SET SESSION TRANSACTION READ WRITE"); err != nil {
 		t.Fatal(err)
@@ -92,9 +86,7 @@ func prepareAtMariaDB(t *testing.T, dsn string, name txn.Name) participant.Branc
 	if err == nil {
 		_, err = b.Exec(ctx, "INSERT INTO note VALUES (1)")
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	v := b.Prepare(ctx, xabranch.PrepareOptions{})
 	if v.Vote != txn.VoteYes {
 		t.Fatalf("vote %v: %s (%v)", v.Vote, v.Reason, v.Err)

@@ -1,15 +1,16 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"fmt"
-	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/proto/wire/transport"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -39,90 +40,73 @@ func (n nasty) printable() bool {
 	return !strings.ContainsFunc(n.text, func(r rune) bool { return !txn.IsPrintable(r) })
 }
 
-// names are those that a settings file may give to resources, however odd.
-func names() []string {
+// oddResourceNames are those that a settings file may give to resources, however odd.
+func oddResourceNames() []string {
 	return []string{"-h", "--", "..", "a.b-c_d", "NULL", "0", "--all", "-1", "e.x", "Z"}
 }
 
-// site is a coordinator whose clients and resources say nasty texts.
-type site struct {
-	*process
-	authority *authority
-	operator  transport.TLS
-	web       *http.Client
-	resources []*hostile
-	// transactions are all that were begun.
-	transactions []txn.ID
-}
-
-// openSite starts a coordinator with a resource for each text.
-func openSite(t *testing.T, terminal bool, more ...string) *site {
+// startWithHostileResources starts a coordinator with a database and a resource for each text. It
+// returns an operator's client.
+func startWithHostileResources(
+	t *testing.T, terminal bool, more ...string,
+) (_ *tlsClient, resources []*hostileResource) {
 	t.Helper()
-	s := &site{authority: newAuthority(t)}
-	s.operator = s.authority.issue(t, "operator")
-	s.web = &http.Client{Transport: &http.Transport{TLSClientConfig: config(t, s.operator)}}
-	t.Cleanup(s.web.CloseIdleConnections)
-	log := t.TempDir() + "/log"
-	if r := gavel(t, nil, "log", "init", log); r.code != 0 {
-		t.Fatal(r)
-	}
-	args := append([]string{"coordinator", "--data", log, "--sweep", "50ms", "--drain", "10ms"},
-		append(flags(s.operator), more...)...)
+	r := newRig(t, rig.DatabaseConfig{Name: "db", Socket: true})
+	s := &tlsServer{authority: newAuthority(t)}
+	operator := s.authority.issue(t, "operator")
+	args := slices.Concat([]string{"coordinator", "--data", r.Log, "--sweep", "50ms",
+		"--drain", "10ms", "--execute", "db=" + r.Databases[0].FlagURL(rig.AppRole)},
+		listResourceFlags(r), formatTLSFlags(operator), more)
 	for i, n := range nastyTexts() {
-		h := serveHostile(t, names()[i], n.text, i+1, s.operator)
-		s.resources = append(s.resources, h)
+		h := serveHostile(t, oddResourceNames()[i], n.text, i+1, operator)
+		resources = append(resources, h)
 		args = append(args, "--resource", h.name+"=grpc://"+h.addr)
 	}
-	args = append(args, "--resource", "db=env:DB", "--execute", "db=env:APP")
-	s.process = serve(t, terminal, []string{"APP=" + database("app"), "DB=" + database("gavel") +
-		"&gavel_owner_role=gavel_owner"}, args...)
-	return s
+	s.process = startServer(t, terminal, nil, args...)
+	return s.connect(t, operator), resources
 }
 
-// database is the address of the database as a role.
-func database(role string) string { return shared.server.DSN("postgres") + "&user=" + role }
-
-// fail is a statement whose error is a text. PostgreSQL has no character 0.
-func fail(text string) string {
+// formatFailingSQL is a statement whose error is a text. PostgreSQL has no character 0.
+func formatFailingSQL(text string) string {
 	return fmt.Sprintf("DO $do$ BEGIN RAISE EXCEPTION USING MESSAGE = "+
 		"convert_from(decode('%x', 'hex'), 'UTF8'); END $do$", strings.ReplaceAll(text, "\x00", ""))
 }
 
-// live makes a transaction of each kind with every text.
-func (s *site) live(t *testing.T) {
+// sendTexts runs a transaction of each kind with every text, and returns their ids.
+func (s *tlsServer) sendTexts(t *testing.T, resources []*hostileResource) (ids []txn.ID) {
 	t.Helper()
 	for i, n := range nastyTexts() {
-		h := s.resources[i]
+		h := resources[i]
 		c, err := remote.Dial(s.grpc, remote.WithTLS(s.authority.issue(t, n.text)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer c.Close()
-		s.end(t, c, h, refusing, txn.OutcomeRolledBack)
-		s.end(t, c, h, stuck, txn.OutcomeCommitted)
-		s.repair(t, c, n, s.end(t, c, h, contrary, txn.OutcomeCommitted))
+		commitAt(t, c, h, refusing, txn.OutcomeRolledBack)
+		commitAt(t, c, h, stuck, txn.OutcomeCommitted)
+		repair(t, c, n, commitAt(t, c, h, contrary, txn.OutcomeCommitted))
 
-		id := s.begin(t, c, h, txn.BeginRequest{Key: n.text})
+		id := beginAt(t, c, h, txn.BeginRequest{Key: n.text})
 		if r, err := c.Rollback(t.Context(), id, n.text); err != nil ||
 			r.Outcome != txn.OutcomeRolledBack {
 			t.Fatalf("%s: %+v, %v", n.name, r, err)
 		}
 		r := txn.BeginRequest{Label: n.text}
 		if n.printable() {
-			s.begin(t, c, h, r)
+			beginAt(t, c, h, r)
 		} else if _, err := c.Begin(t.Context(), r); txn.ReasonOf(err) != txn.ReasonInvalid {
 			t.Errorf("%s as a label: %v", n.name, err)
 		}
 		h.fall()
+		ids = append(ids, h.transactions...)
 	}
+	return ids
 }
 
-func (s *site) begin(t *testing.T, c *remote.Client, h *hostile, r txn.BeginRequest) txn.ID {
+func beginAt(t *testing.T, c *remote.Client, h *hostileResource, r txn.BeginRequest) txn.ID {
 	t.Helper()
 	r.Resources = []string{h.name}
 	var id txn.ID
 	// A resource takes a moment until it is registered.
-	await(t, "resource "+h.name+" is registered", func() bool {
+	testmain.Await(t, "resource "+h.name+" is registered", func() bool {
 		b, err := c.Begin(t.Context(), r)
 		if err != nil && txn.ReasonOf(err) != txn.ReasonNotReady {
 			t.Fatalf("%s: %v", h.name, err)
@@ -130,16 +114,16 @@ func (s *site) begin(t *testing.T, c *remote.Client, h *hostile, r txn.BeginRequ
 		id = b.ID
 		return err == nil
 	})
-	s.transactions = append(s.transactions, id)
+	h.transactions = append(h.transactions, id)
 	return id
 }
 
-// end ends a transaction whose branch has the role.
-func (s *site) end(
-	t *testing.T, c *remote.Client, h *hostile, r role, want txn.Outcome,
+// commitAt requests the commit of a transaction whose branch has this behavior.
+func commitAt(
+	t *testing.T, c *remote.Client, h *hostileResource, r branchBehavior, want txn.Outcome,
 ) txn.ID {
 	t.Helper()
-	id := s.begin(t, c, h, txn.BeginRequest{})
+	id := beginAt(t, c, h, txn.BeginRequest{})
 	h.play(id, r)
 	got, err := c.Commit(t.Context(), txn.CommitRequest{ID: id, Ack: txn.AckDecided})
 	if err != nil || got.Outcome != want && !got.Outcome.IsHeuristic() {
@@ -150,9 +134,9 @@ func (s *site) end(
 
 // repair closes a heuristic transaction, with a text as the operator's name and as the reason. One
 // that operators could not read is refused.
-func (s *site) repair(t *testing.T, c *remote.Client, n nasty, id txn.ID) {
+func repair(t *testing.T, c *remote.Client, n nasty, id txn.ID) {
 	t.Helper()
-	await(t, "the transaction is heuristic", func() bool {
+	testmain.Await(t, "the transaction is heuristic", func() bool {
 		r, err := c.Outcome(t.Context(), id)
 		return err == nil && r.State == txn.StateHeuristic
 	})

@@ -1,14 +1,11 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 
@@ -19,8 +16,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-var await = testmain.Await
-
 // process is a command of gavel that runs. It ends with the test, if not before.
 type process struct {
 	*subprocess.Process
@@ -30,12 +25,12 @@ type process struct {
 	out, log *testmain.Buffer
 }
 
-// launch starts a command line with more variables, and a terminal or a pipe for what it prints.
-func launch(t *testing.T, terminal bool, env []string, args ...string) *process {
+// startProcess starts gavel with more variables, and with terminals or pipes for its output.
+func startProcess(t *testing.T, terminal bool, env []string, args ...string) *process {
 	t.Helper()
 	p := &process{out: &testmain.Buffer{}, log: &testmain.Buffer{}}
-	cmd := exec.Command(shared.gavel, args...)
-	cmd.Env = append(os.Environ(), env...)
+	cmd := newCommand(t, args...)
+	cmd.Env = append(cmd.Env, env...)
 	cmd.Stdout, cmd.Stderr = p.out, p.log
 	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
 	release := func() {}
@@ -53,12 +48,12 @@ func launch(t *testing.T, terminal bool, env []string, args ...string) *process 
 	return p
 }
 
-// serve starts a serving command on free ports, and returns when it has printed its addresses.
-func serve(t *testing.T, terminal bool, env []string, args ...string) *process {
+// startServer starts a serving command on free ports, and waits for its addresses.
+func startServer(t *testing.T, terminal bool, env []string, args ...string) *process {
 	t.Helper()
 	args = append(args, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")
-	p := launch(t, terminal, env, args...)
-	await(t, "the process prints its addresses", func() bool {
+	p := startProcess(t, terminal, env, args...)
+	testmain.Await(t, "the process prints its addresses", func() bool {
 		if p.Ended() {
 			t.Fatalf("%v ended: %s%s", args, p.out, p.log)
 		}
@@ -70,44 +65,19 @@ func serve(t *testing.T, terminal bool, env []string, args ...string) *process {
 
 func (p *process) address(title string) string { return testproc.Address(p.out.String(), title) }
 
-// result is how a command line ended.
-type result struct {
-	code     int
-	out, err string
-}
-
-// gavel runs a command line to its end.
-func gavel(t *testing.T, env []string, args ...string) result {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), shared.gavel, args...)
-	var out, errs bytes.Buffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), &out, &errs
-	err := cmd.Run()
-	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
-		t.Fatal(err)
-	}
-	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
-}
-
 // newTerminal opens a pseudo terminal whose screen goes to a writer. end closes it, when no process
 // has it open, and waits for the last of it.
 func newTerminal(t *testing.T, screen io.Writer) (terminal *os.File, end func()) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

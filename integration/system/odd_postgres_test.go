@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"context"
@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/participant/service"
 	"github.com/gavel-tx/gavel/participant/service/pgjournal"
 	"github.com/gavel-tx/gavel/txn"
@@ -43,59 +45,53 @@ const traps = `CREATE SCHEMA trap; GRANT USAGE ON SCHEMA trap TO PUBLIC;
 	CREATE DOMAIN trap.uuid AS int; CREATE DOMAIN trap.jsonb AS int`
 
 // oddDatabase is a database whose defaults are none of PostgreSQL's.
-type oddDatabase struct{ name string }
+type oddDatabase struct {
+	*rig.Database
+	rig *rig.Rig
+}
 
 // newOddDatabase makes one with an encoding for its data and another for its clients, and lets
 // gavel's commands set it up.
-func newOddDatabase(t *testing.T, name, stored, sent string) oddDatabase {
+func newOddDatabase(t *testing.T, server *pghost.Server, stored, sent string) oddDatabase {
 	t.Helper()
-	d := oddDatabase{name}
-	statements := []string{fmt.Sprintf("CREATE DATABASE %s ENCODING '%s' TEMPLATE template0", name,
-		stored)}
+	name := newName("odd")
+	alter := "ALTER DATABASE " + name + " SET "
+	// The rig's own session starts with UTF8, and before the other defaults change.
+	testdb.Exec(t, server, "postgres",
+		fmt.Sprintf("CREATE DATABASE %s ENCODING '%s' TEMPLATE template0", name, stored),
+		alter+"client_encoding = UTF8")
+	schema := []string{traps, "CREATE TABLE note (body text)"}
 	for _, s := range append(oddFormats(), "client_encoding = "+sent) {
-		statements = append(statements, "ALTER DATABASE "+name+" SET "+s)
+		schema = append(schema, alter+s)
 	}
-	for _, s := range statements {
-		testdb.Exec(t, shared.server, "postgres", s)
-	}
-	t.Cleanup(func() {
-		if err := shared.server.Exec(context.Background(), "postgres",
-			"DROP DATABASE "+name+" (FORCE)"); err != nil {
-			t.Error(err)
-		}
-	})
-	admin := d.connect(t)
-	run(t, admin, traps+"; CREATE TABLE note (body text); GRANT ALL ON note TO app")
 	for _, s := range oddRules() {
-		for _, role := range []string{"postgres", "gavel"} {
-			run(t, admin, fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET %s", role, name, s))
-		}
+		schema = append(schema, "ALTER ROLE postgres IN DATABASE "+name+" SET "+s)
+	}
+	r := newRig(t, rig.DatabaseConfig{Name: "db", Server: server, Database: name, Schema: schema})
+	d := oddDatabase{r.Databases[0], r}
+	for _, s := range oddRules() {
+		execSQL(t, d.Database, "ALTER ROLE gavel IN DATABASE "+name+" SET "+s)
 	}
 	for _, command := range []string{"markers", "outbox", "fence"} {
-		gavel(t, nil, command, "--resource", "db="+d.address("postgres"), "--role", "gavel",
-			"--application", "app", "--apply").want(t, "")
+		runGavel(t, command, "--resource", "db="+d.address("postgres"), "--role", "gavel",
+			"--application", "app", "--apply").wantOK(t)
 	}
 	return d
 }
 
 func (d oddDatabase) address(role string) string {
-	return shared.server.DSN(d.name) + "&user=" + role
+	return d.AdminURL() + "&user=" + role
 }
 
 // connect returns a superuser's session with ordinary settings.
 func (d oddDatabase) connect(t *testing.T) *pgx.Conn {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), d.address("postgres")+"&client_encoding=UTF8"+
+	return connect(t, d.address("postgres")+"&client_encoding=UTF8"+
 		"&standard_conforming_strings=on&default_transaction_read_only=off&search_path=public"+
 		"&default_transaction_isolation=read%20committed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close(context.Background()) })
-	return conn
 }
 
-func run(t *testing.T, conn *pgx.Conn, sql string, args ...any) {
+func execOn(t *testing.T, conn *pgx.Conn, sql string, args ...any) {
 	t.Helper()
 	if _, err := conn.Exec(t.Context(), sql, args...); err != nil {
 		t.Fatalf("%s: %v", sql, err)
@@ -111,7 +107,7 @@ func wantRow(t *testing.T, conn *pgx.Conn, sql, want string) {
 }
 
 // forEachEncoding runs a test at odd databases, with a text that each can store.
-func forEachEncoding(t *testing.T, prefix string, test func(*testing.T, oddDatabase, string)) {
+func forEachEncoding(t *testing.T, test func(*testing.T, oddDatabase, string)) {
 	all := ordinaryTexts()
 	for stored, c := range map[string]struct{ sent, text string }{
 		"UTF8":      {"LATIN1", strings.Join(all, " ")},
@@ -119,7 +115,7 @@ func forEachEncoding(t *testing.T, prefix string, test func(*testing.T, oddDatab
 		"SQL_ASCII": {"SQL_ASCII", strings.Join(all, " ")},
 	} {
 		t.Run(stored, func(t *testing.T) {
-			test(t, newOddDatabase(t, prefix+"_"+strings.ToLower(stored), stored, c.sent), c.text)
+			test(t, newOddDatabase(t, rig.SharedPostgres(t, 0), stored, c.sent), c.text)
 		})
 	}
 }
@@ -148,18 +144,20 @@ func documented(t *testing.T, table string, examples ...string) string {
 // TestTextArrivesAtOddDatabases: by the statements of the docs, run by gavel exec, and by the SDK
 // on a pool that has the defaults of the database.
 func TestTextArrivesAtOddDatabases(t *testing.T) {
-	forEachEncoding(t, "arrive", func(t *testing.T, d oddDatabase, text string) {
-		p, c := startCoordinator(t, newLog(t), d.address("gavel"), d.address("app"))
+	t.Parallel()
+	forEachEncoding(t, func(t *testing.T, d oddDatabase, text string) {
+		p := startCoordinator(t, d.rig, "--execute", "db="+d.address("app"))
+		c := dialCoordinator(t, p)
 		admin := d.connect(t)
 		checkValues(t, p, admin, text)
 
-		run(t, admin, "LISTEN jobs")
+		execOn(t, admin, "LISTEN jobs")
 		headers, _ := json.Marshal(map[string]string{"kind": text})
-		gavel(t, nil, "exec", "--coordinator", p.grpc,
+		runGavel(t, "exec", "--coordinator", p.GRPC,
 			"db", documented(t, "message", "alice", text, "text", text,
 				`{"kind": "paid"}`, string(headers)),
 			"db", documented(t, "received", "…", ordinaryTexts()[0]),
-			"db", documented(t, "outbox", "text", text)).want(t, "COMMITTED")
+			"db", documented(t, "outbox", "text", text)).wantOK(t, "COMMITTED")
 		if t.Failed() {
 			return
 		}
@@ -176,7 +174,7 @@ func TestTextArrivesAtOddDatabases(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		run(t, admin, publishInPython(t, text))
+		execOn(t, admin, publishInPython(t, text))
 		for _, topic := range []string{"orders", "sdk", "python"} {
 			for _, part := range []string{"key", "convert_from(payload, 'UTF8')",
 				"headers ->> 'kind'"} {
@@ -202,45 +200,37 @@ print(m.insert_message("python", text, text, {"kind": text}))`, text)
 }
 
 // checkValues writes a text by gavel exec, and reads it and other values.
-func checkValues(t *testing.T, p *process, admin *pgx.Conn, text string) {
+func checkValues(t *testing.T, p *rig.Process, admin *pgx.Conn, text string) {
 	t.Helper()
-	run(t, admin, "TRUNCATE note")
-	r := gavel(t, nil, "exec", "--coordinator", p.grpc, "db", "INSERT INTO note VALUES ("+
+	execOn(t, admin, "TRUNCATE note")
+	r := runGavel(t, "exec", "--coordinator", p.GRPC, "db", "INSERT INTO note VALUES ("+
 		literal(text)+`) RETURNING body, '\x41ff'::bytea, 1 / 3::float8, date '2026-03-04',
 		interval '1 day 2 hours'`)
 	for _, want := range []string{text, `\x41ff`, "0.3333333333333333", "2026-03-04",
 		"1 day 02:00:00"} {
-		r.want(t, want)
+		r.wantOK(t, want)
 	}
 	wantRow(t, admin, "SELECT body FROM note", text)
-}
-
-func newPool(t *testing.T, dsn string) *pgxpool.Pool {
-	t.Helper()
-	pool, err := pgxpool.New(t.Context(), dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(pool.Close)
-	return pool
 }
 
 // TestTextArrivesThroughPgbouncer: every time, although a connection is reset between two clients.
 // No command leaves a setting to the pooler's other clients.
 func TestTextArrivesThroughPgbouncer(t *testing.T) {
-	d := newOddDatabase(t, "pooled", "UTF8", "LATIN1")
-	pooled := "postgres://app@" + shared.pooler + "/pooled?sslmode=disable"
+	t.Parallel()
+	d := newOddDatabase(t, rig.SharedPostgres(t, 0), "UTF8", "LATIN1")
+	name := d.Database.Database
+	pooler := testdb.StartPgbouncer(t, d.Server(), map[string]string{
+		"pooled": "dbname=" + name + " user=app pool_mode=transaction pool_size=1"})
+	pooled := "postgres://app@" + pooler + "/pooled?sslmode=disable"
 	admin := d.connect(t)
-	run(t, admin, "GRANT CREATE ON DATABASE pooled TO app; DROP SCHEMA gavel CASCADE")
-	gavel(t, nil, "outbox", "--resource", "db="+pooled, "--role", "gavel", "--apply").want(t, "")
+	execOn(t, admin, "GRANT CREATE ON DATABASE "+name+" TO app; DROP SCHEMA gavel CASCADE")
+	runGavel(t, "outbox", "--resource", "db="+pooled, "--role", "gavel", "--apply").wantOK(t)
 	other, err := pgx.Connect(t.Context(), pooled)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer other.Close(context.Background())
 	wantRow(t, other, "SHOW search_path", `"$user", public`)
 
-	p, _ := startCoordinator(t, newLog(t), d.address("gavel"), pooled)
+	p := startCoordinator(t, d.rig, "--execute", "db="+pooled)
 	for _, text := range ordinaryTexts()[:4] {
 		checkValues(t, p, admin, text)
 	}
@@ -248,33 +238,35 @@ func TestTextArrivesThroughPgbouncer(t *testing.T) {
 
 // TestURLChoosesFormatsForClients: an operator's explicit choice stays.
 func TestURLChoosesFormatsForClients(t *testing.T) {
-	p, _ := startCoordinator(t, newLog(t), database("gavel"), database("app")+"&datestyle=German")
-	gavel(t, nil, "exec", "--coordinator", p.grpc, "db", "SELECT date '2026-03-04'").
-		want(t, "04.03.2026")
+	t.Parallel()
+	r, a := newBank(t)
+	p := startCoordinator(t, r, "--execute", "a="+a.FlagURL(rig.AppRole)+"&datestyle=German")
+	runGavel(t, "exec", "--coordinator", p.GRPC, "a", "SELECT date '2026-03-04'").
+		wantOK(t, "04.03.2026")
 }
 
 // TestCommandsWorkAtOddDatabases: doctor finds no fault, and the others do their work.
 func TestCommandsWorkAtOddDatabases(t *testing.T) {
-	d := newOddDatabase(t, "commands", "LATIN1", "LATIN1")
-	p, c := startCoordinator(t, newLog(t), d.address("gavel"), d.address("app"))
-	gavel(t, nil, "coordinator", "--check", "--data", newLog(t), "--grpc", "127.0.0.1:0", "--http",
-		"127.0.0.1:0", "--resource", "db="+d.address("gavel")).want(t, "")
-	gavel(t, nil, "snapshot", "--coordinator", p.grpc, "--resource", "db="+d.address("gavel"),
-		"--", "true").want(t, "")
+	t.Parallel()
+	d := newOddDatabase(t, startPrivateServer(t), "LATIN1", "LATIN1")
+	p := startCoordinator(t, d.rig, "--execute", "db="+d.address("app"))
+	c := dialCoordinator(t, p)
+	runGavel(t, "coordinator", "--check", "--data", testdb.Log(t), "--grpc", "127.0.0.1:0",
+		"--http", "127.0.0.1:0", "--resource", "db="+d.address("gavel")).wantOK(t)
+	runGavel(t, "snapshot", "--coordinator", p.GRPC, "--resource", "db="+d.address("gavel"),
+		"--", "true").wantOK(t)
 
 	// The adapter reads the statement of a session that waits for a prepared branch.
 	b, err := c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"db"}, Timeout: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	admin, waiter := d.connect(t), d.connect(t)
-	run(t, admin, "GRANT pg_read_all_stats TO gavel")
-	run(t, admin, "BEGIN; LOCK note; SET LOCAL ROLE gavel_owner; PREPARE TRANSACTION "+
+	execOn(t, admin, "GRANT pg_read_all_stats TO gavel")
+	execOn(t, admin, "BEGIN; LOCK note; SET LOCAL ROLE gavel_owner; PREPARE TRANSACTION "+
 		literal(b.Branches[0].Name.String()))
 	waiting := waiter.PgConn().Exec(t.Context(), "SELECT 'Grüße' FROM note")
 	var shown result
-	await(t, "the session is shown", func() bool {
-		shown = gavel(t, nil, "tx", "show", b.ID.String(), "--coordinator", p.grpc)
+	testmain.Await(t, "the session is shown", func() bool {
+		shown = runGavel(t, "tx", "show", b.ID.String(), "--coordinator", p.GRPC)
 		return strings.Contains(shown.out, "FROM note")
 	})
 	if !strings.Contains(shown.out, "Grüße") {
@@ -290,12 +282,11 @@ func TestCommandsWorkAtOddDatabases(t *testing.T) {
 
 // TestJournalWorksAtAnOddDatabase: also if its pool reads values as text.
 func TestJournalWorksAtAnOddDatabase(t *testing.T) {
-	d := newOddDatabase(t, "journal", "LATIN1", "LATIN1")
+	t.Parallel()
+	d := newOddDatabase(t, rig.SharedPostgres(t, 0), "LATIN1", "LATIN1")
 	j, err := pgjournal.Open(t.Context(),
 		newPool(t, d.address("postgres")+"&default_query_exec_mode=exec"), "public.journal")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer j.Close()
 	const value = "\\x41\xff"
 	if err := j.Update(t.Context(), func(_ context.Context, tx service.Tx) error {

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"encoding/json"
@@ -13,8 +13,8 @@ import (
 	"golang.org/x/net/html"
 )
 
-// reader goes through the pages of a console.
-type reader struct {
+// pageReader goes through the pages of a console.
+type pageReader struct {
 	t *testing.T
 	// get asks for a page, and returns its status and text.
 	get func(t *testing.T, path string) (int, string)
@@ -27,19 +27,21 @@ type reader struct {
 	commands map[string]bool
 }
 
-func newReader(t *testing.T, get func(*testing.T, string) (int, string)) *reader {
-	return &reader{t: t, get: get, seen: map[string]bool{}, commands: map[string]bool{}, most: 400}
+func newPageReader(t *testing.T, get func(*testing.T, string) (int, string)) *pageReader {
+	return &pageReader{t: t, get: get, seen: map[string]bool{}, commands: map[string]bool{},
+		most: 400}
 }
 
 // TestTextsInPages reads every page of the console, also with the texts in its address.
 func TestTextsInPages(t *testing.T) {
-	s := openSite(t, false)
-	s.live(t)
+	t.Parallel()
+	s, resources := startWithHostileResources(t, false)
+	ids := s.sendTexts(t, resources)
 	s.checkProbes(t)
 	s.checkJSON(t)
-	r := newReader(t, s.get)
+	r := newPageReader(t, s.get)
 	r.read("/console/")
-	for _, id := range s.transactions {
+	for _, id := range ids {
 		r.read("/console/transactions/" + id.String())
 		r.read("/console/transactions/" + id.String() + "/resolve?end=abort")
 	}
@@ -50,7 +52,7 @@ func TestTextsInPages(t *testing.T) {
 		escaped := url.QueryEscape(n.text)
 		for _, page := range []string{"transactions?label=", "transactions?state=",
 			"transactions?older=", "transactions?resource=", "transactions?after=",
-			"transactions?ended=1&label=", "find?q=", "transactions/" + s.transactions[0].String() +
+			"transactions?ended=1&label=", "find?q=", "transactions/" + ids[0].String() +
 				"/resolve?end=abort&branch="} {
 			r.read("/console/" + page + escaped)
 		}
@@ -69,7 +71,7 @@ func TestTextsInPages(t *testing.T) {
 }
 
 // read reads a page, and those to which it leads.
-func (r *reader) read(path string) {
+func (r *pageReader) read(path string) {
 	path, _, _ = strings.Cut(path, "#")
 	if r.seen[path] || len(r.seen) == r.most || !strings.HasPrefix(path, "/console/") ||
 		strings.HasPrefix(path, "/console/static/") || strings.HasSuffix(path, ".svg") {
@@ -101,7 +103,7 @@ func (r *reader) read(path string) {
 
 // checkElement fails the test if a text became part of the structure of a page. It returns where
 // the element leads.
-func (r *reader) checkElement(path string, n *html.Node) (links []string) {
+func (r *pageReader) checkElement(path string, n *html.Node) (links []string) {
 	if strings.Contains(n.Data, mark) || n.Data == "script" && n.FirstChild != nil {
 		r.t.Errorf("%s has the element %s", path, n.Data)
 	}
@@ -138,7 +140,7 @@ func attribute(n *html.Node, key string) string {
 
 // words are the commands as a shell takes them apart. It runs nothing: a word of a text that got
 // out of its quotes finds no program.
-func (r *reader) words() (all [][]string) {
+func (r *pageReader) words() (all [][]string) {
 	r.t.Helper()
 	for text := range r.commands {
 		cmd := exec.CommandContext(r.t.Context(), "/bin/sh", "-c",
@@ -156,7 +158,7 @@ func (r *reader) words() (all [][]string) {
 
 // checkCommand fails the test unless the command is one of gavel, whose words mean what they say,
 // or a call of the API.
-func (s *site) checkCommand(t *testing.T, words []string) {
+func (s *tlsClient) checkCommand(t *testing.T, words []string) {
 	t.Helper()
 	switch words[0] {
 	case "curl":
@@ -173,10 +175,10 @@ func (s *site) checkCommand(t *testing.T, words []string) {
 		if at < 0 {
 			t.Fatalf("%q names no coordinator", words)
 		}
-		args := slices.Concat(words[1:3], flags(s.operator), words[3:])
+		args := slices.Concat(words[1:3], formatTLSFlags(s.files), words[3:])
 		others := slices.Concat(words[:at], words[at+2:])
 		name := others[len(others)-1]
-		if got := gavel(t, nil, args...); got.code != 0 || !strings.Contains(got.out, name) ||
+		if got := runGavel(t, args...); got.code != 0 || !strings.Contains(got.out, name) ||
 			strings.Contains(got.out, "Usage") {
 			t.Errorf("%q: %+v", words, got)
 		}

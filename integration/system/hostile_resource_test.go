@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package text_test
+package system
 
 import (
 	"context"
@@ -18,47 +18,47 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// role is what a branch does at a [hostile] resource.
-type role uint8
+// branchBehavior is what a branch does at a [hostileResource].
+type branchBehavior uint8
 
 const (
 	// refusing: the branch votes No.
-	refusing role = iota
+	refusing branchBehavior = iota
 	// stuck: the branch is prepared, and its commit does not end.
 	stuck
 	// contrary: the branch is prepared, and rolled back when it should commit.
 	contrary
 )
 
-// hostile is a service that says the same text wherever a service may say something.
-type hostile struct {
+// hostileResource is a service that says the same text wherever a service may say something.
+type hostileResource struct {
 	name, text string
 	number     uint64
 	addr       string
 
 	mu    sync.Mutex
-	roles map[txn.ID]role
+	roles map[txn.ID]branchBehavior
 	// sick: it cannot list its branches.
 	sick bool
+
+	// transactions are all that the test has begun here.
+	transactions []txn.ID
 }
 
 // serveHostile serves a resource with these files until the test ends.
-func serveHostile(t *testing.T, name, text string, number int, files transport.TLS) *hostile {
+func serveHostile(
+	t *testing.T, name, text string, number int, files transport.TLS,
+) *hostileResource {
 	t.Helper()
-	h := &hostile{name: name, text: text, number: uint64(number), roles: map[txn.ID]role{}}
+	h := &hostileResource{name: name, text: text, number: uint64(number),
+		roles: map[txn.ID]branchBehavior{}}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	h.addr = listener.Addr().String()
 	creds, err := transport.Server(files, h.addr, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	g := grpc.NewServer(transport.ServerOptions(transport.Limits{}, creds, nil)...)
-	if err := remote.Register(g, name, h); err != nil {
-		t.Fatal(err)
-	}
+	must(t, remote.Register(g, name, h))
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -71,35 +71,37 @@ func serveHostile(t *testing.T, name, text string, number int, files transport.T
 	return h
 }
 
-func (h *hostile) play(id txn.ID, r role) {
+func (h *hostileResource) play(id txn.ID, r branchBehavior) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.roles[id] = r
 }
 
-func (h *hostile) fall() {
+func (h *hostileResource) fall() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sick = true
 }
 
-func (h *hostile) roleOf(b participant.Branch) role {
+func (h *hostileResource) roleOf(b participant.Branch) branchBehavior {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.roles[b.Name.ID()]
 }
 
-func (h *hostile) identity() txn.Identity { return txn.Identity{System: h.number, Database: 1} }
+func (h *hostileResource) identity() txn.Identity {
+	return txn.Identity{System: h.number, Database: 1}
+}
 
-func (h *hostile) Describe(context.Context) (participant.Description, error) {
+func (h *hostileResource) Describe(context.Context) (participant.Description, error) {
 	return participant.Description{Kind: "service", Version: h.text, Identity: h.identity(),
 		Evidence: true, Limit: 100, Checks: []participant.Check{{Level: participant.LevelWarn,
 			What: h.text, Fix: h.text}}}, nil
 }
 
-func (h *hostile) Hello(context.Context, txn.Fence) error { return nil }
+func (h *hostileResource) Hello(context.Context, txn.Fence) error { return nil }
 
-func (h *hostile) List(context.Context, txn.Fence) (participant.Listing, error) {
+func (h *hostileResource) List(context.Context, txn.Fence) (participant.Listing, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.sick {
@@ -108,7 +110,7 @@ func (h *hostile) List(context.Context, txn.Fence) (participant.Listing, error) 
 	return participant.Listing{Identity: h.identity(), Limit: 100}, nil
 }
 
-func (h *hostile) Prepare(
+func (h *hostileResource) Prepare(
 	_ context.Context, _ txn.Fence, all []participant.Branch,
 ) ([]participant.Vote, error) {
 	votes := make([]participant.Vote, len(all))
@@ -122,7 +124,7 @@ func (h *hostile) Prepare(
 	return votes, nil
 }
 
-func (h *hostile) Commit(
+func (h *hostileResource) Commit(
 	_ context.Context, _ txn.Fence, all []participant.Branch,
 ) ([]participant.Finding, error) {
 	found := make([]participant.Finding, len(all))
@@ -135,7 +137,7 @@ func (h *hostile) Commit(
 	return found, nil
 }
 
-func (h *hostile) Rollback(
+func (h *hostileResource) Rollback(
 	_ context.Context, _ txn.Fence, all []participant.Branch,
 ) ([]participant.Finding, error) {
 	found := make([]participant.Finding, len(all))
@@ -145,14 +147,14 @@ func (h *hostile) Rollback(
 	return found, nil
 }
 
-func (h *hostile) Inquire(
+func (h *hostileResource) Inquire(
 	_ context.Context, _ txn.Fence, all []participant.Branch,
 ) ([]participant.Finding, error) {
 	return make([]participant.Finding, len(all)), nil
 }
 
 // Waiting says that a session waits for every branch.
-func (h *hostile) Waiting(context.Context, []txn.Name) (txn.Waiting, error) {
+func (h *hostileResource) Waiting(context.Context, []txn.Name) (txn.Waiting, error) {
 	return txn.Waiting{Total: 1, Sessions: []txn.WaitingSession{{Session: h.text, User: h.text,
 		Application: h.text, Statement: h.text, Since: time.Second}}}, nil
 }

@@ -1,7 +1,0 @@
-//go:build soak
-
-package text_test
-
-import "testing"
-
-func TestPasswordInAnyFormIsPrintedNowhere(t *testing.T) { checkPlants(t, plants(t)) }
