@@ -69,7 +69,7 @@ func countTransfers(t *testing.T, d *rig.Database) int {
 
 func countPrepared(t *testing.T, d *rig.Database) int {
 	t.Helper()
-	names, err := d.ListPrepared(t.Context())
+	names, err := d.ListPrepared(context.Background())
 	must(t, err)
 	return len(names)
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/apphost"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -22,6 +23,7 @@ import (
 const root = "../../"
 
 func TestMain(m *testing.M) {
+	apphost.RunIfChild(setUpApp)
 	// Many tests only wait for a periodic check of the coordinator. -parallel overrides this.
 	if err := flag.Set("test.parallel", fmt.Sprint(min(2*runtime.GOMAXPROCS(0), 8))); err != nil {
 		panic(err)

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package groups
+package system
 
 import (
 	"context"
@@ -57,27 +57,27 @@ func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 	if err != nil {
 		return err
 	}
-	a.client = client.New(stoppingDecider{conn, a}, client.AskFor(patience))
+	a.client = client.New(stoppingDecider{conn, a}, client.AskFor(groupTimeout))
 	for i, dsn := range cfg.Banks {
 		config, err := pgxpool.ParseConfig(dsn)
 		if err != nil {
 			return err
 		}
 		var isDialed atomic.Bool
-		dial := config.ConnConfig.DialFunc
+		dialPatiently := config.ConnConfig.DialFunc
 		config.MaxConns = 1
 		config.ConnConfig.DialFunc = func(ctx context.Context, nw, addr string) (net.Conn, error) {
-			c, err := dial(ctx, nw, addr)
+			c, err := dialPatiently(ctx, nw, addr)
 			if err != nil || isDialed.Swap(true) {
 				return c, err
 			}
-			return &stoppingConn{Conn: c, app: a, peer: names[i]}, nil
+			return &stoppingConn{Conn: c, app: a, peer: bankNames[i]}, nil
 		}
 		pool, err := pgxpool.NewWithConfig(ctx, config)
 		if err != nil {
 			return err
 		}
-		a.dbs = append(a.dbs, pgxtx.New(names[i], pool))
+		a.dbs = append(a.dbs, pgxtx.New(bankNames[i], pool))
 	}
 	apphost.Handle(host, "run", a.run)
 	apphost.Handle(host, "await", func(context.Context, any) (bool, error) {
@@ -169,8 +169,8 @@ func (a *app) newMember(n int, prefix string) *pgxtx.Member {
 func (a *app) run(ctx context.Context, at stop) (map[string]string, error) {
 	defer func() { a.hasStopped <- false }()
 	// Without the queued path, the first member waits for the others too.
-	g := pgxtx.NewGroup(a.client, a.dbs, pgxtx.GroupConfig{Timeout: patience,
-		MaxWaiting: members - 1, Setup: map[string]string{names[0]: ""}})
+	g := pgxtx.NewGroup(a.client, a.dbs, pgxtx.GroupConfig{Timeout: groupTimeout,
+		MaxWaiting: members - 1, Setup: map[string]string{bankNames[0]: ""}})
 	// This one prepares the statements.
 	if err := g.Do(ctx, a.newMember(members-1, "m")); !errors.Is(err, pgxtx.ErrRows) {
 		return nil, err

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package groups
+package system
 
 import (
 	"cmp"
@@ -15,19 +15,20 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 const (
-	debit  = `UPDATE acct SET bal = bal - $1 WHERE id = $2 AND bal >= $1 RETURNING bal`
-	credit = `UPDATE acct SET bal = bal + $1 WHERE id = $2 RETURNING bal`
+	groupDebitSQL  = `UPDATE acct SET bal = bal - $1 WHERE id = $2 AND bal >= $1 RETURNING bal`
+	groupCreditSQL = `UPDATE acct SET bal = bal + $1 WHERE id = $2 RETURNING bal`
 	// maxBalance is that of the tables' constraint.
 	maxBalance = 150
 )
 
-// transfer is a member, with its answer.
-type transfer struct {
+// groupTransfer is a member, with its answer.
+type groupTransfer struct {
 	// side is the database that pays.
 	side, from, to, amount int
 	fromHas, toHas         int
@@ -40,20 +41,20 @@ type transfer struct {
 // name one that does not exist.
 func makeTransfer(
 	ctx context.Context, g *pgxtx.Group, dbs []*pgxtx.DB, random *rand.Rand,
-) (x transfer) {
-	x = transfer{side: random.IntN(2), from: random.IntN(accounts), to: random.IntN(accounts + 1),
-		amount: 1 + random.IntN(60)}
+) (x groupTransfer) {
+	x = groupTransfer{side: random.IntN(2), from: random.IntN(groupAccounts),
+		to: random.IntN(groupAccounts + 1), amount: 1 + random.IntN(60)}
 	var m pgxtx.Member
-	m.QueueExactly(dbs[x.side], 1, debit, x.amount, x.from).Scan(&x.fromHas)
-	m.QueueExactly(dbs[1-x.side], 1, credit, x.amount, x.to).Scan(&x.toHas)
+	m.QueueExactly(dbs[x.side], 1, groupDebitSQL, x.amount, x.from).Scan(&x.fromHas)
+	m.QueueExactly(dbs[1-x.side], 1, groupCreditSQL, x.amount, x.to).Scan(&x.toHas)
 	x.err = g.Do(ctx, &m)
 	x.position, x.id = m.Position(), m.Result().ID
 	return x
 }
 
 // makeTransfers has 64 callers share the groups.
-func makeTransfers(t *testing.T, n int, dbs []*pgxtx.DB, groups ...*pgxtx.Group) []transfer {
-	all := make([]transfer, n)
+func makeTransfers(t *testing.T, n int, dbs []*pgxtx.DB, groups ...*pgxtx.Group) []groupTransfer {
+	all := make([]groupTransfer, n)
 	var next atomic.Int64
 	var callers sync.WaitGroup
 	for caller := range 64 {
@@ -71,19 +72,19 @@ func makeTransfers(t *testing.T, n int, dbs []*pgxtx.DB, groups ...*pgxtx.Group)
 // balances are those of both databases.
 type balances [2][]int
 
-func readBalances(t *testing.T) (b balances) {
-	for i, s := range servers {
-		b[i] = scan[[]int](t, s, `SELECT array_agg(bal ORDER BY id) FROM acct`)
+func readBalances(t *testing.T, r *rig.Rig) (b balances) {
+	for i, s := range r.Databases {
+		b[i] = rig.Value[[]int](t, s, `SELECT array_agg(bal ORDER BY id) FROM acct`)
 	}
 	return b
 }
 
 // replay applies a transfer, and returns an error if its answer is not what happens.
-func (b balances) replay(x transfer) error {
+func (b balances) replay(x groupTransfer) error {
 	from, to := b[x.side], b[1-x.side]
 	// The statements run in parallel, so either failure is true.
-	failures := map[string]bool{"1 ": from[x.from] < x.amount, "2 ": x.to == accounts,
-		"2 23514": x.to < accounts && to[x.to]+x.amount > maxBalance}
+	failures := map[string]bool{"1 ": from[x.from] < x.amount, "2 ": x.to == groupAccounts,
+		"2 23514": x.to < groupAccounts && to[x.to]+x.amount > maxBalance}
 	if x.err != nil {
 		own, isOwn := errors.AsType[*pgxtx.MemberError](x.err)
 		a, _ := errors.AsType[*client.AbortedError](x.err)
@@ -103,13 +104,17 @@ func (b balances) replay(x transfer) error {
 	return nil
 }
 
-func TestAnswersAreThoseOfOneOrder(t *testing.T) { checkOrder(t, 2_000) }
+func TestAnswersAreThoseOfOneOrder(t *testing.T) {
+	t.Parallel()
+	checkOrder(t, 2_000)
+}
 
 func checkOrder(t *testing.T, n int) {
-	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)), client.Wait(patience))
-	model := readBalances(t)
-	all := makeTransfers(t, n, dbs, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience}))
-	slices.SortFunc(all, func(a, b transfer) int { return cmp.Compare(a.position, b.position) })
+	r, p := startGroupCoordinator(t, nil)
+	dbs, c := openDBs(t, r), client.New(dialPatiently(t, p), client.Wait(groupTimeout))
+	model := readBalances(t, r)
+	all := makeTransfers(t, n, dbs, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: groupTimeout}))
+	slices.SortFunc(all, func(a, b groupTransfer) int { return cmp.Compare(a.position, b.position) })
 	failed, groups := 0, map[txn.ID]bool{}
 	for i, x := range all {
 		if err := model.replay(x); err != nil || x.position != uint64(i+1) {
@@ -119,7 +124,7 @@ func checkOrder(t *testing.T, n int) {
 			failed++
 		}
 	}
-	if got := readBalances(t); fmt.Sprint(got) != fmt.Sprint(model) {
+	if got := readBalances(t, r); fmt.Sprint(got) != fmt.Sprint(model) {
 		t.Errorf("the databases have %v, and the replay %v", got, model)
 	}
 	t.Logf("%d members in %d transactions, %d of them failed; no false answer", n, len(groups)-1,
@@ -131,14 +136,16 @@ func checkOrder(t *testing.T, n int) {
 
 // Three groups stand for three processes.
 func TestReadsSeeNoHalfOfAGroup(t *testing.T) {
-	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)), client.Timeout(patience))
+	t.Parallel()
+	r, p := startGroupCoordinator(t, nil)
+	dbs, c := openDBs(t, r), client.New(dialPatiently(t, p), client.Timeout(groupTimeout))
 	var groups []*pgxtx.Group
 	for range 3 {
-		groups = append(groups, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience}))
+		groups = append(groups, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: groupTimeout}))
 	}
 	var sums sync.WaitGroup
 	var reads atomic.Int64
-	readerDBs := openDBs(t)
+	readerDBs := openDBs(t, r)
 	sums.Go(func() {
 		for reads.Load() < 100 {
 			var sum [2]int
@@ -150,7 +157,7 @@ func TestReadsSeeNoHalfOfAGroup(t *testing.T) {
 			if txn.ReasonOf(err) == txn.ReasonNotReady {
 				continue // A commit has taken longer than a read waits.
 			}
-			if err != nil || sum[0]+sum[1] != 2*accounts*openingBalance {
+			if err != nil || sum[0]+sum[1] != 2*groupAccounts*groupBalance {
 				t.Errorf("a read has seen %v, %v", sum, err)
 			}
 			reads.Add(1)

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package groups
+package system
 
 import (
 	"context"
@@ -13,29 +13,27 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator/health"
-	"github.com/gavel-tx/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func readVerdict(t *testing.T, p *child.Process) (r health.Report) {
+func readVerdict(t *testing.T, p *rig.Process) (report health.Report) {
 	t.Helper()
-	out := clitest.Run(t, "status", "-o=json", "--coordinator", p.GRPC, "--http", p.HTTP).Out
-	must(t, json.Unmarshal([]byte(out), &r))
-	return r
+	out := runGavel(t, "status", "-o=json", "--coordinator", p.GRPC, "--http", p.HTTP).out
+	must(t, json.Unmarshal([]byte(out), &report))
+	return report
 }
 
 // expectFailures sends a request several times, and wants the verdict to count each failure once.
-func expectFailures(t *testing.T, p *child.Process, r *request, resource, sqlState string) {
+func expectFailures(t *testing.T, p *rig.Process, req *executeRequest, resource, sqlState string) {
 	t.Helper()
 	const requests = 6
-	conn := dial(t, p)
+	conn := dialPatiently(t, p)
 	for range requests {
-		if _, err := conn.Execute(t.Context(), r); err == nil {
+		if _, err := conn.Execute(t.Context(), req); err == nil {
 			t.Fatal("the request has committed")
 		}
 	}
@@ -52,36 +50,48 @@ func expectFailures(t *testing.T, p *child.Process, r *request, resource, sqlSta
 }
 
 func TestRejectedLoginIsCountedWithItsSQLState(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, rig.Config{Schema: []string{groupSchema}})
 	for _, isGroup := range []bool{false, true} {
-		for i, name := range names {
+		for i, name := range bankNames {
 			t.Run(fmt.Sprint(name, "/group=", isGroup), func(t *testing.T) {
-				roles, r := [2]string{"postgres", "postgres"}, payment("", 1)
-				roles[i], r.Group = "missing", isGroup
-				expectFailures(t, startCoordinatorAs(t, roles), r, name, "28000")
+				roles, req := [2]string{rig.AppRole, rig.AppRole}, newPayment("", 1)
+				roles[i], req.Group = "missing", isGroup
+				var flags []string
+				for k, d := range r.Databases {
+					flags = append(flags, "--execute", d.Name+"="+d.AdminURL()+"&user="+roles[k])
+				}
+				p := startCoordinator(t, r, flags...)
+				defer p.Kill()
+				expectFailures(t, p, req, name, "28000")
+				awaitLedgerUnlocked(t, r)
+				must(t, p.Stop(t.Context()))
 			})
 		}
 	}
 }
 
 func TestGroupedRequestIsCountedOnce(t *testing.T) {
+	t.Parallel()
 	t.Run("failed statement", func(t *testing.T) {
-		r := payment("", 1)
-		r.Statements[0] = statement("bank_b", "SELECT 1 / 0")
-		expectFailures(t, startCoordinator(t), r, "bank_b", "22012")
+		req := newPayment("", 1)
+		req.Statements[0] = newStatement("bank_b", "SELECT 1 / 0")
+		_, p := startGroupCoordinator(t, nil)
+		expectFailures(t, p, req, "bank_b", "22012")
 	})
 	t.Run("missing table of keys", func(t *testing.T) {
-		p := startCoordinator(t)
-		testdb.Exec(t, servers[0], "postgres", "ALTER TABLE gavel.received RENAME TO hidden")
-		defer testdb.Exec(t, servers[0], "postgres", "ALTER TABLE gavel.hidden RENAME TO received")
-		expectFailures(t, p, payment("key", 1), "bank_a", "42P01")
+		r, p := startGroupCoordinator(t, nil)
+		execSQL(t, r.Databases[0], "ALTER TABLE gavel.received RENAME TO hidden")
+		expectFailures(t, p, newPayment("key", 1), "bank_a", "42P01")
 	})
 }
 
 // A request can time out before it has met the lock, so the test sends requests until enough count.
 func TestBlockedRequestsRaiseAnIncident(t *testing.T) {
-	p := startCoordinator(t)
-	conn := dial(t, p)
-	holder, err := pgx.Connect(t.Context(), servers[1].DSN("postgres"))
+	t.Parallel()
+	r, p := startGroupCoordinator(t, nil)
+	conn := dialPatiently(t, p)
+	holder, err := pgx.Connect(t.Context(), r.Databases[1].AdminURL())
 	must(t, err)
 	defer holder.Close(t.Context())
 	_, err = holder.Exec(t.Context(), "BEGIN; SELECT FROM acct FOR UPDATE")
@@ -91,7 +101,7 @@ func TestBlockedRequestsRaiseAnIncident(t *testing.T) {
 	testmain.Await(t, "the timeouts raise an incident", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
-		if _, err := conn.Execute(ctx, payment("", 1)); err == nil {
+		if _, err := conn.Execute(ctx, newPayment("", 1)); err == nil {
 			t.Fatal("the request has committed")
 		}
 		sent++
@@ -106,17 +116,18 @@ func TestBlockedRequestsRaiseAnIncident(t *testing.T) {
 }
 
 func TestWrongRowCountRaisesNoIncident(t *testing.T) {
+	t.Parallel()
 	for _, isGroup := range []bool{false, true} {
 		t.Run(fmt.Sprint("group=", isGroup), func(t *testing.T) {
-			p := startCoordinator(t)
-			conn := dial(t, p)
+			_, p := startGroupCoordinator(t, nil)
+			conn := dialPatiently(t, p)
 			const requests = 30
 			rollBack := func(sql string, rows int64) {
 				for i := range requests {
-					r := payment("", 1)
-					r.Group, r.Statements[i%2] = isGroup, statement(names[1-i%2], sql)
-					r.Statements[i%2].ExpectRows = &rows
-					_, err := conn.Execute(t.Context(), r)
+					req := newPayment("", 1)
+					req.Group, req.Statements[i%2] = isGroup, newStatement(bankNames[1-i%2], sql)
+					req.Statements[i%2].ExpectRows = &rows
+					_, err := conn.Execute(t.Context(), req)
 					e, ok := errors.AsType[*wire.OutcomeError](err)
 					if !ok || e.Result.Cause != txn.CauseVotedNo || e.Result.SQLState != "" {
 						t.Fatalf("%v, want a No vote without a SQLSTATE", err)
@@ -124,13 +135,13 @@ func TestWrongRowCountRaisesNoIncident(t *testing.T) {
 				}
 			}
 			rollBack("UPDATE acct SET bal = 0 WHERE bal > 1000", 1)
-			var r health.Report
+			var got health.Report
 			testmain.Await(t, "the rollbacks are counted", func() bool {
-				r = readVerdict(t, p)
-				return r.Running == 0 && r.Traffic.Canceled+r.Traffic.Failed >= requests
+				got = readVerdict(t, p)
+				return got.Running == 0 && got.Traffic.Canceled+got.Traffic.Failed >= requests
 			})
-			if len(r.Incidents) > 0 || len(r.Failures) > 0 || r.Traffic.Failed > 0 {
-				t.Fatalf("the verdict is %+v", r)
+			if len(got.Incidents) > 0 || len(got.Failures) > 0 || got.Traffic.Failed > 0 {
+				t.Fatalf("the verdict is %+v", got)
 			}
 			// A result that is too large has no SQLSTATE either.
 			rollBack(fmt.Sprintf("SELECT generate_series(0, %d)", wire.MaxResultRows),

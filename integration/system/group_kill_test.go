@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package groups
+package system
 
 import (
 	"context"
@@ -10,18 +10,19 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 func TestKillsAroundTheDecision(t *testing.T) {
-	coordinator := startCoordinator(t)
+	t.Parallel()
+	r, _ := startGroupCoordinator(t, []string{"bank_b"})
 	for victim, at := range map[string]stop{"application": {"coordinator", 2, false},
 		"coordinator": {"coordinator", 2, true}, "bank_b": {"bank_a", 3, false}} {
-		if !killAt(t, coordinator, victim, at) {
+		if !killAt(t, r, victim, at) {
 			t.Errorf("the group has not reached %v", at)
 		}
 	}
@@ -29,12 +30,13 @@ func TestKillsAroundTheDecision(t *testing.T) {
 
 // killAt runs a group, kills a party at a stop, and audits the members. It reports whether the
 // group has come to that stop.
-func killAt(t *testing.T, coordinator *child.Process, victim string, at stop) bool {
+func killAt(t *testing.T, r *rig.Rig, victim string, at stop) bool {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	coordinator := r.Coordinators[0]
+	ctx, cancel := context.WithTimeout(t.Context(), groupTimeout)
 	defer cancel()
 	app, err := apphost.Start(ctx, appConfig{coordinator.GRPC,
-		[2]string{servers[0].DSN("postgres"), servers[1].DSN("postgres")}},
+		[2]string{r.Databases[0].AppURL(), r.Databases[1].AppURL()}},
 		filepath.Join(t.TempDir(), "app.log"))
 	must(t, err)
 	defer app.Kill()
@@ -44,16 +46,16 @@ func killAt(t *testing.T, coordinator *child.Process, victim string, at stop) bo
 	running.Go(func() { answers, runErr = apphost.Call[map[string]string](ctx, app, "run", at) })
 	hasStopped, err := apphost.Call[bool](ctx, app, "await", nil)
 	must(t, err)
-	switch i := slices.Index(names[:], victim); {
+	switch i := slices.Index(bankNames[:], victim); {
 	case !hasStopped:
 	case victim == "application":
 		app.Kill()
 	case i >= 0:
-		servers[i].Kill()
-		must(t, servers[i].Restart(ctx))
+		r.Databases[i].Server().Kill()
+		must(t, r.Databases[i].Server().Restart(ctx))
 	default:
-		coordinator.Kill()
-		must(t, coordinator.Launch(ctx))
+		must(t, coordinator.Restart(ctx))
+		coordinator.Current().AwaitResources(t, r.Names()...)
 	}
 	if !app.Ended() {
 		_, err = apphost.Call[any](ctx, app, "resume", nil)
@@ -65,15 +67,16 @@ func killAt(t *testing.T, coordinator *child.Process, victim string, at stop) bo
 	}
 	app.Kill()
 	expireUndecided(t, coordinator)
-	audit(t, fmt.Sprintf("%s killed %v", victim, at), answers)
-	must(t, coordinator.Ready(ctx))
+	awaitLedgerUnlocked(t, r)
+	auditMembers(t, r, fmt.Sprintf("%s killed %v", victim, at), answers)
+	coordinator.Current().AwaitResources(t, r.Names()...)
 	return hasStopped
 }
 
 // expireUndecided stands for the timeout of the transactions of an application that has died.
-func expireUndecided(t *testing.T, coordinator *child.Process) {
+func expireUndecided(t *testing.T, coordinator *rig.Process) {
 	t.Helper()
-	conn := dial(t, coordinator)
+	conn := dialPatiently(t, coordinator)
 	testmain.Await(t, "all transactions have ended", func() bool {
 		open, err := conn.List(t.Context(), txn.ListRequest{})
 		for _, r := range open {
@@ -82,15 +85,14 @@ func expireUndecided(t *testing.T, coordinator *child.Process) {
 		}
 		return err == nil && len(open) == 0
 	})
-	awaitNonePrepared(t)
 }
 
-func audit(t *testing.T, what string, answers map[string]string) {
+func auditMembers(t *testing.T, r *rig.Rig, what string, answers map[string]string) {
 	t.Helper()
 	var ledgers [2][]string
-	for i, s := range servers {
-		ledgers[i] = scan[[]string](t, s, `SELECT array(SELECT member FROM ledger ORDER BY 1)`)
-		testdb.Exec(t, s, "postgres", `DELETE FROM ledger`)
+	for i, s := range r.Databases {
+		ledgers[i] = rig.Value[[]string](t, s, `SELECT array(SELECT member FROM ledger ORDER BY 1)`)
+		execSQL(t, s, `DELETE FROM ledger`)
 	}
 	if !slices.Equal(ledgers[0], ledgers[1]) {
 		t.Errorf("%s: half a member: %v", what, ledgers)
