@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // The documented exit codes.
@@ -67,6 +68,10 @@ func startCoordinator(t *testing.T, r *rig.Rig, flags ...string) *rig.Process {
 	t.Helper()
 	p, err := r.StartCoordinator(t.Context(), append(flags, "--call-timeout", "1m")...)
 	must(t, err)
+	t.Cleanup(func() {
+		p.Kill()
+		testproc.CheckUniqueKeys(t, p.Current().Output())
+	})
 	p.Current().AwaitResources(t, r.Names()...)
 	return p
 }

@@ -4,7 +4,6 @@ package clitest
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"io/fs"
 	"os"
@@ -127,32 +126,12 @@ func (s *Server) Wait(t *testing.T) Result {
 	select {
 	case r := <-s.done:
 		s.result = &r
-		checkUniqueKeys(t, r.Err)
+		testproc.CheckUniqueKeys(t, r.Err)
 		return r
 	case <-time.After(testmain.Timeout):
 		t.Fatal("the command does not end")
 	}
 	return Result{}
-}
-
-// checkUniqueKeys fails the test if a JSON line of a server log has a key twice. Log collectors
-// would keep only one of the values.
-func checkUniqueKeys(t *testing.T, serverLog string) {
-	t.Helper()
-	for line := range strings.Lines(serverLog) {
-		dec := json.NewDecoder(strings.NewReader(line))
-		if first, err := dec.Token(); err != nil || first != json.Delim('{') {
-			continue
-		}
-		for seen := map[json.Token]bool{}; dec.More(); {
-			key, err := dec.Token()
-			if err != nil || seen[key] || dec.Decode(new(any)) != nil {
-				t.Errorf("the key %v is repeated or invalid: %s", key, line)
-				break
-			}
-			seen[key] = true
-		}
-	}
 }
 
 // Eventually asks until the answer is yes.
