@@ -1,4 +1,6 @@
-package parity_test
+//go:build integration || soak
+
+package system
 
 import (
 	"context"
@@ -12,13 +14,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator/replica"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/txlog/pglog"
@@ -27,39 +24,34 @@ import (
 
 // A running transaction waits for a row that a new transaction has locked during the drain.
 func TestDrainAdmitsTheHolderOfARow(t *testing.T) {
-	a, b := banktest.A.DSN("postgres"), banktest.B.DSN("postgres")
-	testdb.Exec(t, banktest.A, "postgres", "TRUNCATE acct; INSERT INTO acct VALUES ('alice', 100)")
-	testdb.Exec(t, banktest.B, "postgres", "TRUNCATE acct; INSERT INTO acct VALUES ('bob', 0)")
+	t.Parallel()
 	t.Run("binary", func(t *testing.T) {
-		s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--drain=1m",
-			"--resource=a="+a, "--resource=b="+b)
-		conn, err := remote.Dial(s.GRPC)
-		must(t, err)
-		defer conn.Close()
-		transferDuringStop(t, conn, func() { s.Stop(t).Want(t, exit.OK) })
+		r, _, _ := newBanks(t)
+		p := startCoordinator(t, r, "--drain=1m")
+		transferDuringStop(t, r, dialCoordinator(t, p), func() { stopGracefully(t, p) })
 	})
 	t.Run("replica", func(t *testing.T) {
-		t.Setenv("LOG", banktest.B.DSN(testdb.NewDatabase(t, banktest.B)))
-		clitest.Run(t, "log", "init", "env:LOG").Want(t, exit.OK)
-		r := openReplica(t, replica.Config{Log: pglog.Config{DSN: "env:LOG"}, NoWitness: true,
-			Drain: testmain.Timeout}, map[string]string{"a": a, "b": b})
-		transferDuringStop(t, r, func() { _ = r.Close() }) // The cleanup checks its error.
+		r := rig.New(t, rig.Config{Log: rig.LogInPostgres})
+		owner := openReplica(t, replica.Config{Log: pglog.Config{DSN: r.Log},
+			Drain: testmain.Timeout}, map[string]string{rig.BankA: r.Databases[0].ResourceURL(),
+			rig.BankB: r.Databases[1].ResourceURL()})
+		// The cleanup checks the error of Close.
+		transferDuringStop(t, r, owner, func() { _ = owner.Close() })
 	})
 }
 
 func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
-	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--drain=10m",
-		"--resource=a="+banktest.A.DSN("postgres"))
-	conn, err := remote.Dial(s.GRPC)
-	must(t, err)
-	defer conn.Close()
+	t.Parallel()
+	r, _ := newBank(t)
+	s := startCoordinator(t, r, "--drain=10m", "--silent-client=0")
+	conn := dialCoordinator(t, s)
 	open, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
 	must(t, err)
 	watched, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
 	must(t, err)
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
-	stopping.Go(func() { s.Stop(t).Want(t, exit.OK) })
+	stopping.Go(func() { stopGracefully(t, s) })
 	awaitDrain(t, conn)
 	defer http.DefaultClient.CloseIdleConnections()
 	resp, err := http.Post("http://"+s.HTTP+"/gavel.v1.TransactionService/BeginTransaction",
@@ -107,13 +99,12 @@ type decider interface {
 	client.Rollbacker
 }
 
-func transferDuringStop(t *testing.T, conn decider, stop func()) {
-	a := pgxtx.New("a", banktest.Pool(t, banktest.A))
-	b := pgxtx.New("b", banktest.Pool(t, banktest.B))
+func transferDuringStop(t *testing.T, r *rig.Rig, conn decider, stop func()) {
+	a, b := r.Databases[0].Tx, r.Databases[1].Tx
 	transfer := func(ctx context.Context) error {
-		_, err := a.Exec(ctx, banktest.Debit, 1)
+		_, err := a.Exec(ctx, debitOneSQL)
 		if err == nil {
-			_, err = b.Exec(ctx, banktest.Credit, 1)
+			_, err = b.Exec(ctx, creditOneSQL)
 		}
 		return err
 	}
@@ -153,4 +144,11 @@ func awaitDrain(t *testing.T, conn decider) {
 		}
 		return txn.ReasonOf(err) == txn.ReasonShutdown
 	})
+}
+
+// stopGracefully may be called from any goroutine.
+func stopGracefully(t *testing.T, p *rig.Process) {
+	if err := p.Stop(t.Context()); err != nil {
+		t.Error(err)
+	}
 }

@@ -1,7 +1,9 @@
-package parity_test
+//go:build integration || soak
+
+package system
 
 import (
-	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,39 +15,18 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/replica"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/outbox"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
-
-func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), testdb.LongConnectTimeout())...)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func newRole(t *testing.T) string {
-	name := "app_" + strings.ToLower(rand.Text())
-	testdb.Exec(t, banktest.A, "postgres", "CREATE ROLE "+name+" LOGIN")
-	return name
-}
 
 func closeOpened(c io.Closer, err error) error {
 	if err != nil {
@@ -63,7 +44,10 @@ func startRelay(database, broker string) error {
 func openEverywhere(t *testing.T, text string) map[string]error {
 	const ref = "env:BANK"
 	t.Setenv("BANK", text)
-	_, asResource := resource.Resolve(dsn.Source{Getenv: os.Getenv}, ref)
+	var asResource error
+	if got := checkResource(t, ref); got.code != 0 {
+		asResource = errors.New(got.joinLines())
+	}
 	return map[string]error{"--resource": asResource,
 		"--data": closeOpened(logstore.Open(t.Context(), ref,
 			logstore.Options{Getenv: os.Getenv})),
@@ -78,7 +62,7 @@ func TestUnreadableParameterIsNeverDropped(t *testing.T) {
 	for _, query := range []string{"%s;timeout=5s", "%s%%", "timeout=5s&amp;%s"} {
 		errs := openEverywhere(t, "postgres"+at+fmt.Sprintf(query, "sslmode=verify-full"))
 		withTLS := at + fmt.Sprintf(query, "tls=true")
-		_, errs["--resource at MySQL"] = resource.Parse("mysql" + withTLS)
+		errs["--resource at MySQL"] = errors.New(checkResource(t, "mysql"+withTLS).joinLines())
 		_, errs["etcd"] = logstore.Parse("etcd" + at + fmt.Sprintf(query, "ca=file"))
 		errs["mysql"] = closeOpened(mysql.New(mysql.Config{Name: "a", DSN: "mysql" + withTLS}))
 		errs["kafka"] = startRelay("postgres"+at, "kafka"+withTLS)
@@ -92,12 +76,15 @@ func TestUnreadableParameterIsNeverDropped(t *testing.T) {
 }
 
 func TestEveryFormOfHostsIsRead(t *testing.T) {
-	socket, err := pgconn.ParseConfig(banktest.A.DSN("postgres"))
+	server := testdb.StartPostgres(t, pghost.Config{Name: "hosts"}, "CREATE ROLE app LOGIN")
+	socket, err := pgconn.ParseConfig(server.DSN("postgres"))
 	must(t, err)
-	tcp, err := url.Parse(banktest.A.TCPDSN("postgres"))
+	tcp, err := url.Parse(server.TCPDSN("postgres"))
 	must(t, err)
-	for _, hosts := range []string{"127.0.0.1:PORT,localhost",
-		"[::ffff:127.0.0.1]:PORT,[::1]:PORT", url.PathEscape(socket.Host) + ":PORT"} {
+	// The host without a port is an empty directory, because it gets the default port.
+	for _, hosts := range []string{"127.0.0.1:PORT," + url.PathEscape(t.TempDir()),
+		"[::ffff:127.0.0.1]:PORT,[::ffff:7f00:1]:PORT",
+		url.PathEscape(socket.Host) + ":PORT"} {
 		hosts = strings.ReplaceAll(hosts, "PORT", tcp.Port())
 		text := fmt.Sprintf("postgres://%s@%s/postgres", tcp.User, hosts)
 		for caller, err := range openEverywhere(t, text) {
@@ -105,20 +92,22 @@ func TestEveryFormOfHostsIsRead(t *testing.T) {
 				t.Errorf("%s refuses %s: %v", caller, hosts, err)
 			}
 		}
-		clitest.Run(t, "init", "--config", filepath.Join(t.TempDir(), "c.yaml"), "--timeout=1m",
-			"--application="+newRole(t),
-			"--resource=a="+text).Want(t, exit.OK, hosts)
+		runInit(t, filepath.Join(t.TempDir(), "c.yaml"), "--resource=a="+text).wantOK(t, hosts)
 	}
 }
 
 func TestReplicaOpensWithTheURLsOfInit(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "coordinator.yaml")
-	t.Setenv("LOG", banktest.B.TCPDSN("gavel")+"&gavel_log=shop")
-	clitest.Run(t, "init", "--config", file, "--timeout=1m", "--apply", "--data=env:LOG",
-		"--application="+newRole(t),
-		"--resource=a="+banktest.A.TCPDSN(testdb.NewDatabase(t, banktest.A))).Want(t, exit.OK)
-	set, err := settings.Load(file)
-	must(t, err)
+	// Unlike the rig, this test keeps the passwords that init chooses.
+	server := testdb.StartPostgres(t, pghost.Config{Name: "bank"}, "CREATE ROLE app LOGIN")
+	t.Setenv("LOG", startPrivateServer(t).TCPDSN("gavel")+"&gavel_log=shop")
+	runInit(t, file, "--apply", "--data=env:LOG",
+		"--resource=a="+server.TCPDSN("postgres")).wantOK(t)
+	var set struct {
+		Data     string
+		Resource map[string]string
+	}
+	must(t, yaml.Unmarshal([]byte(readFile(t, file)), &set))
 	lookup := dsn.Source{}.Lookup
 	for _, read := range []func(string) (string, error){dsn.ToURL, lookup} {
 		log, err := read(set.Data)
@@ -144,13 +133,24 @@ func openReplica(t *testing.T, cfg replica.Config, banks map[string]string) *rep
 	for name, text := range banks {
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: text})
 		must(t, err)
-		banktest.CloseOnCleanup(t, r)
+		closeOnCleanup(t, r)
 		cfg.Coordinator.Resources = append(cfg.Coordinator.Resources,
 			coordinator.Resource{Name: name, Kind: "postgres", Manager: r})
 	}
 	cfg.Listen, cfg.Coordinator.Logger = "127.0.0.1:0", slog.New(slog.DiscardHandler)
 	r, err := replica.Open(t.Context(), cfg)
 	must(t, err)
-	banktest.CloseOnCleanup(t, r)
+	closeOnCleanup(t, r)
 	return r
+}
+
+// checkResource lets the binary read and try the URL of a resource.
+func checkResource(t *testing.T, url string) result {
+	return runGavel(t, "coordinator", "--check", "--data", testdb.Log(t), "--grpc=127.0.0.1:0",
+		"--http=127.0.0.1:0", "--call-timeout=1m", "--resource=a="+url)
+}
+
+func runInit(t *testing.T, file string, flags ...string) result {
+	return runGavel(t, append([]string{"init", "--config", file, "--timeout=1m",
+		"--application=app", "--grpc=127.0.0.1:0", "--http=127.0.0.1:0"}, flags...)...)
 }

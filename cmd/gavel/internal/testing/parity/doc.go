@@ -1,2 +1,0 @@
-// Package parity tests that the binary and the libraries follow the same rules.
-package parity
