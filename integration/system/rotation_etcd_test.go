@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package rotation_test
+package system
 
 import (
 	"path/filepath"
@@ -17,6 +17,7 @@ import (
 )
 
 func TestEtcdPasswordIsReadAgain(t *testing.T) {
+	t.Parallel()
 	etcd := testdb.Etcd(t, etcdhost.Config{})
 	connect := func(user, password string) *clientv3.Client {
 		c, err := clientv3.New(clientv3.Config{Endpoints: etcd.Addresses(), Username: user,

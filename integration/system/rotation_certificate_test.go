@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package rotation_test
+package system
 
 import (
 	"crypto/ecdsa"
@@ -41,6 +41,7 @@ func writeCertificate(t *testing.T, path, name string) string {
 }
 
 func TestClientCertificateIsReadAgain(t *testing.T) {
+	t.Parallel()
 	s := testdb.StartPostgres(t, pghost.Config{Name: "tls"})
 	server := writeCertificate(t, filepath.Join(s.DataDir(), "server.pem"), "server")
 	pair := writeCertificate(t, filepath.Join(s.DataDir(), "client.pem"), "gavel")
