@@ -66,7 +66,9 @@ func (r result) wantExit(t *testing.T, code int, texts ...string) {
 // startCoordinator returns when the process has listed all databases.
 func startCoordinator(t *testing.T, r *rig.Rig, flags ...string) *rig.Process {
 	t.Helper()
-	p, err := r.StartCoordinator(t.Context(), append(flags, "--call-timeout", "1m")...)
+	// No time limit may expire on a busy machine.
+	p, err := r.StartCoordinator(t.Context(),
+		append(flags, "--call-timeout=1m", "--silent-client=0s")...)
 	must(t, err)
 	t.Cleanup(func() {
 		p.Kill()

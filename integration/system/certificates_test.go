@@ -60,8 +60,8 @@ func (a *authority) issue(
 	must(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	must(t, err)
-	return transport.TLS{Cert: writePEM(t, "CERTIFICATE", der), Key: writePEM(t, "PRIVATE KEY", private),
-		CA: a.file}
+	return transport.TLS{Cert: writePEM(t, "CERTIFICATE", der),
+		Key: writePEM(t, "PRIVATE KEY", private), CA: a.file}
 }
 
 func writePEM(t *testing.T, kind string, der []byte) string {

@@ -43,7 +43,7 @@ func TestDrainAdmitsTheHolderOfARow(t *testing.T) {
 func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	t.Parallel()
 	r, _ := newBank(t)
-	s := startCoordinator(t, r, "--drain=10m", "--silent-client=0")
+	s := startCoordinator(t, r, "--drain=10m")
 	conn := dialCoordinator(t, s)
 	open, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
 	must(t, err)

@@ -110,7 +110,8 @@ func TestGroupedRequestHasTheAnswersOfASingleOne(t *testing.T) {
 		"result is too large": {Resource: "bank_b",
 			Sql: `SELECT generate_series(1, 1001)`},
 	} {
-		req.Statements = []*gavelv1.TransactionStatement{newStatement("bank_a", groupDebitSQL, "1", "0"), s}
+		req.Statements = []*gavelv1.TransactionStatement{
+			newStatement("bank_a", groupDebitSQL, "1", "0"), s}
 		_, err := conn.Execute(t.Context(), req)
 		ended, ok := errors.AsType[*wire.OutcomeError](err)
 		if !ok || ended.Result.Outcome != txn.OutcomeRolledBack || ended.Result.ID.IsZero() ||

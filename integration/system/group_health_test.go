@@ -51,7 +51,7 @@ func expectFailures(t *testing.T, p *rig.Process, req *executeRequest, resource,
 
 func TestRejectedLoginIsCountedWithItsSQLState(t *testing.T) {
 	t.Parallel()
-	r := rig.New(t, rig.Config{Schema: []string{groupSchema}})
+	r := rig.New(t, rig.Config{Template: true, Schema: []string{groupSchema}})
 	for _, isGroup := range []bool{false, true} {
 		for i, name := range bankNames {
 			t.Run(fmt.Sprint(name, "/group=", isGroup), func(t *testing.T) {

@@ -113,8 +113,10 @@ func checkOrder(t *testing.T, n int) {
 	r, p := startGroupCoordinator(t, nil)
 	dbs, c := openDBs(t, r), client.New(dialPatiently(t, p), client.Wait(groupTimeout))
 	model := readBalances(t, r)
-	all := makeTransfers(t, n, dbs, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: groupTimeout}))
-	slices.SortFunc(all, func(a, b groupTransfer) int { return cmp.Compare(a.position, b.position) })
+	all := makeTransfers(t, n, dbs,
+		pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: groupTimeout}))
+	slices.SortFunc(all,
+		func(a, b groupTransfer) int { return cmp.Compare(a.position, b.position) })
 	failed, groups := 0, map[txn.ID]bool{}
 	for i, x := range all {
 		if err := model.replay(x); err != nil || x.position != uint64(i+1) {

@@ -30,7 +30,7 @@ func startGroupCoordinator(
 	t *testing.T, private []string, flags ...string,
 ) (*rig.Rig, *rig.Process) {
 	t.Helper()
-	config := rig.Config{Schema: []string{groupSchema}}
+	config := rig.Config{Template: true, Schema: []string{groupSchema}}
 	for _, name := range bankNames {
 		config.Databases = append(config.Databases, rig.DatabaseConfig{Execute: true, Socket: true,
 			Private: slices.Contains(private, name)})

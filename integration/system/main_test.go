@@ -47,6 +47,14 @@ func newBanksAt(t *testing.T, server *pghost.Server) (r *rig.Rig, a, b *rig.Data
 	return r, r.Databases[0], r.Databases[1]
 }
 
+// newBanksOnOneServer is [newBanks] for a test whose roles must reach both databases.
+func newBanksOnOneServer(t *testing.T) (r *rig.Rig, a, b *rig.Database) {
+	t.Helper()
+	r = rig.New(t, rig.Config{Template: true, OneServer: true,
+		Databases: []rig.DatabaseConfig{{Name: "a", Socket: true}, {Name: "b", Socket: true}}})
+	return r, r.Databases[0], r.Databases[1]
+}
+
 // newBank sets up only the resource a.
 func newBank(t *testing.T) (*rig.Rig, *rig.Database) {
 	t.Helper()
@@ -57,7 +65,7 @@ func newBank(t *testing.T) (*rig.Rig, *rig.Database) {
 // newRig sets up an installation without a coordinator.
 func newRig(t *testing.T, databases ...rig.DatabaseConfig) *rig.Rig {
 	t.Helper()
-	return rig.New(t, rig.Config{Databases: databases})
+	return rig.New(t, rig.Config{Template: true, Databases: databases})
 }
 
 func startPrivateServer(t *testing.T) *pghost.Server {

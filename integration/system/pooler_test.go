@@ -33,8 +33,7 @@ var (
 // MODE_NAME. The coordinator connects directly.
 func startPooler(t *testing.T) (r *rig.Rig, g *gaveltest.Gavel, pooler string) {
 	t.Helper()
-	bank := rig.DatabaseConfig{Server: rig.SharedPostgres(t, 1), Socket: true}
-	r = newRig(t, bank, bank)
+	r = rig.New(t, rig.Config{Template: true, OneServer: true})
 	databases := map[string]string{}
 	for _, mode := range poolModes {
 		size := 3 // This is fewer than the clients.
@@ -46,7 +45,7 @@ func startPooler(t *testing.T) (r *rig.Rig, g *gaveltest.Gavel, pooler string) {
 				d.Database, mode, size)
 		}
 	}
-	pooler = testdb.StartPgbouncer(t, bank.Server, databases)
+	pooler = testdb.StartPgbouncer(t, r.Databases[0].Server(), databases)
 	return r, openTestCoordinator(t, r, rig.OwnerRole), pooler
 }
 
@@ -97,10 +96,11 @@ func newMoveFuncs(t *testing.T, pools [2]*pgxpool.Pool) map[string]moveFunc {
 		},
 		"sqltx": func(ctx context.Context, bank, amount int, account int) error {
 			var bal int64
-			if err := s[bank].QueryRowContext(ctx, changeSQL, amount, account).Scan(&bal); err != nil {
+			err := s[bank].QueryRowContext(ctx, changeSQL, amount, account).Scan(&bal)
+			if err != nil {
 				return err
 			}
-			_, err := s[bank].ExecContext(ctx, changeSQL, 0, account)
+			_, err = s[bank].ExecContext(ctx, changeSQL, 0, account)
 			return err
 		},
 	}

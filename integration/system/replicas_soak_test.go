@@ -23,7 +23,8 @@ import (
 func newReplicaRig(t *testing.T) (a, b *pghost.Server) {
 	a, b = startPrivateServer(t), startPrivateServer(t)
 	rig.New(t, rig.Config{Log: rig.LogInPostgres,
-		Schema:      []string{testdb.Accounts, `INSERT INTO acct VALUES ('alice', 1000000), ('bob', 0)`},
+		Schema: []string{testdb.Accounts,
+			`INSERT INTO acct VALUES ('alice', 1000000), ('bob', 0)`},
 		LogDatabase: rig.DatabaseConfig{Server: a, Database: "gavel"},
 		Databases: []rig.DatabaseConfig{{Server: a, Database: "bank"},
 			{Server: b, Database: "bank"}}})

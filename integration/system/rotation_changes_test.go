@@ -22,7 +22,7 @@ import (
 // Vault makes a login for each lease, and drops it when the lease ends.
 func TestNewUserReplacesADroppedOne(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanksAt(t, rig.SharedPostgres(t, 0))
+	r, a, b := newBanksOnOneServer(t)
 	dir, permanent := t.TempDir(), newName("gavel")
 	execSQL(t, b, "CREATE ROLE "+permanent+" IN ROLE gavel, pg_signal_backend")
 	lease := func() *rotatingLogin {

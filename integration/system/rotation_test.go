@@ -47,7 +47,7 @@ func awaitCheck(t *testing.T, s *rig.Process, prefix, says string) {
 // The password changes in the middle of a transaction, and the files follow later.
 func TestBranchesAreFinishedWithTheNewPassword(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanksAt(t, rig.SharedPostgres(t, 0))
+	r, a, b := newBanksOnOneServer(t)
 	gavel := newLogin(t, a, "IN ROLE gavel")
 	sidecar := startWithSecrets(t, r, "participant", "--name", "b", "--data", t.TempDir(),
 		"--postgres", gavel.url("", b)+ownerParameter+
