@@ -187,8 +187,8 @@ func TestGroupedKeySurvivesTheCoordinator(t *testing.T) {
 	must(t, p.Restart(t.Context()))
 	p.Current().AwaitResources(t, r.Names()...)
 	// Its first statement would fail now.
-	runGavel(t, args...).wantOK(t, "already done")
-	_, err = dialPatiently(t, p).Execute(t.Context(), newPayment(key, 0))
+	runGavel(t, args...).wantExit(t, 0, "already done")
+	_, err := dialPatiently(t, p).Execute(t.Context(), newPayment(key, 0))
 	if txn.ReasonOf(err) != txn.ReasonKeyReused {
 		t.Errorf("other statements: %v", err)
 	}

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"

@@ -58,14 +58,17 @@ func TestTextsInPages(t *testing.T) {
 		}
 		r.read("/console/transactions/" + url.PathEscape(n.text))
 		r.read("/console/docs/" + url.PathEscape(n.text))
-		if n.printable() && !slices.ContainsFunc(r.words(), func(words []string) bool {
+	}
+	commands := r.words()
+	for _, n := range nastyTexts() {
+		if n.printable() && !slices.ContainsFunc(commands, func(words []string) bool {
 			return slices.Equal(words,
 				[]string{"gavel", "tx", "ls", "--label", n.text, "--coordinator", s.grpc})
 		}) {
 			t.Errorf("no command lists the transactions with the label of %s", n.name)
 		}
 	}
-	for _, words := range r.words() {
+	for _, words := range commands {
 		s.checkCommand(t, words)
 	}
 }
