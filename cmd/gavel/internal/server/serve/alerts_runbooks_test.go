@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package alerts
+package serve_test
 
 import (
 	"io"
@@ -29,10 +29,10 @@ func TestRules(t *testing.T) {
 
 // TestMetricsExist: rules and dashboard ask only for metrics that the program has.
 func TestMetricsExist(t *testing.T) {
-	page := read(t, "../../../../../docs/reference/metrics.md")
+	page := readText(t, "../../../../../docs/reference/metrics.md")
 	asked := regexp.MustCompile(`\bgavel_\w+`)
 	for _, file := range []string{"prometheus/gavel.rules.yaml", "grafana/gavel.json"} {
-		for _, m := range asked.FindAllString(read(t, deploy+file), -1) {
+		for _, m := range asked.FindAllString(readText(t, deploy+file), -1) {
 			m = strings.TrimSuffix(strings.TrimSuffix(m, "_bucket"), "_count")
 			if !strings.Contains(page, "| `"+m+"` |") {
 				t.Errorf("%s asks for %s, which is not in the table of metrics", file, m)
@@ -44,9 +44,9 @@ func TestMetricsExist(t *testing.T) {
 // TestRunbooks: each alert names its section of docs/operations/runbooks.md, which has a command
 // that the program knows, with its flags.
 func TestRunbooks(t *testing.T) {
-	page := read(t, "../../../../../docs/operations/runbooks.md")
-	rules := read(t, deploy+"prometheus/gavel.rules.yaml")
-	for _, name := range names(rules) {
+	page := readText(t, "../../../../../docs/operations/runbooks.md")
+	rules := readText(t, deploy+"prometheus/gavel.rules.yaml")
+	for _, name := range listAlerts(rules) {
 		if !strings.Contains(rules, "docs/operations/runbooks.md#"+strings.ToLower(name)+"\n") {
 			t.Errorf("%s has no runbook_url of its own", name)
 		}
@@ -84,11 +84,11 @@ func checkCommand(t *testing.T, line string) {
 
 func TestEachKindOfIncidentHasARule(t *testing.T) {
 	kinds := regexp.MustCompile(`Alert = "(\w+)"`).
-		FindAllStringSubmatch(read(t, "../../../../../coordinator/health/report.go"), -1)
+		FindAllStringSubmatch(readText(t, "../../../../../coordinator/health/report.go"), -1)
 	if len(kinds) == 0 {
 		t.Fatal("the package health has no kinds of incidents")
 	}
-	rules := names(read(t, deploy+"prometheus/gavel.rules.yaml"))
+	rules := listAlerts(readText(t, deploy+"prometheus/gavel.rules.yaml"))
 	for _, kind := range kinds {
 		if !slices.Contains(rules, kind[1]) {
 			t.Errorf("no rule is named %s", kind[1])

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package alerts
+package serve_test
 
 import (
 	"errors"
@@ -20,7 +20,7 @@ import (
 
 const deploy = "../../../../../deploy/"
 
-func read(t *testing.T, path string) string {
+func readText(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -30,9 +30,9 @@ func read(t *testing.T, path string) string {
 }
 
 var (
-	pause  = regexp.MustCompile(`(?m)^( +for: ).*$`)
-	window = regexp.MustCompile(`(\[|offset )(\w+)`)
-	name   = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
+	pause     = regexp.MustCompile(`(?m)^( +for: ).*$`)
+	window    = regexp.MustCompile(`(\[|offset )(\w+)`)
+	alertName = regexp.MustCompile(`(?m)^ +- alert: (\w+)$`)
 )
 
 // quick are the rules with shorter times: an alert fires a moment after its cause, and five minutes
@@ -50,16 +50,16 @@ func quick(t *testing.T, rules string) string {
 	})
 }
 
-// names are those of all alerts.
-func names(rules string) (all []string) {
-	for _, m := range name.FindAllStringSubmatch(rules, -1) {
+// listAlerts returns the names of all alerts.
+func listAlerts(rules string) (all []string) {
+	for _, m := range alertName.FindAllStringSubmatch(rules, -1) {
 		all = append(all, m[1])
 	}
 	return all
 }
 
 // expect waits until each of these alerts has fired.
-func (s *server) expect(t *testing.T, alerts ...string) {
+func (s *prometheusServer) expect(t *testing.T, alerts ...string) {
 	t.Helper()
 	for limit := time.After(time.Minute); len(alerts) > 0; {
 		select {
@@ -76,7 +76,7 @@ func (s *server) expect(t *testing.T, alerts ...string) {
 
 // calm fails the test if an alert has fired. On a busy machine a scrape or a sync may take too
 // long, and testdata has the times of those alerts.
-func (s *server) calm(t *testing.T) {
+func (s *prometheusServer) calm(t *testing.T) {
 	t.Helper()
 	for len(s.alerts) > 0 {
 		a := <-s.alerts
@@ -90,10 +90,10 @@ func (s *server) calm(t *testing.T) {
 // TestEachAlertFires: none at a healthy coordinator, and each by its cause. The dashboard has data
 // while all goes wrong but the last, after which nothing commits.
 func TestEachAlertFires(t *testing.T) {
-	rules := read(t, deploy+"prometheus/gavel.rules.yaml")
+	rules := readText(t, deploy+"prometheus/gavel.rules.yaml")
 	w := newWorld(t)
 	w.work()
-	s := watch(t, w.target.URL, quick(t, rules))
+	s := startPrometheus(t, w.target.URL, quick(t, rules))
 	testmain.Await(t, "every rule is evaluated with data", func() bool {
 		n, err := s.count(t, "count_over_time(gavel_resource_up[10s]) > 10")
 		return err == nil && n == 3
@@ -107,10 +107,10 @@ func TestEachAlertFires(t *testing.T) {
 	full := []string{"GavelDiskFull", "GavelResourcePaused"}
 	gone := []string{"GavelNoOwner", "GavelProcessDown"}
 	apart := slices.Concat(full, gone, []string{"GavelTransactionsFailing", "GavelStandbyNotReady"})
-	s.expect(t, slices.DeleteFunc(names(rules), func(name string) bool {
+	s.expect(t, slices.DeleteFunc(listAlerts(rules), func(name string) bool {
 		return slices.Contains(apart, name)
 	})...)
-	t.Run("dashboard", func(t *testing.T) { s.draw(t, read(t, deploy+"grafana/gavel.json")) })
+	t.Run("dashboard", func(t *testing.T) { s.draw(t, readText(t, deploy+"grafana/gavel.json")) })
 	if err := w.c.SetResourceMode(t.Context(), "standby", txn.ResourcePaused); err != nil {
 		t.Fatal(err)
 	}

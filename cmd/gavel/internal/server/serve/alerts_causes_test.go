@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package alerts
+package serve_test
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package alerts
+package serve_test
 
 import (
 	"encoding/json"
@@ -11,7 +11,7 @@ import (
 )
 
 // draw asks for the data of each panel of a dashboard.
-func (s *server) draw(t *testing.T, dashboard string) {
+func (s *prometheusServer) draw(t *testing.T, dashboard string) {
 	t.Helper()
 	var board struct {
 		Panels []struct {

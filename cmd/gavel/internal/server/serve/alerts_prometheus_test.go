@@ -1,6 +1,6 @@
 //go:build integration || soak
 
-package alerts
+package serve_test
 
 import (
 	"encoding/json"
@@ -18,8 +18,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// config makes Prometheus look five times a second, so that a rule has seen enough in a moment.
-const config = `global: {scrape_interval: 200ms, evaluation_interval: 200ms}
+// prometheusConfig scrapes five times a second, so a rule soon has enough samples.
+const prometheusConfig = `global: {scrape_interval: 200ms, evaluation_interval: 200ms}
 rule_files: [rules.yaml]
 alerting: {alertmanagers: [{static_configs: [{targets: ['%s']}]}]}
 scrape_configs: [{job_name: bank, static_configs: [{targets: ['%s']}]}]
@@ -28,17 +28,17 @@ scrape_configs: [{job_name: bank, static_configs: [{targets: ['%s']}]}]
 // alert is one that Prometheus sends.
 type alert struct{ Labels, Annotations map[string]string }
 
-// server is a Prometheus that watches one target.
-type server struct {
+// prometheusServer is a Prometheus that watches one target.
+type prometheusServer struct {
 	url string
 	// alerts are those that fire, again and again.
 	alerts chan alert
 }
 
-// watch starts a Prometheus with the rules, and receives its alerts. It is stopped with the test.
-func watch(t *testing.T, target, rules string) *server {
+// startPrometheus runs a Prometheus with the rules until the test ends, and receives its alerts.
+func startPrometheus(t *testing.T, target, rules string) *prometheusServer {
 	t.Helper()
-	s := &server{alerts: make(chan alert, 1000)}
+	s := &prometheusServer{alerts: make(chan alert, 1000)}
 	manager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var sent []alert
 		if err := json.NewDecoder(r.Body).Decode(&sent); err != nil {
@@ -51,7 +51,7 @@ func watch(t *testing.T, target, rules string) *server {
 	t.Cleanup(manager.Close)
 	dir := t.TempDir()
 	for name, text := range map[string]string{"rules.yaml": rules,
-		"prometheus.yaml": fmt.Sprintf(config, host(manager.URL), host(target))} {
+		"prometheus.yaml": fmt.Sprintf(prometheusConfig, host(manager.URL), host(target))} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func watch(t *testing.T, target, rules string) *server {
 func host(address string) string { return strings.TrimPrefix(address, "http://") }
 
 // get decodes the data of an answer of Prometheus.
-func (s *server) get(t *testing.T, path string, data any) error {
+func (s *prometheusServer) get(t *testing.T, path string, data any) error {
 	t.Helper()
 	resp, err := http.Get(s.url + path)
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *server) get(t *testing.T, path string, data any) error {
 }
 
 // count returns the number of series in the answer to a query whose value is a number.
-func (s *server) count(t *testing.T, query string) (n int, err error) {
+func (s *prometheusServer) count(t *testing.T, query string) (n int, err error) {
 	t.Helper()
 	var data struct{ Result []struct{ Value [2]any } }
 	err = s.get(t, "/api/v1/query?query="+url.QueryEscape(query), &data)
