@@ -131,6 +131,7 @@ func TestDoctorNamesTheCause(t *testing.T) {
 func TestLogTakesEachFormOfPassword(t *testing.T) {
 	t.Parallel()
 	_, logDB := newBank(t)
+	execSQL(t, logDB, "DROP SCHEMA gavel CASCADE") // The role of the log creates it.
 	keeper := newLogin(t, logDB, "")
 	execSQL(t, logDB, "GRANT CREATE ON DATABASE "+logDB.Database+" TO "+keeper.name)
 	url, file := keeper.url("", logDB), keeper.addFile(t, "%s")
