@@ -1,6 +1,6 @@
 //go:build soak
 
-// Package benchmarks_test runs the programs reads and shared with tiny sizes.
+// Package benchmarks runs the programs reads and shared with tiny sizes.
 package benchmarks_test
 
 import (

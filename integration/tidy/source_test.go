@@ -149,6 +149,10 @@ func hasLeakCheck(packages map[string][]goFile, dir string) bool {
 	if !slices.ContainsFunc(files, isTest) && slices.ContainsFunc(parent, isTestInParent) {
 		files = parent
 	}
+	// Other packages can test a program only as a process, whose goroutines end with it.
+	if !slices.ContainsFunc(files, isTest) && files[0].Name.Name == "main" {
+		return true
+	}
 	// A command without unit tests runs in the tests of the command tree.
 	if !slices.ContainsFunc(files, isTest) && strings.HasPrefix(dir, "cmd/gavel/") {
 		files = packages["cmd/gavel/internal/testing/commands"]
