@@ -8,9 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +24,7 @@ import (
 )
 
 const (
+	// bankWriters and bankReaders work at a time in a long run.
 	bankWriters, bankReaders = 12, 48
 	// reserve is the time in which everything ends before the deadline of the test.
 	reserve = 30 * time.Second
@@ -127,20 +126,21 @@ func (s *sumReader) awaitProgress(more int64) {
 }
 
 // TestBank reads the sum of all accounts while money moves between the databases, coordinators and
-// databases are killed, and standbys take over. GAVEL_READS sets the number of reads.
+// databases are killed, and standbys take over.
 func TestBank(t *testing.T) {
 	t.Parallel()
-	want, err := strconv.ParseInt(cmp.Or(os.Getenv("GAVEL_READS"), "900"), 10, 64)
-	rig.Must(t, err)
+	checkSumsUnderFaults(t, 3, 12, 300)
+}
+
+func checkSumsUnderFaults(t *testing.T, writerCount, readerCount int, want int64) {
 	ctx, r := t.Context(), startWithStandbys(t)
 	conn := &counted{Client: r.Conn}
 	s := &sumReader{t: t, rig: r, client: client.New(conn), refused: map[string]int{}}
 	variants := slices.Repeat([][]client.Option{{client.Ack(txn.AckApplied)},
 		{client.Ack(txn.AckDecided)}}, 8)
 	variants[0] = []client.Option{client.Delegate(rig.BankA)}
-	transfers := r.StartLoad(ctx, s.client, bankWriters, variants...)
-	// With all readers, a short run would mostly open connections.
-	readers := rig.Repeat(ctx, min(1+int(want/100), bankReaders), s.readSum)
+	transfers := r.StartLoad(ctx, s.client, writerCount, variants...)
+	readers := rig.Repeat(ctx, readerCount, s.readSum)
 	t.Cleanup(readers.Stop)
 	faults, injected := listFaults(r), map[string]int{}
 	for i := 0; (i < len(faults) || s.reads.Load() < want) && !t.Failed(); i++ {

@@ -54,7 +54,11 @@ func steps() []step {
 }
 
 // TestLevels: no level shows what it rules out, and the same workload shows it one level below.
-func TestLevels(t *testing.T) {
+func TestLevels(t *testing.T) { checkLevels(t, reads/4) }
+
+// checkLevels makes a number of reads at each level. RepeatableRead always gets the full number,
+// because a vanished transaction is rare.
+func checkLevels(t *testing.T, count int) {
 	// The standby shows each commit a moment later than its primary.
 	settings := map[string]string{"recovery_min_apply_delay": "20ms"}
 	c := openStageAt(t, installLists(t, rig.DatabaseConfig{Settings: settings}, "b", "c"))
@@ -64,7 +68,11 @@ func TestLevels(t *testing.T) {
 			// Without a lag, an acknowledged commit is too rarely still missing at b.
 			c.isLagging.Store(step.ack == txn.AckDecided)
 			s := c.newReadWorkload(t, step.level, step.ack)
-			report := s.run(t, reads)
+			count := count
+			if step.level == client.RepeatableRead {
+				count = reads
+			}
+			report := s.run(t, count)
 			t.Logf("%s: %d transactions, %d reads refused: %v", s.readLevel, len(s.history),
 				len(s.refused), report)
 			for _, a := range report.Only(slices.Concat(never, step.shown, step.more)...) {

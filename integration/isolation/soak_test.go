@@ -4,9 +4,11 @@ package isolation_test
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 	"time"
 
@@ -21,6 +23,15 @@ import (
 const root = "../.."
 
 var stormCommits = flag.Int("storm.commits", 100_000, "the commits of the long storm")
+
+func TestLevelsWithManyReads(t *testing.T) { checkLevels(t, reads) }
+
+// GAVEL_READS sets the number of reads.
+func TestBankWithManyClients(t *testing.T) {
+	want, err := strconv.ParseInt(cmp.Or(os.Getenv("GAVEL_READS"), "900"), 10, 64)
+	rig.Must(t, err)
+	checkSumsUnderFaults(t, bankWriters, bankReaders, want)
+}
 
 // TestLongStormIsSerializable has pauses that can outlast the transactions' timeout and the
 // coordinator's lease.
