@@ -104,7 +104,14 @@ func TestAdoptionFencesThePreviousRelease(t *testing.T) {
 
 func checkAdoptionFence(t *testing.T, previous, current string) {
 	a, b := newReplicaRig(t)
-	before := startReplica(t, a, b, previous)
+	// The example of 0.3.0 has one URL for the application and its coordinator.
+	original := append(formatReplicaEnv(a, b), "BANK_A="+a.DSN("bank")+"&user=combined",
+		"BANK_B="+b.DSN("bank")+"&user=combined")
+	for _, server := range []*pghost.Server{a, b} {
+		testdb.Exec(t, server, "bank", "CREATE ROLE combined LOGIN IN ROLE app, gavel")
+	}
+	before := testproc.Start(t, testproc.Command(original, previous))
+	awaitCommits(t, before)
 	before.Terminate(t, syscall.SIGTERM)
 	copied := append(formatReplicaEnv(a, b), formatLogEnv(testdb.CopyPostgres(t, a)))
 	testproc.MustRun(t, testproc.Command(copied, rig.Gavel(t), "log", "adopt", "env:GAVEL_LOG"))
@@ -112,7 +119,7 @@ func checkAdoptionFence(t *testing.T, previous, current string) {
 	awaitCommits(t, adopter)
 	adopter.Terminate(t, syscall.SIGTERM)
 
-	code, output := testproc.Run(t, testproc.Command(formatReplicaEnv(a, b), previous))
+	code, output := testproc.Run(t, testproc.Command(original, previous))
 	if code != 1 || !strings.Contains(output, "witness") {
 		t.Errorf("on the original log, the previous release exits with %d:\n%s", code, output)
 	}

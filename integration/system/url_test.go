@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/goccy/go-yaml"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/replica"
