@@ -28,7 +28,11 @@ func (d *Database) createAtMariaDB(ctx context.Context) (err error) {
 		if *pool, err = sql.Open("mysql", d.MariaDB.DSN(account, d.Database)); err != nil {
 			return err
 		}
-		d.rig.addCloser((*pool).Close)
+		d.rig.addCloser(func() error {
+			// Close would fail for an idle connection to a server that was killed.
+			(*pool).SetMaxIdleConns(0)
+			return (*pool).Close()
+		})
 	}
 	d.SQLTx = sqltx.New(d.Name, d.SQL, sqltx.MariaDB)
 	var port int
