@@ -73,11 +73,12 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
-SLOW    := $(addprefix ./integration/,clients mutants guides faults)
+SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
+	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize)
 
-GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mariadb-11.8 mysql-8.4 grpcurl
+GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
-	$(addprefix postgresql-,14 15 16 17)
+	kafka kubernetes $(addprefix postgresql-,14 15 16 17 18)
 
 .PHONY: test tools test-gate test-race test-release
 test: ## the quick tests, on real PostgreSQL; needs no root
@@ -100,10 +101,10 @@ test-release: ## what a release needs in addition to the gate: cross builds, tes
 	@scripts/install-tools $(SOAK_TOOLS)
 	@$(call run_tests,-tags=soak -timeout=4h,$(SOAKED))
 
-# $(call test_area,TOOLS,PACKAGES)
-test_area = scripts/install-tools $(1) && $(call run_tests,-tags=integration,$(2))
+# $(call test_area,TOOLS,PACKAGES[,TAG])
+test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))
 
-.PHONY: test-clients test-replicas test-console test-brokers test-deployment test-mutants released
+.PHONY: test-clients test-replicas test-console test-brokers test-guides test-deployment test-mutants released
 test-clients: ## the clients for Python, TypeScript and Java
 	@$(call test_area,clients etcd mariadb-11.8,./integration/clients)
 
@@ -111,13 +112,16 @@ test-replicas: ## replicas, and the log in PostgreSQL or etcd
 	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/logstore/etcdkv ./internal/node)
 
 test-console: ## the console, also in Chromium
-	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console ./cmd/gavel/internal/testing/console)
+	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console ./cmd/gavel/internal/testing/console,soak)
 
 test-brokers: ## the relay, also with Kafka, NATS and nginx
-	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries)
+	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries,soak)
+
+test-guides: ## the code of the guides, and the examples
+	@$(call test_area,clients etcd mariadb-11.8 mysql-8.4 grpcurl,./integration/guides,soak)
 
 test-deployment: ## packages, the image, Compose files and the chart; needs root
-	@$(call test_area,kubernetes etcd mariadb-11.8,./integration/deploy/...)
+	@$(call test_area,kubernetes etcd mariadb-11.8,./integration/deploy/...,soak)
 
 test-mutants: ## a sample of the wrong lines that tests must notice
 	@$(call test_area,etcd mariadb-11.8,./integration/mutants)
