@@ -35,15 +35,13 @@ func (i *idleLogs) resetTimer(log txn.LogID) {
 	}
 }
 
+// releaseIfIdle repeats while the log is idle, because a slow call can open a session afterwards.
 func (i *idleLogs) releaseIfIdle(log txn.LogID) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if t := i.timers[log]; t != nil && !t.Stop() {
-		delete(i.timers, log)
+	// The timer is active if a call has come since it fired.
+	if t := i.timers[log]; t != nil && !t.Reset(i.after) {
 		i.resource.Release(log)
-	} else if t != nil {
-		// A call has come since the timer fired.
-		t.Reset(i.after)
 	}
 }
 
