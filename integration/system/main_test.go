@@ -3,11 +3,9 @@
 package system
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,10 +22,6 @@ const root = "../../"
 
 func TestMain(m *testing.M) {
 	apphost.RunIfChild(setUpApp)
-	// Many tests only wait for a periodic check of the coordinator. -parallel overrides this.
-	if err := flag.Set("test.parallel", fmt.Sprint(min(2*runtime.GOMAXPROCS(0), 8))); err != nil {
-		panic(err)
-	}
 	testmain.Run(m, rig.Share(), testdb.LongConnectTimeout())
 }
 
