@@ -65,6 +65,10 @@ func startRelay(t *testing.T, url string) {
 	}
 	testproc.MustRun(t, outbox("--apply"))
 	relay := testproc.Start(t, outbox("relay", "--publish", "capture="+url))
+	// An earlier signal would arrive before the relay has its handler.
+	if err := relay.Await("output", func() bool { return relay.Output() != "" }); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() { relay.Terminate(t, syscall.SIGINT) })
 }
 
