@@ -51,9 +51,12 @@ var mysqlSchema = []string{
 }
 
 // newMixedWorld starts a world with the products of a layout, such as "postgres-mysql".
-func newMixedWorld(t *testing.T, layout string) *world {
+func newMixedWorld(t *testing.T, layout string, options ...func(*rig.Config)) *world {
 	t.Helper()
 	w := newWorld(t, func(c *rig.Config) {
+		for _, option := range options {
+			option(c)
+		}
 		for i, product := range strings.Split(layout, "-") {
 			if product != "postgres" {
 				c.Databases[i] = rig.DatabaseConfig{Database: banks[i], Schema: []string{},

@@ -256,7 +256,11 @@ func nativeDraining(c *trial, bank string) {
 }
 
 // nativeRetry: the retry of a transfer asks the coordinator, although no probe has succeeded.
-func nativeRetry(c *trial, _ string) {
+func nativeRetry(c *trial, bank string) {
+	other, amount := bankB, -30
+	if bank == bankB {
+		other, amount = bankA, 30
+	}
 	var isUp atomic.Bool
 	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
 		if !isUp.Load() || strings.HasSuffix(r.URL.Path, "GetTransaction") {
@@ -264,9 +268,9 @@ func nativeRetry(c *trial, _ string) {
 		}
 		c.serveGateway(out, r)
 	})
-	c.expectCommit(c.attemptOnly(transaction(c.update(bankA, -30),
-		c.call(func() { isUp.Store(true) }), join(bankB), c.update(bankB, 30),
-	).over(bankA).withRetries(1)))
+	c.expectCommit(c.attemptOnly(transaction(c.update(bank, amount),
+		c.call(func() { isUp.Store(true) }), join(other), c.update(other, -amount),
+	).over(bank).withRetries(1)))
 }
 
 // reusedDeadlock: later rounds run on the sessions of earlier branches, and begin with one bank.

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -32,8 +34,10 @@ func TestMySQLContract(t *testing.T) {
 	forEachLayout(t, func(t *testing.T, w *world, java *language) {
 		t.Run("no-coordinator", func(t *testing.T) { checkWithoutCoordinator(t, w) })
 		t.Run("storm", func(t *testing.T) { stormWithKills(t, w, java) })
+		hasMariaDB := strings.Contains(t.Name(), "mariadb")
 		w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
-			return slices.Contains(java.libraries, l) && l.can(b)
+			return slices.Contains(java.libraries, l) && l.can(b) &&
+				(hasMariaDB || !strings.HasPrefix(b.name, "attached-"))
 		})
 	})
 }
@@ -66,21 +70,31 @@ func TestNativeMySQLMatchesPlainJDBC(t *testing.T) {
 	}
 }
 
+var mysqlTransfers = behaviour{name: "transfers", check: func(c *trial) {
+	for _, c.settings.NativeMySQL = range []bool{false, false, true, true} {
+		c.openAccount()
+		c.expectCommit(c.attemptOnly(c.joinLate()))
+	}
+}}
+
+// TestJavaCommitsWithOlderCoordinator uses the last release without attached branches.
+func TestJavaCommitsWithOlderCoordinator(t *testing.T) {
+	w := newMixedWorld(t, "mariadb-mysql",
+		func(c *rig.Config) { c.Gavel = releases.Find(t, "0.5.0").Build(t, "./cmd/gavel") })
+	w.runRows(t, []behaviour{mysqlTransfers},
+		func(l *library, _ behaviour) bool { return l.name == "jdbc" })
+}
+
 // TestJavaCommitsAtOtherVersions covers the versions that TestMySQLContract does not use.
 func TestJavaCommitsAtOtherVersions(t *testing.T) {
-	transfers := behaviour{name: "transfers", check: func(c *trial) {
-		for _, c.settings.NativeMySQL = range []bool{false, false, true, true} {
-			c.openAccount()
-			c.expectCommit(c.attemptOnly(c.joinLate()))
-		}
-	}}
 	names := strings.Fields(`transfers native-caught-error native-deadlock native-lock-timeout
 		native-hidden-error`)
+	rows := append(nativeBehaviours(), mysqlTransfers)
 	for _, version := range []string{"mariadb-10.5", "mariadb-10.11", "mysql-8.0", "mysql-9"} {
 		t.Run(version, func(t *testing.T) {
 			t.Setenv(testdb.MySQLEnv, version)
 			product, _, _ := strings.Cut(version, "-")
-			newMixedWorld(t, product+"-"+product).runRows(t, append(nativeBehaviours(), transfers),
+			newMixedWorld(t, product+"-"+product).runRows(t, rows,
 				func(l *library, b behaviour) bool {
 					return l.name == "jdbc" && slices.Contains(names, b.name)
 				})

@@ -22,7 +22,8 @@ func TestReleasedClients(t *testing.T) {
 	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
-		"./integration/clients", "-run", "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
+		"-tags=soak", "./integration/clients",
+		"-run", "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
 	output := testproc.MustRun(t, cmd)
 	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
