@@ -114,7 +114,7 @@ func (q *retryQueue) add(m protocol.Message) bool {
 
 // deferInterval is the minimum delay of a deferred message, and the interval between their batches.
 // Most clients have committed by then, so one query and one sync prove all of their commits.
-const deferInterval = protocol.Instant(25e6)
+const deferInterval = protocol.Instant(100e6)
 
 // addDeferred queues a Deferred message for a later batch. Adding the message again ends the delay.
 func (q *retryQueue) addDeferred(m protocol.Message, now protocol.Instant) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -43,19 +45,14 @@ func Standing(
 	for i, q := range inquiries {
 		names[i] = q.Name
 	}
-	// Read uncommitted rows first, so a branch that commits in between appears in both results.
-	allRows, err := Rows(ctx, conn, names, true)
-	if err != nil {
-		return nil, fmt.Errorf("xabranch: look for rows: %w", err)
-	}
-	committed, err := Rows(ctx, conn, names, false)
+	committed, others, err := readOutcomeRows(ctx, conn, names)
 	if err != nil {
 		return nil, fmt.Errorf("xabranch: look for rows: %w", err)
 	}
 	answers := make([]Answer, len(inquiries))
 	rowless := false
 	for i, q := range inquiries {
-		_, hidden := allRows[q.Name]
+		_, hidden := others[q.Name]
 		row, ended := committed[q.Name]
 		answers[i] = classifyOutcome(place, q.Evidence, hidden, ended, row.Number)
 		rowless = rowless || answers[i].Standing == txn.StandingRolledBack
@@ -76,6 +73,27 @@ func Standing(
 		}
 	}
 	return answers, nil
+}
+
+// readOutcomeRows returns the committed rows. For the other names, it also reads uncommitted rows.
+// Usually all branches have committed, and one query is enough.
+func readOutcomeRows(
+	ctx context.Context, conn *sql.Conn, names []txn.Name,
+) (committed, others map[txn.Name]Row, err error) {
+	if committed, err = Rows(ctx, conn, names, false); err != nil {
+		return nil, nil, err
+	}
+	names = slices.DeleteFunc(slices.Clone(names), func(name txn.Name) bool {
+		_, isCommitted := committed[name]
+		return isCommitted
+	})
+	if others, err = Rows(ctx, conn, names, true); err != nil {
+		return nil, nil, err
+	}
+	// A branch may have committed since the first query.
+	late, err := Rows(ctx, conn, names, false)
+	maps.Copy(committed, late)
+	return committed, others, err
 }
 
 func classifyOutcome(place Place, ev txn.Evidence, hidden, committed bool, number uint64) Answer {
