@@ -177,8 +177,10 @@ func (c *Coordinator) openLog(ctx context.Context) (*protocol.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.cfg.Dir, err = absolutePath(c.cfg.FS, c.cfg.Dir); err != nil {
-		return nil, errors.Join(err, log.Close())
+	if c.cfg.Tenure == nil {
+		if c.cfg.Dir, err = absolutePath(c.cfg.FS, c.cfg.Dir); err != nil {
+			return nil, errors.Join(err, log.Close())
+		}
 	}
 	c.log, c.openLSN = log, log.LSN()
 	state.Log, state.Epoch = log.ID(), log.Epoch()
