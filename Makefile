@@ -75,6 +75,7 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize)
+slow_first = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
 
 GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
@@ -89,7 +90,7 @@ tools: ## install the pinned tools of the gate; each target below installs what 
 
 test-gate: FIRST_TIER := integration
 test-gate: tools ## the tests with the tag integration, of all areas, without those of make test
-	@$(call run_tests,-tags=integration,$(SLOW) $(filter-out $(SLOW),$(TAGGED)))
+	@$(call run_tests,-tags=integration,$(call slow_first,$(TAGGED)))
 
 test-race: ## the SDK, replicas and their log, the servers and the relay under the race detector
 	@scripts/install-tools etcd mariadb-11.8
@@ -99,7 +100,7 @@ test-release: FIRST_TIER := soak
 test-release: ## what a release needs in addition to the gate: cross builds, test-race and the soak tier
 	$(MAKE) cross test-race
 	@scripts/install-tools $(SOAK_TOOLS)
-	@$(call run_tests,-tags=soak -timeout=4h,$(SOAKED))
+	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(SOAKED)))
 
 # $(call test_area,TOOLS,PACKAGES[,TAG])
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))
@@ -231,8 +232,8 @@ bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and ha
 	$(if $(findstring -only,$(PEERS_ARGS)),,cp $(BENCH)/peers.svg docs/peers.svg)
 	$(if $(findstring -only,$(PEERS_ARGS)),,$(MAKE) bench-mysql)
 
-bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and MySQL, for docs; six minutes
-	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 90s $(PEERS_ARGS) -out $(BENCH)/mysql.md
+bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and MySQL, for docs; ten minutes
+	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 4m $(PEERS_ARGS) -out $(BENCH)/mysql.md
 	$(call publish_peers,$(BENCH)/mysql.md)
 
 bench-recovery: bench-workers ## measure how long each fault blocks other work, for docs; ten minutes
