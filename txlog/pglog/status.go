@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/gavel-tx/gavel/internal/base/pgstandby"
 )
 
 // Status describes the server and the tables of a log.
@@ -23,8 +25,8 @@ type Status struct {
 
 	// WaitsForStandby is set if the server has synchronous_standby_names.
 	WaitsForStandby bool
-	// Standbys counts the connected WAL receivers. SynchronousStandbys counts the standbys that
-	// commits can wait for, or is -1 if the role lacks permission, which pg_read_all_stats grants.
+	// Standbys counts the connected physical standbys. SynchronousStandbys counts the WAL receivers
+	// that commits can wait for, or is -1 if the role would need pg_read_all_stats to know.
 	Standbys, SynchronousStandbys int
 
 	// Tables are shared by all logs of the database, and ordered by name.
@@ -59,10 +61,6 @@ const ownTablesSQL = `pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	AND n.nspname = 'gavel' AND c.relname LIKE 'log\_%' AND c.relkind = 'r'`
 
 const (
-	standbysSQL = `SELECT current_setting('synchronous_standby_names') <> '', count(*),
-			CASE WHEN bool_or(sync_state IS NULL) THEN -1
-				ELSE count(*) FILTER (WHERE sync_state <> 'async') END
-		FROM pg_stat_replication`
 	tableSizesSQL = `SELECT c.relname::text, pg_stat_get_live_tuples(c.oid),
 			pg_stat_get_dead_tuples(c.oid), pg_total_relation_size(c.oid)
 		FROM ` + ownTablesSQL + ` ORDER BY c.relname`
@@ -86,7 +84,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 			Timeline: uint32(s.server.timeline)}
 		var b pgx.Batch
 		h := c.queueReadHead(&b, s)
-		b.Queue(standbysSQL).QueryRow(func(row pgx.Row) error {
+		b.Queue(pgstandby.CountSQL).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&st.WaitsForStandby, &st.Standbys, &st.SynchronousStandbys)
 		})
 		b.Queue(tableSizesSQL).Query(func(rows pgx.Rows) (err error) {

@@ -33,7 +33,7 @@ func checkPostgresLog(ctx context.Context, io ui.IO, text string) []Finding {
 	server := OK("log", "PostgreSQL %s, %s in tables", status.Version, ui.FormatSize(size))
 	server.logPlace = text
 	server.logDatabase = txn.Identity{System: status.System, Database: status.Database}
-	found := []Finding{server, checkFailovers(status, exit.QuotePlace(text))}
+	found := append([]Finding{server}, checkFailovers(status, exit.QuotePlace(text))...)
 	// Without its standby, the server would let each reading of the log wait.
 	if lacksStandby(status) {
 		unread := Skip("log", "", "the log was not read: that would wait for the standby")
@@ -48,30 +48,53 @@ func checkPostgresLog(ctx context.Context, io ui.IO, text string) []Finding {
 // lacksStandby reports whether commits certainly wait for a standby that is not there.
 func lacksStandby(s pglog.Status) bool { return s.WaitsForStandby && s.SynchronousStandbys == 0 }
 
-// checkFailovers compares the declaration with the standbys that the server shows.
-func checkFailovers(s pglog.Status, at string) Finding {
-	switch {
-	case lacksStandby(s):
-		return Fail("log", "SHOW synchronous_standby_names; -- start the standby that it names",
-			"the server "+
-				"has no synchronous standby connected, so every decision waits")
-	case !s.IsLossless:
-		return OK("log", "failovers are not declared lossless: the log stops after each, until "+
-			"gavel log accept or adopt")
-	case s.Timeline == 0:
-		return Warn("log", "after a restore of its database, run gavel log adopt "+at+" before a "+
-			"coordinator starts", "failovers are declared lossless, and the server hides its "+
-			"timeline: only witnesses notice a failover or a restore")
-	case s.WaitsForStandby:
-		return OK("log", "failovers are declared lossless, and commits wait for a standby")
-	case s.Standbys > 0:
-		return Warn("log", "set synchronous_standby_names, or withdraw the declaration: gavel log "+
-			"accept "+at+" --config FILE --lossless=false", "failovers are declared lossless, but "+
-			"every standby is asynchronous: a failover to one can roll back a part of a "+
-			"committed transaction")
+// CheckLogStandbys compares a log's declaration with the standbys of its server, and returns only
+// faults. declare and withdraw are the steps that change the declaration.
+func CheckLogStandbys(s pglog.Status, declare, withdraw string) (faults []Finding) {
+	const replicate = "make replication synchronous (synchronous_standby_names)"
+	if lacksStandby(s) {
+		faults = append(faults, Fail("log",
+			"SHOW synchronous_standby_names; -- start the standby that it names",
+			"the server has no synchronous standby connected, so every decision waits"))
 	}
-	return OK("log", "failovers are declared lossless; the server shows no standby, as with "+
-		"replicated storage")
+	switch {
+	case s.Standbys == 0:
+	case !s.IsLossless:
+		fix := "ensure that only synchronous standbys are promoted, then declare it:\n" + declare
+		if !s.WaitsForStandby {
+			fix = replicate + ",\n" + fix
+		}
+		faults = append(faults, Warn("log", fix, "the server has a standby, and failovers are not "+
+			"declared lossless: even a planned switchover stops all coordinators, until you "+
+			"accept or adopt the log"))
+	case !s.WaitsForStandby:
+		faults = append(faults, Warn("log", replicate+", or withdraw the declaration:\n"+withdraw,
+			"failovers are declared lossless, but every standby is asynchronous: a failover to "+
+				"one can roll back a part of a committed transaction"))
+	}
+	return faults
+}
+
+// checkFailovers describes what a failover of the server does to the log.
+func checkFailovers(s pglog.Status, at string) []Finding {
+	declare := "gavel log accept " + at + " --config FILE --lossless"
+	faults := CheckLogStandbys(s, declare, declare+"=false")
+	switch {
+	case s.IsLossless && s.Timeline == 0:
+		return append(faults, Warn("log", "after a restore of its database, run gavel log adopt "+
+			at+" before a coordinator starts", "failovers are declared lossless, and the server "+
+			"hides its timeline: only witnesses notice a failover or a restore"))
+	case len(faults) > 0:
+		return faults
+	case !s.IsLossless:
+		return []Finding{OK("log", "failovers are not declared lossless: the log stops after "+
+			"each, until gavel log accept or adopt")}
+	case s.WaitsForStandby:
+		return []Finding{OK("log",
+			"failovers are declared lossless, and commits wait for a standby")}
+	}
+	return []Finding{OK("log", "failovers are declared lossless; the server shows no standby, as "+
+		"with replicated storage")}
 }
 
 const (

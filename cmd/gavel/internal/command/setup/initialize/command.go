@@ -34,6 +34,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
 const long = `Set up the databases, the log and the settings file for a coordinator. Pass an
@@ -101,6 +102,8 @@ type setup struct {
 	planned map[string]bool
 	// logServer identifies the server of a log in PostgreSQL, if the log is new.
 	logServer string
+	// logStatus is zero unless the log is in PostgreSQL.
+	logStatus pglog.Status
 	plan      plan
 }
 

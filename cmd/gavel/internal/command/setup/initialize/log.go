@@ -77,6 +77,9 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 	switch {
 	case err == nil:
 		sec.keep("log " + state.id.String())
+		if err := s.readLogStatus(ctx, readableAt); err != nil {
+			return err
+		}
 	case errors.Is(err, txlog.ErrNotALog):
 		if err := s.checkNoLogIsLost(ctx); err != nil {
 			return err
@@ -89,6 +92,7 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 	default:
 		return err
 	}
+	s.warnOfSwitchover(sec, errors.Is(err, txlog.ErrNotALog))
 	s.planWitnessDir(sec)
 	return s.planRegistration(ctx, sec, state.id)
 }

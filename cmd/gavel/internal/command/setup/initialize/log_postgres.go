@@ -8,13 +8,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/base/pgstandby"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
 const (
@@ -36,6 +40,8 @@ type logDatabase struct {
 	exists, isEmpty               bool
 	isAdmin, hasRole, hasCreation bool
 	publications                  pgserver.Publications
+	// status has only the fields about standbys.
+	status pglog.Status
 }
 
 // logFactsSQL takes the role of the log.
@@ -57,6 +63,9 @@ func (l *logDatabase) survey(ctx context.Context) error {
 		if row, err = session.QueryRow(ctx, logFactsSQL, logRole); err == nil {
 			l.publications, err = pgserver.ReadPublications(ctx, session.Conn)
 		}
+		if err == nil {
+			l.status, err = surveyStandbys(ctx, session)
+		}
 		return err
 	}
 	err := withSession(ctx, "of the log", l.admin, "", read)
@@ -75,6 +84,41 @@ func (l *logDatabase) survey(ctx context.Context) error {
 	return checkServer("the log's database", row[2], row[3] == "t")
 }
 
+func surveyStandbys(ctx context.Context, session *dbsetup.Session) (s pglog.Status, err error) {
+	row, err := session.QueryRow(ctx, pgstandby.CountSQL)
+	if err == nil {
+		_, err = fmt.Sscan(strings.Join(row, " "), &s.WaitsForStandby, &s.Standbys,
+			&s.SynchronousStandbys)
+	}
+	return s, err
+}
+
+// readLogStatus sets s.logStatus for an existing log, whose declaration --lossless does not change.
+func (s *setup) readLogStatus(ctx context.Context, at string) error {
+	if !logstore.InPostgres(at) {
+		return nil
+	}
+	store, err := place.Connect(ctx, s.src.Getenv, at)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	s.logStatus, err = store.Status(ctx)
+	return exit.WrapLogError(at, err)
+}
+
+// warnOfSwitchover adds doctor's findings about the standbys of the log's server to the plan.
+func (s *setup) warnOfSwitchover(sec *section, isNewLog bool) {
+	declare := s.formatCommand("log", "accept", "--lossless")
+	withdraw := s.formatCommand("log", "accept", "--lossless=false")
+	if isNewLog && !s.apply {
+		declare, withdraw = "add --lossless to this command", "remove --lossless from this command"
+	}
+	for _, f := range checkup.CheckLogStandbys(s.logStatus, declare, withdraw) {
+		sec.add("warning", f.What+"\nfix: "+f.Fix, nil)
+	}
+}
+
 // planLogDatabase plans role and database of a log in PostgreSQL, and sets s.set.Data. It returns a
 // place at which a log can be looked for now, or "" if the database has none.
 func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt string, err error) {
@@ -86,6 +130,8 @@ func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt s
 		return "", err
 	}
 	s.logServer, sec.about = l.server, l.url.forRole(l.user).format()
+	s.logStatus = l.status
+	s.logStatus.IsLossless = s.isLossless
 	isResource := slices.ContainsFunc(s.databases, func(d *database) bool {
 		return d.location == l.location
 	})
