@@ -44,7 +44,9 @@ func Evaluate(f Facts, previous Report) Report {
 	e.checkCertificates()
 	r := Report{Role: f.Role, At: f.Now, Incidents: []Incident{}, Running: f.Running,
 		Traffic: f.Traffic, Failures: f.Failures, Resources: append([]Resource{}, f.Resources...)}
-	if f.Role != RoleOwner {
+	if f.Role == RoleOwner {
+		r.LostStandbys, r.Advisories = len(f.LostStandbys), e.checkStandbys()
+	} else {
 		r.State = Unknown
 	}
 	r.AddIncidents(e.found...)
@@ -63,6 +65,10 @@ const unknownAge time.Duration = 0
 
 // addIncident sets an incident's start time and text, and records it. data describes data safety.
 func (e *evaluation) addIncident(i Incident, age time.Duration, what, data string) {
+	e.found = append(e.found, e.completeIncident(i, age, what, data))
+}
+
+func (e *evaluation) completeIncident(i Incident, age time.Duration, what, data string) Incident {
 	word := "since"
 	if i.Since = e.Now.Add(-age); age == unknownAge {
 		word = "noticed"
@@ -74,7 +80,7 @@ func (e *evaluation) addIncident(i Incident, age time.Duration, what, data strin
 	}
 	i.Text = fmt.Sprintf("%s (%s %s); %s.", what, word, formatSince(i.Since, e.Now), data)
 	i.Command = e.addConfigFlag(i.Command)
-	e.found = append(e.found, i)
+	return i
 }
 
 // addConfigFlag adds the coordinator's flags to a command, if they include a configuration file.

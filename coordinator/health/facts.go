@@ -34,6 +34,10 @@ type Facts struct {
 	Traffic      Traffic
 	Failures     []Failure
 	Certificates []Certificate
+	// Standbys counts the standbys that watch this owner. LostStandbys has the time since each lost
+	// standby was last connected, by address.
+	Standbys     int
+	LostStandbys map[string]time.Duration
 	// Flags name the coordinator's databases for the commands that connect to them.
 	Flags []string
 }

@@ -49,6 +49,7 @@ type Alert string
 const (
 	NoOwner             Alert = "GavelNoOwner"
 	StandbyNotReady     Alert = "GavelStandbyNotReady"
+	StandbyLost         Alert = "GavelStandbyLost"
 	LogMissing          Alert = "GavelLogMissing"
 	DiskFull            Alert = "GavelDiskFull"
 	HeuristicOutcome    Alert = "GavelHeuristicOutcome"
@@ -102,6 +103,10 @@ type Report struct {
 	Resources []Resource `json:"resources"`
 	// Failures has the errors in the window of Traffic, most frequent first.
 	Failures []Failure `json:"failures,omitempty"`
+	// Advisories need an operator like Incidents, but do not affect State.
+	Advisories []Incident `json:"advisories,omitempty"`
+	// LostStandbys counts the standbys that left without an orderly stop, and were not replaced.
+	LostStandbys int `json:"lost_standbys,omitempty"`
 }
 
 // AddIncidents adds incidents, sorts them by severity, and sets r.State to the worst state.
@@ -123,7 +128,9 @@ func (r Report) IsDeciding() bool {
 
 // Headline summarizes the report in a few words.
 func (r Report) Headline() string {
-	switch n := len(r.Incidents); {
+	switch n := len(r.Incidents) + len(r.Advisories); {
+	case r.State == OK && r.LostStandbys > 0:
+		return "The owner is well, but " + describeLost(r.LostStandbys) + "."
 	case n == 1:
 		return "1 thing needs you."
 	case n > 1:
@@ -139,13 +146,18 @@ func (r Report) Headline() string {
 // Redact returns the report for an unauthenticated client. It keeps only data that the metrics also
 // expose: resource and topic names, SQLSTATEs, states, and counts.
 func (r Report) Redact() Report {
-	r.Incidents, r.Resources = slices.Clone(r.Incidents), slices.Clone(r.Resources)
-	for i := range r.Incidents {
-		one := &r.Incidents[i]
-		one.Command, one.Transaction, one.Details = nil, "", nil
-	}
+	r.Incidents, r.Advisories = redactIncidents(r.Incidents), redactIncidents(r.Advisories)
+	r.Resources = slices.Clone(r.Resources)
 	for i := range r.Resources {
 		r.Resources[i].Problem, r.Resources[i].Fix = "", ""
 	}
 	return r
+}
+
+func redactIncidents(all []Incident) []Incident {
+	all = slices.Clone(all)
+	for i := range all {
+		all[i].Command, all[i].Transaction, all[i].Details = nil, "", nil
+	}
+	return all
 }

@@ -139,7 +139,7 @@ func TestSilentCoordinator(t *testing.T) {
 		t.Errorf("nobody to ask: %v", got)
 	}
 	m.Watch(source{err: errors.New("silent")})
-	if got := gather(t, m); len(got) != 8 || got["gavel_health_state"] != 2 ||
+	if got := gather(t, m); len(got) != 9 || got["gavel_health_state"] != 2 ||
 		got["gavel_health_incident GavelNoOwner  critical"] != 1 {
 		t.Errorf("nobody answers: %v", got)
 	}

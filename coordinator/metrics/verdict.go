@@ -8,7 +8,7 @@ import (
 
 // verdictDescs describe the metrics of a health.Report.
 type verdictDescs struct {
-	state, incident, failures, usual, overdue, waiting, oldest, dead *prometheus.Desc
+	state, incident, failures, usual, overdue, waiting, oldest, dead, lost *prometheus.Desc
 }
 
 func newVerdictDescs() verdictDescs {
@@ -29,12 +29,14 @@ func newVerdictDescs() verdictDescs {
 			"Seconds that the first message of the topic has waited.", "resource", "topic"),
 		dead: desc("messages_dead", "Messages that a broker has refused, and that are not sent "+
 			"until an operator retries them.", "resource", "topic"),
+		lost: desc("standbys_lost", "Standbys that left this owner without an orderly stop, and "+
+			"were not replaced."),
 	}
 }
 
 func (d verdictDescs) describe(ch chan<- *prometheus.Desc) {
 	for _, one := range []*prometheus.Desc{d.state, d.incident, d.failures, d.usual, d.overdue,
-		d.waiting, d.oldest, d.dead} {
+		d.waiting, d.oldest, d.dead, d.lost} {
 		ch <- one
 	}
 }
@@ -61,6 +63,7 @@ func (d verdictDescs) collect(r health.Report, ch chan<- prometheus.Metric) {
 	if r.Role != health.RoleOwner {
 		return
 	}
+	gauge(d.lost, float64(r.LostStandbys))
 	gauge(d.failures, r.Traffic.FailureRatio())
 	if r.Traffic.HasUsual {
 		gauge(d.usual, r.Traffic.Usual)

@@ -162,6 +162,13 @@ groups:
         annotations:
           summary: "The standby {{ $labels.instance }} cannot read the log"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelstandbynotready
+      - alert: GavelStandbyLost
+        expr: gavel_standbys_lost > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The owner {{ $labels.instance }} of {{ $labels.job }} has lost a standby"
+          runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelstandbylost
       - alert: GavelHealthUnknown
         expr: |
           max without (alert, state) (gavel_health_incident{alert="GavelHealthUnknown"})

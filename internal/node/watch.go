@@ -36,6 +36,16 @@ const Header = "gavel-standby"
 func AwaitProcessExit(
 	ctx context.Context, addr string, creds credentials.TransportCredentials, ownAddr string,
 ) bool {
+	return awaitExit(ctx, addr, creds, func(ctx context.Context, conn *grpc.ClientConn) {
+		announceStandby(ctx, conn, ownAddr)
+	})
+}
+
+// awaitExit implements [AwaitProcessExit]. It calls announce repeatedly, at most once a second.
+func awaitExit(
+	ctx context.Context, addr string, creds credentials.TransportCredentials,
+	announce func(context.Context, *grpc.ClientConn),
+) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var reached, ended atomic.Bool
@@ -64,8 +74,10 @@ func AwaitProcessExit(
 	defer cancel()
 	announcer.Go(func() {
 		for ctx.Err() == nil {
-			announceStandby(ctx, conn, ownAddr)
-			pause.For(ctx, time.Second)
+			// The owner closes old connections. A pause after that could miss its orderly stop.
+			next := time.Now().Add(time.Second)
+			announce(ctx, conn)
+			pause.For(ctx, time.Until(next))
 		}
 	})
 	for {
@@ -81,18 +93,24 @@ func AwaitProcessExit(
 
 // announceStandby keeps a call to the owner open that gives the address of this standby, until the
 // owner stops or cannot be reached. A replica that owns the log counts the call as a vote.
-func announceStandby(ctx context.Context, conn *grpc.ClientConn, ownAddr string) {
+// It returns the owner's last response, or nil.
+func announceStandby(
+	ctx context.Context, conn *grpc.ClientConn, ownAddr string,
+) (last *grpc_health_v1.HealthCheckResponse) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, Header, ownAddr))
 	defer cancel()
 	call, err := grpc_health_v1.NewHealthClient(conn).Watch(ctx,
 		&grpc_health_v1.HealthCheckRequest{}, grpc.WaitForReady(true))
 	for err == nil {
 		var health *grpc_health_v1.HealthCheckResponse
-		health, err = call.Recv()
+		if health, err = call.Recv(); err == nil {
+			last = health
+		}
 		if health.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING {
-			return
+			break
 		}
 	}
+	return last
 }
 
 // isRefused reports whether a connection was refused. Windows has a separate number for that.

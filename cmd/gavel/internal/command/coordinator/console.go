@@ -22,13 +22,14 @@ func (p *process) newConsole(metrics prometheus.Gatherer) *console.Console {
 func (p *process) describeSite(ctx context.Context) console.Site {
 	s := console.Site{Place: p.settings.Data, Shared: p.store != nil}
 	s.GRPC, s.HTTP = p.listener.Addrs()
-	listStandbys := p.listener.Standbys
+	listStandbys := p.listener.Peers().ListStandbys
 	if p.replica != nil {
 		s.GRPC, listStandbys = p.store.Address, p.replica.Standbys
 	}
 	if c := p.frontend.active.Load(); c != nil {
 		s.Owns, s.Log, s.Epoch = true, c.LogID().String(), uint64(c.Epoch())
 		s.Standbys = listStandbys()
+		s.LostStandbys = p.findLostStandbys()
 		return s
 	}
 	if why := p.frontend.openErr; why != nil {

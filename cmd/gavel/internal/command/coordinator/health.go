@@ -16,6 +16,7 @@ import (
 func (p *process) addHealthFacts(ctx context.Context, f *health.Facts) {
 	f.Flags = p.databaseFlags
 	f.Certificates = checkup.ReadCertificates(p.settings.TLS())
+	f.Standbys, f.LostStandbys = len(p.listener.Peers().ListStandbys()), p.findLostStandbys()
 	select {
 	case <-p.draining:
 		f.IsDraining = true

@@ -39,7 +39,12 @@ func (p *process) runWithSharedLog(ctx context.Context, face serve.Config) error
 		p.log.Warn("the log goes on without a witness if it has none; a log that is set back may " +
 			"go unnoticed")
 	}
-	return p.shutdown(p.competeForLog(ctx))
+	if err = p.competeForLog(ctx); err == nil && p.frontend.active.Load() == nil {
+		if err := p.announceStop(ctx); err != nil {
+			p.log.Info("cannot notify the owner, which may report this standby as lost", "err", err)
+		}
+	}
+	return p.shutdown(err)
 }
 
 // warnOfUnknownQuota reports that the guard at 80 % of etcd's quota is off.
@@ -118,6 +123,7 @@ func (p *process) competeForLog(ctx context.Context) error {
 
 // Serve implements node.Process.
 func (p *process) Serve(ctx context.Context, c *coordinator.Coordinator) error {
+	p.listener.Peers().StartTenure(p.store.Address)
 	p.activate(c)
 	p.notifyServing(c)
 	return p.waitForStop(ctx, c)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -49,5 +50,30 @@ func (p *process) WatchOwner(ctx context.Context, owner string) bool {
 			"owner", owner, "err", err)
 		return false
 	}
-	return node.AwaitProcessExit(ctx, owner, creds, p.store.Address)
+	return p.listener.Peers().WatchOwner(ctx, owner, creds, p.store.Address)
+}
+
+// announceStop notifies the owner of the log, which would otherwise report this standby as lost.
+func (p *process) announceStop(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
+	defer cancel()
+	owner := p.listener.Peers().WatchedOwner()
+	if owner == "" { // A deposed owner backs off before it watches its successor.
+		if owner, _, err = p.store.Owner(ctx); owner == "" {
+			return err
+		}
+	}
+	creds, err := transport.Client(p.settings.TLS(), owner, p.settings.Insecure)
+	if err != nil {
+		return err
+	}
+	return node.AnnounceStop(ctx, owner, creds, p.store.Address)
+}
+
+// findLostStandbys returns nothing for replicas, which come and go with their application.
+func (p *process) findLostStandbys() map[string]time.Duration {
+	if p.store == nil || p.replica != nil {
+		return nil
+	}
+	return p.listener.Peers().FindLost()
 }

@@ -28,10 +28,10 @@ func (o *options) checkVerdict(
 	case err != nil:
 		found = append(found, checkup.Skip(subject, "name the HTTP address of the active "+
 			"coordinator with --http", "the verdict was not read: %s", exit.Classify(err).What))
-	case report.State == health.OK:
+	case report.State == health.OK && len(report.Advisories) == 0:
 		found = append(found, checkup.OK(subject, "its verdict has no incident"))
 	}
-	for _, i := range report.Incidents {
+	for _, i := range slices.Concat(report.Incidents, report.Advisories) {
 		found = append(found, o.describeIncident(report, i))
 	}
 	if report.State == health.Critical && !slices.ContainsFunc(report.Incidents, isRedacted) {

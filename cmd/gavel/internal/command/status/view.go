@@ -16,7 +16,14 @@ const maxResourceLines = 5
 
 func (a answer) write(io ui.IO, details bool) {
 	w := io.Out
-	ui.WriteVerdict(io, a.Report, details)
+	hasFailed := func(p scrape.Process) bool { return p.Error != "" || p.Role == health.RoleNone }
+	if a.State == health.OK && len(a.Advisories) == 0 &&
+		slices.ContainsFunc(a.Coordinators, hasFailed) {
+		// The owner misses no standby: the process stopped in order, or never reached this owner.
+		fmt.Fprintln(w, "The owner is well, but not every listed coordinator is available.")
+	} else {
+		ui.WriteVerdict(io, a.Report, details)
+	}
 	line := func(title, text string) {
 		fmt.Fprintf(w, "%-13s %s\n", title, ui.SanitizeLine(text))
 	}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/health"
@@ -37,9 +38,9 @@ func (i incidentView) Tone() string {
 }
 
 func newVerdictView(r health.Report) verdictView {
-	v := verdictView{Headline: r.Headline(), IsWell: r.State == health.OK}
+	v := verdictView{Headline: r.Headline(), IsWell: r.State == health.OK && len(r.Advisories) == 0}
 	seen := map[string]int{}
-	for _, i := range r.Incidents {
+	for _, i := range slices.Concat(r.Incidents, r.Advisories) {
 		name := strings.ToLower(string(i.Alert))
 		id := strings.Join(append([]string{name}, i.Resources...), "-")
 		one := incidentView{ID: id + strings.Repeat("-again", seen[id]), Text: i.Text,
@@ -67,6 +68,8 @@ func incidentLink(i health.Incident) (link, text string) {
 		return "/console/in-doubt#at-" + url.PathEscape(i.Resources[0]), "Show the branches"
 	case health.TransactionsFailing:
 		return listFilter{Finished: true, State: "ROLLED_BACK"}.pageURL(), "Show the rollbacks"
+	case health.StandbyLost:
+		return "/console/coordinators", "Show the coordinators"
 	case health.MessagesWaiting, health.MessagesDead:
 		return "/console/messages", "Show the messages"
 	}

@@ -92,6 +92,8 @@ type Site struct {
 	Owner, GRPC, HTTP string
 	// Standbys are the addresses of those that this process knows, as its owner.
 	Standbys []string
+	// LostStandbys has the time since each lost standby was last connected, by address.
+	LostStandbys map[string]time.Duration
 	// Problem says why the owner is not known.
 	Problem string
 	// Unopened is set at a coordinator that cannot open its log, and only says why.

@@ -144,6 +144,8 @@ type world struct {
 	failing, cutOff atomic.Bool
 	// deleted makes the log's directory count as missing.
 	deleted atomic.Bool
+	// alone makes a standby count as lost.
+	alone atomic.Bool
 }
 
 func newWorld(t *testing.T) *world {
@@ -179,6 +181,9 @@ func newWorld(t *testing.T) *world {
 	m.AddFacts(func(_ context.Context, f *health.Facts) {
 		if w.deleted.Load() {
 			f.Log.Missing = "no such directory"
+		}
+		if w.alone.Load() {
+			f.LostStandbys = map[string]time.Duration{"g2:7440": time.Minute}
 		}
 		if w.cutOff.Load() {
 			f.Role, f.Log.Unreadable = health.RoleStandby, "connection refused"

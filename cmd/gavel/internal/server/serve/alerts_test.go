@@ -151,6 +151,7 @@ func (w *world) breakAll() {
 	w.b.set(func(b *bank) { b.down = errors.New("connection refused") }) // GavelResourceDown
 	w.certify(24 * time.Hour)                                            // GavelCertificateExpires
 	w.deleted.Store(true)                                                // GavelLogMissing
+	w.alone.Store(true)                                                  // GavelStandbyLost
 	w.slow.Store(true)                                                   // GavelFsyncSlow
 	w.filling.Store(true)                                                // GavelDiskFilling
 	for i := range maxKeys {                                             // GavelKeysFull

@@ -33,6 +33,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -111,7 +112,7 @@ type Listener struct {
 	pending  *pendingRequests
 	backlogs *backlogLimiter
 	calls    *CallLimiter
-	standbys standbyRegistry
+	peers    *node.Peers
 	tls      *tls.Config
 	// isEmbedded is set by Embed.
 	isEmbedded bool
@@ -129,7 +130,7 @@ func (f Config) Listen() (*Listener, error) {
 	}
 	f.ArriveWithin = cmp.Or(f.ArriveWithin, defaultReceiveTimeout)
 	f.ReadWithin = cmp.Or(f.ReadWithin, defaultSendTimeout)
-	l := &Listener{cfg: f, pending: newPendingRequests(f.ArriveWithin),
+	l := &Listener{cfg: f, peers: node.NewPeers(), pending: newPendingRequests(f.ArriveWithin),
 		backlogs: newBacklogLimiter(f.ReadWithin, f.Logger),
 		calls:    NewCallLimiter(f.MaxCalls, f.Logger)}
 	if !f.TLS.IsZero() {
@@ -142,7 +143,7 @@ func (f Config) Listen() (*Listener, error) {
 	l.options = append(transport.ServerOptions(limits, tracked, f.LogPanic),
 		grpc.StatsHandler(backlogStatsHandler{}), grpc.ForceServerCodecV2(newCodec()))
 	l.options = append(append(l.options, grpc.ChainStreamInterceptor(l.calls.limitStream)),
-		append(l.pending.serverOptions(), l.standbys.serverOption())...)
+		append(l.pending.serverOptions(), grpc.ChainStreamInterceptor(l.peers.Intercept))...)
 	if f.Unary != nil {
 		l.options = append(l.options, grpc.ChainUnaryInterceptor(f.Unary))
 	}
@@ -234,6 +235,9 @@ func (l *Listener) ClientAddr() string {
 
 // CallLimiter limits the calls at all addresses.
 func (l *Listener) CallLimiter() *CallLimiter { return l.calls }
+
+// Peers has the standbys that watch this process.
+func (l *Listener) Peers() *node.Peers { return l.peers }
 
 // SecurityMode says how the connections are secured, for operators.
 func (l *Listener) SecurityMode() string {

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/health"
@@ -13,11 +14,11 @@ import (
 func WriteVerdict(io IO, r health.Report, details bool) {
 	w := io.Out
 	fmt.Fprintln(w, r.Headline())
-	for _, i := range r.Incidents {
+	for _, i := range slices.Concat(r.Incidents, r.Advisories) {
 		fmt.Fprintf(w, "%-9s %s\n", strings.ToUpper(i.State.String()), SanitizeLine(i.Text))
 		shown := i.Details
 		switch {
-		case details:
+		case details, i.Alert == health.StandbyLost:
 		case i.Alert == health.ResourceDown || i.Alert == health.NoOwner ||
 			i.Alert == health.ManualAction:
 			shown = shown[:min(1, len(shown))]
