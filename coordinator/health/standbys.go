@@ -17,7 +17,7 @@ func (e *evaluation) checkStandbys() []Incident {
 	var longest time.Duration
 	for _, addr := range slices.Sorted(maps.Keys(e.LostStandbys)) {
 		longest = max(longest, e.LostStandbys[addr])
-		i.addDetail("%s disconnected without an orderly stop; check it on its machine", addr)
+		i.addDetail("%s disconnected without an orderly stop; restart or replace it", addr)
 	}
 	data := dataSafe + ", but no standby is left to take over"
 	if e.Standbys > 0 {
