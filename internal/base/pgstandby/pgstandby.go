@@ -13,5 +13,5 @@ const CountSQL = `SELECT current_setting('synchronous_standby_names') <> '',
 		CASE WHEN bool_or(sync_state IS NULL AND (strpos(names, '*') > 0
 				OR strpos(names, lower(replace(r.application_name, '"', '""'))) > 0)) THEN -1
 			ELSE count(*) FILTER (WHERE sync_state <> 'async') END
-	FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid),
+	FROM pg_stat_replication r, pg_stat_get_activity(r.pid) a,
 		lower(current_setting('synchronous_standby_names')) AS names`

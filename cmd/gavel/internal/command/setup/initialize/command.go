@@ -103,8 +103,9 @@ type setup struct {
 	// logServer identifies the server of a log in PostgreSQL, if the log is new.
 	logServer string
 	// logStatus is zero unless the log is in PostgreSQL.
-	logStatus pglog.Status
-	plan      plan
+	logStatus    pglog.Status
+	logStatusErr error
+	plan         plan
 }
 
 // Command is `gavel init`. The trial commit runs the command that newCoordinator returns.

@@ -77,9 +77,7 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 	switch {
 	case err == nil:
 		sec.keep("log " + state.id.String())
-		if err := s.readLogStatus(ctx, readableAt); err != nil {
-			return err
-		}
+		s.logStatusErr = s.readLogStatus(ctx, readableAt)
 	case errors.Is(err, txlog.ErrNotALog):
 		if err := s.checkNoLogIsLost(ctx); err != nil {
 			return err

@@ -41,7 +41,8 @@ type logDatabase struct {
 	isAdmin, hasRole, hasCreation bool
 	publications                  pgserver.Publications
 	// status has only the fields about standbys.
-	status pglog.Status
+	status    pglog.Status
+	statusErr error
 }
 
 // logFactsSQL takes the role of the log.
@@ -64,7 +65,7 @@ func (l *logDatabase) survey(ctx context.Context) error {
 			l.publications, err = pgserver.ReadPublications(ctx, session.Conn)
 		}
 		if err == nil {
-			l.status, err = surveyStandbys(ctx, session)
+			l.status, l.statusErr = surveyStandbys(ctx, session)
 		}
 		return err
 	}
@@ -94,9 +95,10 @@ func surveyStandbys(ctx context.Context, session *dbsetup.Session) (s pglog.Stat
 }
 
 // readLogStatus sets s.logStatus for an existing log, whose declaration --lossless does not change.
-func (s *setup) readLogStatus(ctx context.Context, at string) error {
-	if !logstore.InPostgres(at) {
-		return nil
+func (s *setup) readLogStatus(ctx context.Context, text string) error {
+	at, err := logstore.Parse(text)
+	if err != nil || !logstore.InPostgres(at) {
+		return err
 	}
 	store, err := place.Connect(ctx, s.src.Getenv, at)
 	if err != nil {
@@ -104,11 +106,15 @@ func (s *setup) readLogStatus(ctx context.Context, at string) error {
 	}
 	defer store.Close()
 	s.logStatus, err = store.Status(ctx)
-	return exit.WrapLogError(at, err)
+	return err
 }
 
 // warnOfSwitchover adds doctor's findings about the standbys of the log's server to the plan.
 func (s *setup) warnOfSwitchover(sec *section, isNewLog bool) {
+	if s.logStatusErr != nil { // The log works without access to the statistics views.
+		sec.note("the server's standbys were not checked: " + s.logStatusErr.Error())
+		return
+	}
 	declare := s.formatCommand("log", "accept", "--lossless")
 	withdraw := s.formatCommand("log", "accept", "--lossless=false")
 	if isNewLog && !s.apply {
@@ -130,7 +136,7 @@ func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt s
 		return "", err
 	}
 	s.logServer, sec.about = l.server, l.url.forRole(l.user).format()
-	s.logStatus = l.status
+	s.logStatus, s.logStatusErr = l.status, l.statusErr
 	s.logStatus.IsLossless = s.isLossless
 	isResource := slices.ContainsFunc(s.databases, func(d *database) bool {
 		return d.location == l.location

@@ -70,6 +70,10 @@ func TestInitAndDoctorExplainASwitchover(t *testing.T) {
 	s.init().Want(t, exit.OK, loses, "--lossless=false")
 	runDoctor().Want(t, exit.Unreachable, loses, "--lossless=false")
 
+	s.exec("gavel", "REVOKE SELECT ON pg_stat_replication FROM PUBLIC")
+	s.init().Want(t, exit.OK, "standbys were not checked")
+	s.exec("gavel", "GRANT SELECT ON pg_stat_replication TO PUBLIC")
+
 	name := s.query("postgres", "SELECT upper(application_name) FROM pg_stat_replication")
 	setStandbyNames(`ANY 1 (other, "`+name+`")`, "quorum")
 	wantNoWarning(s.init().Want(t, exit.OK))
