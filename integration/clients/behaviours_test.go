@@ -112,6 +112,8 @@ func connectionBehaviours() []behaviour {
 		{name: "has-work", check: announcesWork, only: "jdbc"},
 		{name: "database-outage", check: databaseOutage, only: transports},
 		{name: "silent-database", check: silentDatabase, only: transports},
+		{name: "pool-in-outage", check: poolInOutage,
+			only: interruptiblePools + " sqlalchemy-session"},
 		{name: "renewed-certificate", check: renewedCertificate, only: transports},
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},

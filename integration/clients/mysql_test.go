@@ -19,7 +19,7 @@ var postgresOnly = map[string]string{
 		session-reset changed-identity failure-reports barrier-waits`,
 	"a prepared branch has no owner":                   "no-finisher",
 	"the row is about PostgreSQL's errors":             "cannot-prepare",
-	"the row has its own route to PostgreSQL":          "silent-database",
+	"the row has its own route to PostgreSQL":          "silent-database pool-in-outage",
 	"poolers are not supported":                        "pgbouncer moved-database",
 	"the coordinator executes only at PostgreSQL":      "execute gateway-reply",
 	"the row counts messages of PostgreSQL's protocol": "round-trips",

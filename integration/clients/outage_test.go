@@ -4,7 +4,10 @@ package clients
 
 import (
 	"net/http"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
@@ -53,16 +56,65 @@ func calleeOutage(p *pair) {
 	p.expectState(o, txn.SerializationFailure, true)
 }
 
-// silentDatabase: the coordinator ends a statement's wait, and the other bank's row becomes free.
-func silentDatabase(c *trial) {
+// routeToBankB gives the programs new pools, which reach the second bank through a relay.
+func (c *trial) routeToBankB() *proxy.Relay {
 	route, err := proxy.Listen(c.direct)
 	if err != nil {
-		c.must(err)
-		return
+		panic(err) // Loopback has no free port.
 	}
-	defer func() { c.must(route.Close()) }()
 	c.settings.Databases = banksAt(c.direct)
 	c.settings.Databases[bankB] = dsn(route.Addr(), bankB)
+	return route
+}
+
+// interruptiblePools are libraries whose wait for a connection a client can end.
+const interruptiblePools = "psycopg psycopg-asyncio asyncpg sqlalchemy-asyncio-session pg knex jdbc"
+
+// poolInOutage: an outage that begins during a wait for a connection frees the other bank's row.
+func poolInOutage(c *trial) {
+	c.settings.Registered = slices.Contains(c.library.has, ambient)
+	for _, c.settings.PlainCommit = range []bool{false, true} {
+		c.checkPoolInOutage()
+	}
+}
+
+func (c *trial) checkPoolInOutage() {
+	route := c.routeToBankB()
+	defer func() { c.must(route.Close()) }()
+	var calls atomic.Int32
+	refuseLater := func(x *exchange) {
+		if calls.Add(1) > 1 {
+			refuseForOutage(x)
+		}
+	}
+	var watcher sync.WaitGroup
+	silence := c.call(func() {
+		route.Silence(proxy.ToTarget)
+		c.intercept("BeginTransaction", refuseLater)
+		c.intercept("EnlistBranch", refuseLater)
+		watcher.Go(func() {
+			if c.awaitFree(bankA); !c.library.isIn(interruptiblePools) {
+				route.Resume(proxy.ToTarget)
+			}
+		})
+	})
+	steps := []step{try("it", single(c.update(bankA, -30), silence, join(bankB), c.credit)),
+		c.call(func() { route.Resume(proxy.ToTarget) })}
+	if !c.settings.Registered {
+		// HikariCP opens its first connection in the caller's thread. This block occupies it.
+		steps = []step{local(bankB, steps...)}
+	}
+	o := c.run(steps...)["it"]
+	watcher.Wait()
+	if c.expectRollback(o); !o.Retryable || !strings.Contains(o.Message, bankB) {
+		c.errorf("the wait for a pool ended with %+v, want a retryable error about %s", o, bankB)
+	}
+}
+
+// silentDatabase: the coordinator ends a statement's wait, and the other bank's row becomes free.
+func silentDatabase(c *trial) {
+	route := c.routeToBankB()
+	defer func() { c.must(route.Close()) }()
 	var watcher sync.WaitGroup
 	silence := c.call(func() {
 		route.Silence(proxy.ToTarget)

@@ -5,9 +5,11 @@ package clients
 import (
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 )
 
 // nameUnusedDatabase names both banks during an outage of the second.
@@ -45,6 +47,60 @@ func TestPythonOutageRefusesOnlyRealUse(t *testing.T) {
 			c.errorf("the use of the database ended with %q, want a retryable refusal", got)
 		}
 		c.expectChanges(-30, 0)
+	}
+	c := w.newTrial(pythonClient.libraries[0], nil, &party{size: 1}, hang)
+	if err := c.try(behaviour{check: check}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// connectLateInDjango opens its second connection before that database joins.
+const connectLateInDjango = `
+import os, sys, urllib.parse, urllib.request
+os.environ["GAVEL_URL"], a, b, account, locked = sys.argv[1:]
+import django, gavel
+from django.conf import settings
+from django.db import connections, transaction
+def describe(dsn):
+    url = urllib.parse.urlsplit(dsn)
+    return {"ENGINE": "gavel.django.postgresql", "HOST": url.hostname, "PORT": url.port,
+        "USER": url.username, "PASSWORD": url.password, "NAME": url.path[1:],
+        "GAVEL_RESOURCE": url.path[1:]}
+settings.configure(DATABASES={"default": describe(a), "second": describe(b)})
+django.setup()
+try:
+    with transaction.atomic():
+        connections["default"].cursor().execute(
+            "UPDATE acct SET bal = bal - 30 WHERE id = %s", [account])
+        urllib.request.urlopen(locked).close()
+        connections["second"].cursor().execute("SELECT 1")
+except gavel.Aborted as error:
+    print(error.resource, error.reason, error.retryable)
+`
+
+func TestDjangoFreesRowsWhileItConnects(t *testing.T) {
+	t.Parallel()
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
+	check := func(c *trial) {
+		route := c.routeToBankB()
+		defer func() { c.must(route.Close()) }()
+		var watcher sync.WaitGroup
+		defer watcher.Wait()
+		locked := c.call(func() {
+			route.Silence(proxy.ToTarget)
+			c.intercept("BeginTransaction", refuseForOutage)
+			watcher.Go(func() {
+				c.awaitFree(bankA)
+				route.Resume(proxy.ToTarget)
+			})
+		})
+		got := languages.Output(t, "env", pythonPath(dir), languages.PythonEnvironment(t, root),
+			"-c", connectLateInDjango, strings.Join(c.front.urls, ","), dsn(w.direct, bankA),
+			c.settings.Databases[bankB], c.account, locked.URL)
+		if !strings.Contains(got, "bank_b RESOURCE_UNAVAILABLE True") {
+			c.errorf("the wait ended with %q, want a retryable error about bank_b", got)
+		}
+		c.expectChanges(0, 0)
 	}
 	c := w.newTrial(pythonClient.libraries[0], nil, &party{size: 1}, hang)
 	if err := c.try(behaviour{check: check}); err != nil {

@@ -9,7 +9,7 @@ import time
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
-from .._errors import Aborted, Committed, Error, Heuristic, InDoubt, is_statement_error, log, sqlstate
+from .._errors import Aborted, Committed, Error, Heuristic, InDoubt, Refused, is_statement_error, log, sqlstate
 from .._postgres.barrier import Barrier
 from .._postgres.branch import Branch
 from .._postgres.branch_sql import AWAIT_WRITERS
@@ -24,6 +24,7 @@ from .lock import held_locks
 from .native_errors import combine_errors
 from .options import Options
 from .pool_gate import PoolUser
+from .pool_wait import PoolWait
 from .retries import will_retry
 from .source import Source, session_sources
 
@@ -78,6 +79,8 @@ class Committer:
         self._manual: set[str] = set()
         self._enlist_mutex = threading.Lock()
         self._needs_slots = False
+        # The fields of EnlistBranch that name a called service's part.
+        self._part_fields: dict[str, str] = {}
         # The transaction that the Commit call is to prefetch.
         self._next_request: BeginRequest | None = None
 
@@ -178,8 +181,10 @@ class Committer:
             _, handle = self._leases.pop(key)
         else:
             try:
+                if self._may_hold_rows(source.resource):  # An outage must be known before the wait for the pool.
+                    await self._enlist_resource(source.resource, can_be_plain=False)
                 # The pool may check the connection with a statement.
-                with detached(), self.scope.database_errors.watch_connect(source.resource):
+                with detached(), self._watch_connect(source.resource):
                     handle = await source.acquire_for(self.scope)
             except BaseException as error:
                 self._fail_join(error, source.resource)
@@ -192,6 +197,31 @@ class Committer:
             self._leases[key] = source, handle
             if self.is_released:
                 await self.return_leases()
+
+    def _may_hold_rows(self, *ignored: str) -> bool:
+        """Reports whether a global transaction may hold rows, apart from the ignored resources."""
+        others = {*self._joined, *self._manual}.difference(ignored)
+        return not self.scope.is_test_mode and (bool(others) or self.has_calls or self.scope.is_part)
+
+    @contextlib.contextmanager
+    def _watch_connect(self, resource: str) -> Iterator[None]:
+        """Returns the block in which a library may wait for a connection."""
+        with self.scope.database_errors.watch_connect(resource), self.watch_outage(resource):
+            yield
+
+    def watch_outage(self, resource: str) -> contextlib.AbstractContextManager[None]:
+        """Returns a block that an outage of the resource ends, if the transaction holds rows elsewhere."""
+        # With asyncio, a concurrent join may lock rows during the wait.
+        if self.scope.asynchronous or self._may_hold_rows(resource):
+            return PoolWait(self.scope, resource, lambda: self._find_outage(resource))
+        return contextlib.nullcontext()
+
+    def _find_outage(self, resource: str) -> Refused | None:
+        if not self._may_hold_rows(resource):
+            return None
+        is_enlisted = self.scope.id and resource in self._statements
+        enlistment = {"transactionId": self.scope.id, **self._part_fields} if is_enlisted else None
+        return self._service.find_outage(resource, enlistment)
 
     async def return_leases(self) -> None:
         """Returns connections to their registered pools. It may be repeated."""
@@ -245,7 +275,7 @@ class Committer:
             statements = await self._enlist_resource(
                 resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode
             )
-            with self.scope.database_errors.watch_connect(resource):
+            with self._watch_connect(resource):
                 branch = await adapter.attach(self.scope, resource, bind)
             await branch.begin(statements, self._barriers)
             await adapter.after_begin()
@@ -569,8 +599,7 @@ class Committer:
             await self._call_enlist({"resources": writing, "preparing": True})
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:
-        others = {*self._joined, *self._manual}.difference(request["resources"])
-        has_work = bool(others) or self.has_calls or "preparing" in request
+        has_work = self._may_hold_rows(*request["resources"]) or "preparing" in request
         self._record_branches(await self.scope.call(self._service.enlist, self.scope.id, request, has_work))
 
     def _record_branches(self, response: dict[str, Any]) -> None:

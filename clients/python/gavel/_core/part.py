@@ -100,7 +100,7 @@ class Part(Committer):
         scope.id, scope.deadline = id, time.monotonic() + timeout
         scope.is_part, scope.policy = True, Policy()
         # A repeated request gets new branches. The caller has the votes of only one request, so it cannot commit.
-        self._name = uuid.uuid4().hex
+        self._part_fields = {"part": uuid.uuid4().hex}
 
     def enter(self) -> None:
         self.active = True
@@ -181,7 +181,7 @@ class Part(Committer):
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:
         scope = self.scope
-        response = await scope.call(self._service.enlist, scope.id, {**request, "part": self._name}, True)
+        response = await scope.call(self._service.enlist, scope.id, {**request, **self._part_fields}, True)
         if "timeout" in response:
             scope.deadline = min(scope.deadline, time.monotonic() + parse_seconds(response["timeout"]))
         self._record_branches(response)

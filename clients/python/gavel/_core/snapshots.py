@@ -94,7 +94,7 @@ class SnapshotCommitter(Committer):
             return
         with self._watch_join(resource):
             statements = await self._enlist_resource(resource, can_be_plain=False)
-            with scope.database_errors.watch_connect(resource):
+            with self._watch_connect(resource):
                 branch = await adapter.attach(scope, resource, bind)
             await branch.before_snapshot(statements)
         if not self._is_connecting:

@@ -199,8 +199,10 @@ def pass_pool_gate(database: Any, scope: Scope) -> Iterator[None]:
     limit = PoolLimit(pool, getattr(pool, "max_size", 0))
     if database.connection is None:
         run_blocking(user.request(scope, resource, limit))
+    may_wait = database.connection is None and not scope.asynchronous
     try:
-        yield
+        with scope.owner.watch_outage(resource) if may_wait else contextlib.nullcontext():
+            yield
     except BaseException as error:
         if isinstance(error, db.OperationalError):
             scope.database_errors.record(resource, sqlstate(error))

@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from .._core.pool_gate import PoolLimit
+from .._core.pool_wait import current_wait
 from .._core.source import Source
 from .._postgres.guard import unjoined_checks
 from . import asyncpg
@@ -118,7 +119,11 @@ class _Pool(Source):
             yield connection
 
     async def _take_connection(self, timeout: float) -> Any:
-        return self._get(min(timeout, self._pool.timeout))
+        timeout = min(timeout, self._pool.timeout)
+        # Short, repeated waits would lose their place in the pool's queue.
+        if (wait := current_wait.get()) and not self._pool.get_stats()["pool_available"]:
+            return wait.call_in_thread(lambda: self._get(timeout), self._put)
+        return self._get(timeout)
 
     async def _return_connection(self, connection: Any) -> None:
         self._put(connection)

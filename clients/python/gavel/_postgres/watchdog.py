@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import threading
 import time
+from collections.abc import Callable
 
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
@@ -68,7 +69,7 @@ class _Wait:
 
 
 class _Watchdog:
-    """Its thread runs while there are branches."""
+    """Its thread runs while there are branches or scheduled calls."""
 
     def __init__(self) -> None:
         self.reset()
@@ -76,19 +77,41 @@ class _Watchdog:
     def reset(self) -> None:
         self._mutex = threading.Lock()
         self._guards: dict[Guard, contextvars.Context] = {}
+        self._scheduled: dict[Callable[[], None], tuple[float, contextvars.Context]] = {}
         self._running = False
 
     def add(self, guard: Guard) -> None:
         reset_if_forked()
         with self._mutex:
             self._guards[guard] = contextvars.copy_context()
-            if not self._running:
-                threading.Thread(target=self._watch_guards, name="gavel-watchdog", daemon=True).start()
-                self._running = True
+            self._ensure_thread()
 
     def remove(self, guard: Guard) -> None:
         with self._mutex:
             self._guards.pop(guard, None)
+
+    def schedule(self, call: Callable[[], None], delay: float) -> None:
+        """Makes a call in another thread after a delay in seconds, unless `unschedule` comes first."""
+        reset_if_forked()
+        with self._mutex:
+            self._scheduled[call] = time.monotonic() + delay, contextvars.copy_context()
+            self._ensure_thread()
+
+    def unschedule(self, call: Callable[[], None]) -> None:
+        self._scheduled.pop(call, None)
+
+    def _ensure_thread(self) -> None:
+        if not self._running:
+            threading.Thread(target=self._watch_guards, name="gavel-watchdog", daemon=True).start()
+            self._running = True
+
+    def _start_due_calls(self) -> None:
+        for call, (due, context) in self._scheduled.copy().items():
+            if due <= time.monotonic() and self._scheduled.pop(call, None):
+                try:
+                    run_in_thread(context.run, call)
+                except RuntimeError:
+                    log.exception("no thread could be started to watch a wait")
 
     def _watch_guards(self) -> None:
         waits: dict[Guard, _Wait] = {}
@@ -97,7 +120,8 @@ class _Watchdog:
             time.sleep(_TICK)
             with self._mutex:
                 guards = dict(self._guards)
-                running = self._running = bool(guards)
+                running = self._running = bool(guards or self._scheduled)
+            self._start_due_calls()
             before, waits = waits, {}
             for guard, context in guards.items():
                 try:

@@ -117,7 +117,7 @@ class Coordinators:
                 decode_response(method, *response, endpoint.url)
                 return
             except CallError as failure:
-                if failure.is_uncertain or failure.is_final or endpoint is endpoints[-1]:
+                if failure.is_uncertain or failure.is_final or failure.is_outage or endpoint is endpoints[-1]:
                     raise
 
     def get_generation(self) -> object:

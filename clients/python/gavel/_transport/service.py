@@ -79,6 +79,24 @@ class TransactionService:
             "EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers
         )
 
+    def find_outage(self, resource: str, enlistment: Mapping[str, str] | None) -> Refused | None:
+        """Returns the refusal if a database has an outage.
+
+        It repeats the enlistment, which changes nothing. Without an enlistment, it prefetches a transaction, which
+        expires without a record.
+        """
+        notify, request = self.coordinators.notify, {"resources": [resource]}
+        try:
+            if enlistment:
+                notify("EnlistBranch", {**request, **enlistment}, _MARGIN)
+            else:
+                notify("BeginTransaction", {**request, "ahead": True, "timeout": seconds(TTL)}, _MARGIN)
+        except CallError as failure:
+            if failure.is_outage:
+                return _create_refused(failure, "")
+            log.debug("no answer about an outage of %s: %s", resource, failure)
+        return None
+
     def announce_calls(self, id: str) -> None:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""
         self._call_with_retries("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)

@@ -303,7 +303,7 @@ export class Attempt {
   async #awaitLease(resource: string, acquired: Promise<Lease>): Promise<Branch> {
     this.#joining.add(resource);
     try {
-      const lease = await this.state.race(acquired);
+      const lease = await this.state.watchPool(resource, acquired, () => this.#checkOutage(resource));
       this.#poolGate.connect(this.#poolUser, resource);
       this.checkOpen();
       return this.#addBranch(resource, lease);
@@ -502,12 +502,26 @@ export class Attempt {
     return first ? votes : [];
   }
 
+  #mayHoldRowsOutside(resource: string): boolean {
+    return [...this.#joined.keys(), ...this.#manual].some((other) => other !== resource) || this.#hasCalls || this.state.isPart;
+  }
+
+  #buildEnlistment(resource: string): { transactionId: string; part: string | undefined; resources: string[] } {
+    return { transactionId: this.state.id, part: this.#part, resources: [resource] };
+  }
+
+  /** Throws if the coordinator refuses a resource for which the transaction keeps other rows locked. */
+  async #checkOutage(resource: string): Promise<void> {
+    if (this.state.isTest || !this.#mayHoldRowsOutside(resource)) return;
+    await (this.#enlisted.has(resource) ? this.#service.checkOutage(this.#buildEnlistment(resource)) : this.#enlistResource(resource));
+  }
+
   async #enlistResource(resource: string): Promise<BranchAnswer> {
     if (!this.state.id) await (this.#promotion ??= this.#promoteTransaction(resource));
     if (!this.#enlisted.has(resource)) {
-      const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
+      const request = this.#buildEnlistment(resource);
       // Concurrent work can begin while the call waits for the end of an outage.
-      const hasWork = () => [...this.#joined.keys(), ...this.#manual].some((other) => other !== resource) || this.#hasCalls || this.state.isPart;
+      const hasWork = () => this.#mayHoldRowsOutside(resource);
       this.#recordBranches(await this.#service.call("EnlistBranch", request, { get hasWork() { return hasWork(); } }));
     }
     const branch = this.#enlisted.get(resource);

@@ -15,6 +15,8 @@ import { Snapshots } from "./snapshots.js";
 
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
 const deadlockCheckDelay = 200;
+// The time before each check of a database whose pool lends no connection, in milliseconds.
+const outageCheckInterval = 1000;
 
 /** What the branches of a transaction have in common. */
 export interface Settings {
@@ -236,6 +238,23 @@ export class State {
     } finally {
       clearTimeout(timer);
       waiting?.abort();
+    }
+  }
+
+  /** Is `race` for the connection of a pool. During a long wait it repeats a check, whose error fails the transaction. */
+  async watchPool<T>(resource: string, connection: Promise<T>, check: () => Promise<void>): Promise<T> {
+    let isWaiting = true;
+    const timer: NodeJS.Timeout = setTimeout(() => {
+      check().then(
+        () => isWaiting && timer.refresh(),
+        (error: unknown) => isWaiting && this.#interruptWork(abortedBy(this.id, resource, error)),
+      );
+    }, outageCheckInterval).unref();
+    try {
+      return await this.race(connection);
+    } finally {
+      isWaiting = false;
+      clearTimeout(timer);
     }
   }
 

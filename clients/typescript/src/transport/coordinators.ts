@@ -135,6 +135,7 @@ export class Coordinators {
         return;
       } catch (error) {
         if (!(error instanceof CallError) || error.mayHaveEffect || error.isFinal || address === addresses.at(-1)) throw error;
+        if (error.metadata.outage) throw error; // Only the active coordinator reports an outage.
       }
     }
   }

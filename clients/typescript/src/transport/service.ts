@@ -154,6 +154,16 @@ export class Service {
     }
   }
 
+  /** Repeats an enlistment, which changes nothing. Throws only if the database has an outage. */
+  async checkOutage(request: { resources: string[] }): Promise<void> {
+    try {
+      await this.#coordinators.notify("EnlistBranch", request, responseMargin);
+    } catch (error) {
+      if (!(error instanceof CallError)) throw error;
+      if (error.isOutageOf(request.resources)) throw refusedError(error);
+    }
+  }
+
   /**
    * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
    * branch without a vote makes the transaction roll back.

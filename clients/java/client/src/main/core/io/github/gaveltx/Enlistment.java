@@ -12,7 +12,8 @@ import java.util.function.Supplier;
 
 /**
  * The coordinator's side of one transaction. It begins with the first resource. The transaction
- * serializes the calls, except for {@link #id}, {@link #awaitDeadlock} and {@link #awaitCommits}.
+ * serializes the calls, except for {@link #id}, {@link #awaitDeadlock}, {@link #awaitCommits} and
+ * the calls of a {@link PoolWait}.
  */
 final class Enlistment {
   /** How long the coordinator may keep its answer back until all databases have committed. */
@@ -190,8 +191,7 @@ final class Enlistment {
     }
   }
 
-  private Json sendEnlist(List<String> resources, boolean isPreparing, boolean isOptional)
-      throws GavelException {
+  private Map<String, ?> enlistRequest(List<String> resources, boolean isPreparing) {
     Map<String, Object> request =
         new LinkedHashMap<>(Map.of("transactionId", id, "resources", resources));
     if (isPreparing) {
@@ -200,13 +200,40 @@ final class Enlistment {
     if (part != null) {
       request.put("part", part.name);
     }
+    return request;
+  }
+
+  private Json sendEnlist(List<String> resources, boolean isPreparing, boolean isOptional)
+      throws GavelException {
     try {
-      return sendRequest(Rpc.ENLIST, request, isOptional);
+      return sendRequest(Rpc.ENLIST, enlistRequest(resources, isPreparing), isOptional);
     } catch (GavelException e) {
-      if (part != null && e.isRetryable() && e.reason().equals("RESOURCE_UNAVAILABLE")) {
-        part.outage = e;
-      }
+      recordRefusal(e);
       throw e;
+    }
+  }
+
+  /** Lets the votes of a called service show that its caller can retry. */
+  void recordRefusal(GavelException e) {
+    if (part != null && e.isRetryable() && e.reason().equals("RESOURCE_UNAVAILABLE")) {
+      part.outage = e;
+    }
+  }
+
+  /** Reports whether a caller or a called service may hold rows. */
+  boolean hasRemoteWork() {
+    return remoteVotes.hasCalls() || part != null;
+  }
+
+  /** Repeats an enlistment, which changes nothing. Returns the refusal of an outage, or null. */
+  GavelException findOutage(String resource) {
+    try {
+      gavel.coordinators.notifyOwner(
+          Rpc.ENLIST, enlistRequest(List.of(resource), false), Deadline.after(ATTEMPT));
+      return null;
+    } catch (CallFailure failure) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "a check of " + resource + " failed", failure);
+      return failure.isOutage() ? Outcomes.of(failure) : null;
     }
   }
 
@@ -220,7 +247,7 @@ final class Enlistment {
 
   private Json sendRequest(Rpc rpc, Map<String, ?> request, boolean isOptional)
       throws GavelException {
-    boolean mayHoldRows = hasWork || !slots.isEmpty() || remoteVotes.hasCalls() || part != null;
+    boolean mayHoldRows = hasWork || !slots.isEmpty() || hasRemoteWork();
     String headers = mayHoldRows ? Coordinators.HAS_WORK : "";
     Duration total = withinTimeout(gavel.connectTimeout);
     Duration attempt = id.isEmpty() ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;

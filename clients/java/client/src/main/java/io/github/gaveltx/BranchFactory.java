@@ -47,7 +47,7 @@ final class BranchFactory {
           + "given connection bypass it: write tx.join(name, dataSource)");
     }
     last = source instanceof DataSource pool
-        ? borrowBranch(resource, pool)
+        ? borrowUntilOutage(resource, pool)
         : newBranch(resource, source, (Connection) source);
     return last;
   }
@@ -67,6 +67,23 @@ final class BranchFactory {
       last.slot = enlistment.slot(resource);
     }
     isPlain = false;
+  }
+
+  private Branch borrowUntilOutage(String resource, DataSource pool) throws SQLException {
+    boolean mayHoldRows = last != null || enlistment.hasRemoteWork();
+    if (!mayHoldRows || isPlain || enlistment.slot(resource).number().isEmpty()) {
+      return borrowBranch(resource, pool);
+    }
+    PoolWait wait = new PoolWait(gavel.background, transaction, enlistment, resource);
+    wait.scheduleCheck();
+    try {
+      return borrowBranch(resource, pool);
+    } catch (SQLException e) {
+      wait.checkNotInterrupted();
+      throw e;
+    } finally {
+      wait.end();
+    }
   }
 
   private Branch borrowBranch(String resource, DataSource pool) throws SQLException {

@@ -182,7 +182,8 @@ final class Coordinators {
         callOnce((first + i) % endpoints.size(), rpc, request, end.left());
         return;
       } catch (CallFailure failure) {
-        if (failure.mayHaveRun() || failure.isFinal() || i + 1 == endpoints.size()) {
+        if (failure.mayHaveRun() || failure.isFinal() || failure.isOutage()
+            || i + 1 == endpoints.size()) {
           throw failure;
         }
       }
