@@ -114,6 +114,7 @@ func connectionBehaviours() []behaviour {
 		{name: "silent-database", check: silentDatabase, only: transports},
 		{name: "pool-in-outage", check: poolInOutage,
 			only: interruptiblePools + " sqlalchemy-session"},
+		{name: "join-after-rollback", check: joinAfterRollback, only: transports},
 		{name: "renewed-certificate", check: renewedCertificate, only: transports},
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},

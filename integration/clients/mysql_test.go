@@ -14,7 +14,7 @@ var postgresOnly = map[string]string{
 	"the feature is refused: see mysql-refusals": `isolation-by-sql lock-table serializable-lock
 		opening-in-text deadlock-of-tables lock-token plain-lock lock-after-notify publish`,
 	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
-		plain-in-doubt has-work database-outage`,
+		plain-in-doubt has-work database-outage join-after-rollback`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
 		session-reset changed-identity failure-reports barrier-waits`,
 	"a prepared branch has no owner":                   "no-finisher",

@@ -50,10 +50,13 @@ func calleeOutage(p *pair) {
 	if p.callee.library == goLibrary {
 		return // Its gRPC calls cannot be intercepted. Package client has the test.
 	}
-	p.callee.interceptOnce("EnlistBranch", refuseForOutage)
-	o := p.debitAnd(ignore(request(p.url, p.credit)))
-	p.expectRollback(o)
-	p.expectState(o, txn.SerializationFailure, true)
+	takeOver := p.callee.refuseAsRolledBack(txn.CausePresumed)
+	for _, refuse := range []func(*exchange){refuseForOutage, takeOver} {
+		p.callee.interceptOnce("EnlistBranch", refuse)
+		o := p.debitAnd(ignore(request(p.url, p.credit)))
+		p.expectRollback(o)
+		p.expectState(o, txn.SerializationFailure, true)
+	}
 }
 
 // routeToBankB gives the programs new pools, which reach the second bank through a relay.

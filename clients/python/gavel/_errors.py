@@ -13,7 +13,9 @@ LOCK_LOST_STATES = ("LOCKL", "LOCKO")
 #: The attribute of an application's exception that stands for a conflict. Exceptions allow no weak references.
 CONFLICT_MARK = "_gavel_is_conflict"
 # Why a coordinator rolls back although the work may succeed a moment later.
-_RETRYABLE_REASONS = ("VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED")
+_RETRYABLE_REASONS = (
+    "VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED", "CLIENT_LOST",
+)  # fmt: skip
 
 
 class Error(Exception):

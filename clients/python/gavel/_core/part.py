@@ -173,7 +173,7 @@ class Part(Committer):
         no = {"vote": "VOTE_NO", "reason": str(failure), "sqlstate": sqlstate(failure) or self.scope.last_sqlstate}
         voted = {vote["branch"] for vote in votes}
         refusals = [{"branch": known.number, **no} for known in self._statements.values() if known.number not in voted]
-        if failure.retryable and failure.reason == "RESOURCE_UNAVAILABLE":
+        if failure.retryable and not sqlstate(failure):
             # Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
             refusals = [{**vote, "sqlstate": "40001"} for vote in refusals or [{"branch": MAX_BRANCHES, **no}]]
         # Votes without a No would allow the commit if another middleware changed the status.

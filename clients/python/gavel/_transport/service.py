@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextvars import copy_context
 from typing import Any, NoReturn
 
-from .._errors import Aborted, Heuristic, InDoubt, Refused, is_retryable, log
+from .._errors import Aborted, Error, Heuristic, InDoubt, Refused, is_retryable, log
 from .._execute import Executed, Statement
 from .coordinators import HAS_WORK, Coordinators, Timeouts
 from .failures import FailureReporter
@@ -212,9 +212,20 @@ class TransactionService:
         try:
             return self.coordinators.call(method, request, timeouts, headers=headers)
         except CallError as failure:
+            if failure.reason == "ROLLED_BACK":
+                id = request["transactionId"]
+                raise Aborted(str(failure), id=id, reason=failure.reason, retryable=self._can_retry(id)) from None
             if failure.is_outcome:
                 _raise_outcome(failure)
             raise _create_refused(failure, "") from failure.__cause__
+
+    def _can_retry(self, id: str) -> bool:
+        """Reports whether the cause of a rollback is transient. The refusal ROLLED_BACK does not have the cause."""
+        try:
+            self.wait(id, self.connect_timeout)
+        except Error as outcome:
+            return outcome.retryable
+        return False
 
 
 def _has_prepared_branch(votes: list[Vote]) -> bool:

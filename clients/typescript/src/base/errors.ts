@@ -197,7 +197,7 @@ export function emitWarning(what: string, cause: unknown): void {
 }
 
 // Why a coordinator rolls back although the work may succeed a moment later.
-const retryableReasons = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];
+const retryableReasons = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED", "CLIENT_LOST"];
 
 /**
  * Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code. The codes

@@ -120,14 +120,14 @@ export class Attempt {
       await this.#abandonWork(failure);
       this.#reportFailure(failure);
       // Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
-      const isOutage = failure instanceof AbortedError && failure.retryable && failure.reason === "RESOURCE_UNAVAILABLE";
-      const code = isOutage ? "40001" : sqlstate(failure);
+      const isTransient = failure instanceof AbortedError && failure.retryable && !failure.sqlstate;
+      const code = isTransient ? "40001" : sqlstate(failure);
       const veto = { vote: "VOTE_NO", reason: describeError(failure.cause ?? failure), sqlstate: code } as const;
       const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
         const evidence = this.#joined.get(resource)?.evidence;
         return { branch, ...veto, ...(evidence && { evidence }) };
       });
-      if (isOutage && votes.length === 0) votes.push({ branch: maxBranches, ...veto });
+      if (isTransient && votes.length === 0) votes.push({ branch: maxBranches, ...veto });
       return { votes, failure };
     }
     const branches = [...this.#joined.values()];

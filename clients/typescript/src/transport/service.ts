@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError } from "../base/errors.js";
+import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError, retryable } from "../base/errors.js";
 import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import { CallError, isBegun, isolationRefusals } from "./api.js";
 import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
@@ -150,6 +150,12 @@ export class Service {
     try {
       return await this.#coordinators.call(method, request, this.#chooseLimits(method), hints);
     } catch (error) {
+      const { transactionId: id } = request as { transactionId?: string };
+      if (id && error instanceof CallError && error.reason === "ROLLED_BACK") {
+        // The refusal does not have the cause of the rollback.
+        const canRetry = await this.wait(id, this.#connectTimeout).then(() => false, retryable);
+        throw new AbortedError(error.message, { id, reason: error.reason, retryable: canRetry });
+      }
       throw refusedError(throwIfOutcome(error));
     }
   }

@@ -215,8 +215,8 @@ final class Enlistment {
 
   /** Lets the votes of a called service show that its caller can retry. */
   void recordRefusal(GavelException e) {
-    if (part != null && e.isRetryable() && e.reason().equals("RESOURCE_UNAVAILABLE")) {
-      part.outage = e;
+    if (part != null && e.isRetryable()) {
+      part.transientRefusal = e;
     }
   }
 
@@ -251,8 +251,24 @@ final class Enlistment {
     String headers = mayHoldRows ? Coordinators.HAS_WORK : "";
     Duration total = withinTimeout(gavel.connectTimeout);
     Duration attempt = id.isEmpty() ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;
-    return gavel.coordinators.request(rpc, headers, () -> request,
-        withinTimeout(attempt), Deadline.after(total), isOptional);
+    try {
+      return gavel.coordinators.request(rpc, headers, () -> request,
+          withinTimeout(attempt), Deadline.after(total), isOptional);
+    } catch (AbortedException e) {
+      throw !id.isEmpty() && e.reason().equals("ROLLED_BACK")
+          ? new AbortedException(e.getMessage(), id, e.reason(), e.getSQLState(), canRetry())
+          : e;
+    }
+  }
+
+  /** Reports whether the rollback's cause is transient. The refusal ROLLED_BACK has no cause. */
+  private boolean canRetry() {
+    try {
+      awaitOutcome(gavel.coordinators, id, Deadline.after(withinTimeout(gavel.connectTimeout)));
+      return false;
+    } catch (GavelException outcome) {
+      return outcome.isRetryable();
+    }
   }
 
   private Duration withinTimeout(Duration limit) {

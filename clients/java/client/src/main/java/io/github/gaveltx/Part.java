@@ -33,8 +33,8 @@ public final class Part {
   final String id;
   /** A repeated request gets other branches. Their votes never arrive, so nothing commits twice. */
   final String name = UUID.randomUUID().toString();
-  /** The refusal of a branch at an unavailable database, or null. */
-  volatile GavelException outage;
+  /** The retryable refusal of a branch, or null. */
+  volatile GavelException transientRefusal;
 
   /** It is null if the request has no deadline. */
   private final Duration timeout;
@@ -105,20 +105,21 @@ public final class Part {
 
   /**
    * Returns the value of {@link ServiceCall#VOTES_HEADER} after a rollback. The value is empty if
-   * the part has no branch and has met no outage, because the caller could commit on a list without
-   * a No.
+   * the part has no branch and has met no transient refusal, because the caller could commit on a
+   * list without a No.
    */
   public String voteNo(String reason) {
     // Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
-    SQLException error =
-        outage == null ? lastError : new SQLException(outage.getMessage(), "40001");
+    SQLException error = transientRefusal == null
+        ? lastError
+        : new SQLException(transientRefusal.getMessage(), "40001");
     String text = error == null ? reason : reason + ": " + error.getMessage();
     String sqlState = error == null ? "" : Objects.toString(error.getSQLState(), "");
     List<BranchVote> votes = enlistment == null ? List.of() : enlistment.listVotes().stream()
         .map(vote -> new BranchVote(
             vote.branch(), BranchVote.Kind.NO, vote.evidence(), text, sqlState))
         .toList();
-    if (votes.isEmpty() && outage != null) {
+    if (votes.isEmpty() && transientRefusal != null) {
       votes = List.of(
           new BranchVote(BranchVote.MAX_BRANCHES, BranchVote.Kind.NO, Map.of(), text, sqlState));
     }

@@ -13,8 +13,8 @@ final class Outcomes {
   static final String HEURISTIC = "HEURISTIC_OUTCOME";
 
   /** Causes of a rollback after which the work may succeed a moment later. */
-  private static final Set<String> TRANSIENT = Set.of(
-      "VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED");
+  private static final Set<String> TRANSIENT = Set.of("VOTE_UNKNOWN", "PRESUMED_ABORT",
+      "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED", "CLIENT_LOST");
 
   private Outcomes() {}
 
