@@ -176,11 +176,22 @@ func (d *dispatcher) callInSession(
 			s.startDrain()
 			return nil, errNoSession
 		}
+		if isFromStandby(r.answer) {
+			s.startDrain() // A gRPC proxy leads only new streams to the owner.
+		}
 		return r.answer, r.err
 	case <-ctx.Done():
 		s.cancel(pc)
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
+}
+
+func isFromStandby(a *gavelv1.SessionAnswer) bool {
+	if a.GetStatus() == nil {
+		return false
+	}
+	err := wire.TransactionError(wire.DecodeSessionStatus(a.GetStatus()))
+	return txn.ReasonOf(err) == txn.ReasonStandby
 }
 
 // submit passes a call to the current session, or opens a new session. It returns nil if sessions

@@ -23,6 +23,9 @@ type balancer struct {
 	dials, dropped atomic.Int32
 	// pausedUntil delays all responses.
 	pausedUntil atomic.Value
+	// rotation, unless it is 0, leads only one in that many connections to the target, and the
+	// others to g1.
+	rotation atomic.Int32
 }
 
 type balancedConn struct {
@@ -47,7 +50,11 @@ func (c balancedConn) Read(p []byte) (int, error) {
 }
 
 func (b *balancer) connect(ctx context.Context, _ string) (net.Conn, error) {
-	conn, err := b.dial(ctx, b.target.Load().(string))
+	target := b.target.Load().(string)
+	if n := b.rotation.Load(); n > 0 && b.dials.Load()%n != 0 {
+		target = "g1"
+	}
+	conn, err := b.dial(ctx, target)
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +118,19 @@ func TestClientFollowsTheBalancer(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// TestClientFindsOwnerInRotation: the connection after a successful check always meets a standby.
+func TestClientFindsOwnerInRotation(t *testing.T) {
+	for _, coordinators := range []int32{2, 3} {
+		runBalanced(t, func(t *testing.T, b *balancer, c *Client) {
+			b.own("g2")
+			b.at["g1"].ready(false)
+			b.target.Store("g2")
+			b.rotation.Store(coordinators)
+			expectTransfer(t, c, 4*time.Second)
+		})
 	}
 }
 

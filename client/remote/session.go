@@ -25,9 +25,9 @@ var errNoSession = errors.New("client/remote: the coordinator does not support s
 //	  └──────────────────────────── the stream breaks ───┴─────────────────────────▶ CLOSED
 //
 // Only an open session accepts calls. A draining session still sends the calls that it has
-// accepted, because the coordinator reads until the client half-closes. A client whose token was
-// rejected also drains its session, and opens another with a newer token. If the stream breaks, the
-// effect of all pending calls is unknown.
+// accepted, because the coordinator reads until the client half-closes. A client also drains its
+// session and opens another if its token was rejected, or if a standby has responded. If the stream
+// breaks, the effect of all pending calls is unknown.
 type session struct {
 	dispatcher *dispatcher
 	// wake signals the sender that there is work. A buffer of one is enough.

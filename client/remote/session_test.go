@@ -38,6 +38,7 @@ func TestBrokenSessions(t *testing.T) {
 		{"after it, then not found",
 			sessions{breaks(1, codes.Unavailable), refuses(txn.ReasonNotFound)}, "open", 2, 0},
 		{"not found", sessions{refuses(txn.ReasonNotFound)}, "refused", 1, 0},
+		{"at a standby", sessions{refuses(txn.ReasonStandby), answerAll}, "COMMITTED", 2, 0},
 		{"its end without an answer", sessions{breaks(1, codes.OK), answerAll}, "COMMITTED", 2, 0},
 		{"a message was too large", sessions{breaks(1, codes.ResourceExhausted), answerAll},
 			"COMMITTED", 2, 0},

@@ -127,10 +127,7 @@ func newOwner(then func(c *trial, former *testproc.Process)) func(*trial) {
 		former, next := c.findOwner()
 		relay := c.useBalancer(former)
 		c.party.meetOnce(func() {
-			(*c.releaseOwner.Load())()
-			c.must(former.Signal(syscall.SIGSTOP))
-			c.awaitBegin(next)
-			c.keepOwner()
+			c.pauseUntilTakeover(former, next)
 			then(c, former)
 		})
 		relay.Redirect(c.addressOf(next))
@@ -143,6 +140,13 @@ func newOwner(then func(c *trial, former *testproc.Process)) func(*trial) {
 			}
 		})
 	}
+}
+
+func (c *trial) pauseUntilTakeover(former, next *testproc.Process) {
+	(*c.releaseOwner.Load())()
+	c.must(former.Signal(syscall.SIGSTOP))
+	c.awaitBegin(next)
+	c.keepOwner()
 }
 
 // awaitBegin is like awaitOwner, which would wait for a paused coordinator.

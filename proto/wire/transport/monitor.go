@@ -135,15 +135,34 @@ func (m *Monitor) check(ctx context.Context, wasDown bool) (isDown bool) {
 	m.conn.ResetConnectBackoff()
 	for end := time.Now().Add(checkTimeout); !m.isUsable(ctx, checkTimeout, reads); {
 		if !time.Now().Before(end) {
-			for _, conn := range suspects {
-				_ = conn.Close() // Its reader gets the error, and ends all calls.
-			}
+			m.replaceConns(ctx, suspects)
 			break
 		}
 		sleep(ctx, recheckPause)
 	}
 	m.creds.news.heard(true)
 	return false
+}
+
+// replaceConns closes connections, and also their replacements while those lead to a standby. A
+// balancer that uses the coordinators in turn has just given the owner's turn to step 2.
+func (m *Monitor) replaceConns(ctx context.Context, conns []*trackedConn) {
+	for range MaxCoordinators {
+		for _, conn := range conns {
+			_ = conn.Close() // Its reader gets the error, and ends all calls.
+		}
+		if sleep(ctx, recheckPause); !m.isAtStandby(ctx) {
+			return
+		}
+		conns = m.creds.news.conns.list()
+	}
+}
+
+func (m *Monitor) isAtStandby(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, checkInterval)
+	defer cancel()
+	r, err := grpc_health_v1.NewHealthClient(m.conn).Check(ctx, m.request)
+	return err == nil && r.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING
 }
 
 // isUsable reports whether a health check finds no evidence against the client's connection.
