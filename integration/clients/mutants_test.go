@@ -48,7 +48,7 @@ func (m mutant) write(t *testing.T, dir string) {
 
 // withoutMutants has the behaviours that concern neither data safety, nor blocking, nor access.
 var withoutMutants = strings.Fields(`round-trips next-begin has-work failure-reports retries
-	underscore-host nested-warning native-errors cannot-prepare old-library`)
+	underscore-host nested-warning native-errors cannot-prepare old-library join-after-rollback`)
 
 func TestEveryBehaviourHasAMutant(t *testing.T) {
 	for _, l := range allLanguages {

@@ -316,6 +316,8 @@ var pythonMutants = []mutant{
 		old:  "self.is_promoted = self.needs_tag = True",
 		new:  "self.is_promoted = True",
 		says: "context deadline exceeded"},
+	{behaviour: "pool-in-outage", library: "sqlalchemy-session", file: "gavel/_core/pool_wait.py",
+		old: "claim.driver.disconnect()", new: "pass", says: "stays locked"},
 	{behaviour: "database-outage", library: "psycopg", file: "gavel/_transport/coordinators.py",
 		old: "HAS_WORK in headers", new: "False", says: "a late join in an outage"},
 	{behaviour: "silent-database", library: "psycopg", file: "gavel/_postgres/watchdog.py",

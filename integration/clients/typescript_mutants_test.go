@@ -173,6 +173,8 @@ func typeScriptMutants() []mutant {
 		{behaviour: "late-join", library: "pg", file: branch,
 			old: "if (!this.#isPromoted)", new: "if (true)",
 			says: "deadline exceeded"},
+		{behaviour: "pool-in-outage", library: "pg", file: "dist/transport/service.js",
+			old: "error.isOutageOf(request.resources)", new: "false", says: "stays locked"},
 		{behaviour: "database-outage", library: "pg-client", file: coordinators,
 			old: "else if (hints.hasWork)", new: "else if (false)",
 			says: "a late join in an outage"},

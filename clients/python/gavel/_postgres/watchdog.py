@@ -107,7 +107,7 @@ class _Watchdog:
 
     def _start_due_calls(self) -> None:
         for call, (due, context) in self._scheduled.copy().items():
-            if due <= time.monotonic() and self._scheduled.pop(call, None):
+            if due <= time.monotonic() and self._scheduled.pop(call, None) is not None:
                 try:
                     run_in_thread(context.run, call)
                 except RuntimeError:
