@@ -75,6 +75,8 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize)
+# The soak of this package must sustain a fixed rate, so test-release runs it alone.
+ALONE   := ./txlog/pglog
 slow_first = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
 
 GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
@@ -100,7 +102,8 @@ test-release: FIRST_TIER := soak
 test-release: ## what a release needs in addition to the gate: cross builds, test-race and the soak tier
 	$(MAKE) cross test-race
 	@scripts/install-tools $(SOAK_TOOLS)
-	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(SOAKED)))
+	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(filter-out $(ALONE),$(SOAKED))))
+	@$(if $(PKG),,$(call run_tests,-tags=soak,$(ALONE)))
 
 # $(call test_area,TOOLS,PACKAGES[,TAG])
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))

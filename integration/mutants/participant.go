@@ -103,7 +103,7 @@ var participantMutants = []mutant{{
 			`	return statements
 }
 `,
-			`	if mutant.On("FENCE_UNSHARED") {
+			`	if mutant.On("SCHEMA_FENCE_UNSHARED") {
 		for i, s := range statements {
 			statements[i] = strings.ReplaceAll(s, " FOR SHARE", "")
 		}
@@ -122,7 +122,7 @@ func checkText() string {
 	tests: []test{{"S9", "TestNewHolderSeesWhatOlderOneCommits",
 		"the new holder has seen 100, want 70"}},
 }, {
-	name:  "FENCE_UNSHARED",
+	name:  "SCHEMA_FENCE_UNSHARED",
 	fault: "checks the token of a lock, and lets others raise it before the end",
 	// It shares an edit of RAISED_WITHIN.
 	edits: []edit{{"participant/postgres/pgbranch/fence.go",

@@ -52,8 +52,10 @@ func (r *Rig) runInit(ctx context.Context) error {
 		cmd.Args = append(cmd.Args, "--resource", d.Name+"="+d.AdminURL())
 	}
 	cmd.Args = append(cmd.Args, r.config.InitFlags...)
-	// The test must detect a mutant, not the trial commit.
-	cmd.Env = append(cmd.Env, "GAVEL_MUTANT=")
+	// The test must detect a mutant, not the trial commit. Mutants of gavel's schema need init.
+	if !strings.HasPrefix(os.Getenv("GAVEL_MUTANT"), "SCHEMA_") {
+		cmd.Env = append(cmd.Env, "GAVEL_MUTANT=")
+	}
 	fresh, unlock := r.lockFreshServers()
 	defer unlock()
 	out, err := cmd.CombinedOutput()

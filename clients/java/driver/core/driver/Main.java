@@ -91,8 +91,14 @@ public final class Main {
     }
   }
 
+  /** A library that has started does not wait for the start of another library. */
+  private Library library(Settings settings) throws ReflectiveOperationException {
+    Library started = libraries.get(settings);
+    return started != null ? started : startLibrary(settings);
+  }
+
   /** One at a time, because Spring Boot sets up the logging of the whole process. */
-  private synchronized Library library(Settings settings) throws ReflectiveOperationException {
+  private synchronized Library startLibrary(Settings settings) throws ReflectiveOperationException {
     if (!libraries.containsKey(settings)) {
       libraries.put(settings, (Library) Class.forName(classes.get(settings.library()))
           .getConstructor(Settings.class).newInstance(settings));
