@@ -20,7 +20,7 @@ import (
 // The coordinator also queries the resource for the lock holders. A deadlock between transactions
 // of different clients counts only if their databases confirm it.
 //
-// If the resource has been silent for some seconds and the transaction has another branch, the
+// If the resource has been silent for ten seconds and the transaction has another branch, the
 // error is a refusal with IsOutage. The caller should roll back, to release that branch's locks.
 func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
 	r, err := c.Outcome(ctx, w.ID)

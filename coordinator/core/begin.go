@@ -16,7 +16,7 @@ import (
 //	registered, and answered in this epoch  admitted
 //	answers, but is misconfigured           refused at once, with the finding and its fix
 //	no answer yet in this epoch             waits for an answer
-//	answered before, but no longer          refused at once; see [restartGrace]
+//	answered before, but no longer          admitted until [outageAfter], and then refused
 //
 // A resource that an earlier epoch registered must also respond, because the response names the
 // role that must own its branches. Otherwise the coordinator might be unable to finish a branch.
@@ -48,6 +48,7 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 			c.awaitResource(b, rq.monitor, deadline)
 			return
 		case stageUnavailable:
+			rq.monitor.expeditePoll()
 			c.refuseBegin(b, rq.monitor.notUsableError())
 			return
 		}
@@ -214,7 +215,7 @@ const (
 
 func (mon *monitor) stage() stage {
 	switch _, isMisconfigured := errors.AsType[*setupError](mon.status.Err); {
-	case mon.fault != nil, mon.contact.isLost():
+	case mon.fault != nil, mon.contact.isLost:
 		return stageUnavailable
 	case mon.status.Err != nil && !isMisconfigured:
 		return stageUnknown // No poll has succeeded yet.
@@ -252,6 +253,6 @@ func (mon *monitor) notUsableError() error {
 	}
 	refusal := txn.Refusef(txn.ReasonNotReady, "resources",
 		"resource %s cannot take part in transactions yet: %v", mon.resource.Name, why)
-	refusal.IsOutage = mon.contact.isLost()
+	refusal.IsOutage = mon.contact.isLost
 	return refusal.At(mon.resource.Name)
 }

@@ -10,28 +10,29 @@ import (
 
 // An application may still reach a database that the coordinator has lost. Its new transactions
 // would commit, stay invisible at that database, and fill the prepared slots. So a resource takes
-// no new work during an outage, which is also when its status shows an error:
+// no new work during an outage, which is also when its status shows an error.
 //
-//	           begins                                       ends
-//	(failing)  polls have failed for restartGrace           a listing arrives
-//	(silent)   a call and silentPings pings are unanswered  a listing or a ping's response arrives
+// Each resource has one clock, which starts at its first failed or unanswered call. The outage
+// begins after outageAfter, so work waits out a restart or a snapshot, as it does without gavel.
 //
-// A broken connection, a short restart or one slow poll is therefore no outage. A resource that
-// supports no pings is never silent; its polls fail at their timeout.
+//	           the resource                                 the clock and the outage end when
+//	(failing)  fails its polls                              a listing arrives
+//	(silent)   answers no call, and not silentPings pings   any response arrives
 //
-//	last response    poll  ping      ping      ping      silent
-//	0 s ──────────── 1 ─── 1.25 ──── 1.75 ──── 2.25 ──── 2.75
+// A resource that supports no pings is never silent; its polls fail at their timeout.
 const (
-	restartGrace = protocol.Instant(1500 * time.Millisecond)
-	// recheckInterval separates the polls after a failed poll, and the pings before an outage.
+	outageAfter = protocol.Instant(10 * time.Second)
+	// urgentPollInterval separates the polls while an outage refuses work.
+	urgentPollInterval = protocol.Instant(100 * time.Millisecond)
+	// recheckInterval separates the polls after a failed poll, and the first pings.
 	recheckInterval = protocol.Instant(500 * time.Millisecond)
 	// The first ping needs quietTime without any response, and a call that has run for slowCall.
 	quietTime   = protocol.Instant(1250 * time.Millisecond)
 	slowCall    = protocol.Instant(250 * time.Millisecond)
 	silentPings = 3
-	// outagePingInterval is longer than recheckInterval, because each ping leaves a connection in
+	// silentPingInterval is longer than recheckInterval, because each ping leaves a connection in
 	// the accept queue of a paused server.
-	outagePingInterval = protocol.Instant(1500 * time.Millisecond)
+	silentPingInterval = protocol.Instant(1500 * time.Millisecond)
 	// A timer that is later than maxTimerDelay shows that this process has stalled. Responses may
 	// then be waiting to be read, so the pings so far prove nothing.
 	maxTimerDelay = protocol.Instant(250 * time.Millisecond)
@@ -50,9 +51,9 @@ var errSilent = errors.New("the resource responds to no call, not even on a new 
 type contact struct {
 	// isFailing and isSilent are the rows of the table above.
 	isFailing, isSilent bool
-	silentAt            protocol.Instant
-	// graceEnd is restartGrace after the first of the consecutive failed polls, or zero.
-	graceEnd protocol.Instant
+	// isLost is set during an outage. outageAt is when the clock expires, or zero.
+	isLost   bool
+	outageAt protocol.Instant
 	// polledAt is the start of the latest poll, and respondedAt the time of the latest response.
 	polledAt, respondedAt protocol.Instant
 	// nextPing is zero while no response is awaited.
@@ -60,46 +61,55 @@ type contact struct {
 	unansweredPings, runningPings int
 }
 
-func (c *contact) isLost() bool { return c.isFailing || c.isSilent }
+func (c *contact) startClock(at protocol.Instant) {
+	if c.outageAt == 0 {
+		c.outageAt = at + outageAfter
+	}
+}
+
+// stopWaiting forgets the unanswered calls. The clock of a failing resource keeps running.
+func (c *contact) stopWaiting() {
+	c.nextPing, c.unansweredPings = 0, 0
+	if !c.isFailing && !c.isSilent {
+		c.outageAt = 0
+	}
+}
 
 // recordPollEnd takes the result of a poll, and reports whether the status must show that result.
 func (mon *monitor) recordPollEnd(err error) bool {
 	c, now := &mon.contact, mon.c.now
 	_, isMisconfigured := errors.AsType[*setupError](err)
 	if err == nil || isMisconfigured || !mon.described {
-		if err == nil && c.graceEnd != 0 {
-			mon.recordRecovery()
+		if c.isFailing && !c.isSilent {
+			c.isFailing, c.isLost = false, false
+			c.stopWaiting()
 		}
-		c.graceEnd, c.isFailing = 0, false
-		return err != nil || !c.isSilent
+		return err != nil || !c.isLost
 	}
-	if c.graceEnd == 0 {
-		c.graceEnd = now + restartGrace
-	}
+	c.startClock(max(c.polledAt, c.respondedAt))
 	if now-c.polledAt < slowCall {
-		c.unansweredPings = 0 // A prompt error is no silence.
+		c.unansweredPings, c.isSilent = 0, false // A prompt error is no silence.
 	}
 	mon.nextPoll = min(mon.nextPoll, now+recheckInterval)
+	// The first failed poll may have timed out while this process was stalled.
 	if _, isOtherDatabase := errors.AsType[identityError](err); isOtherDatabase ||
-		now >= c.graceEnd {
+		c.isFailing && now >= c.outageAt {
 		mon.beginOutage()
-		c.isFailing = true
 	}
-	return c.isLost() || !mon.status.Up
+	c.isFailing = true
+	return c.isLost || !mon.status.Up
 }
 
 // recordResponse notes a call that has succeeded.
 func (mon *monitor) recordResponse(what What) {
-	c := &mon.contact
-	if !c.isLost() {
-		c.respondedAt, c.nextPing, c.unansweredPings = mon.c.now, 0, 0
-		return
-	}
-	switch {
-	case what == List && mon.helloAccepted, what == Ping && c.isSilent:
+	switch c := &mon.contact; {
+	case c.isSilent, c.isFailing && what == List && mon.helloAccepted:
 		// Do not wait for the end of the poll. Its sweep can take long after an outage, and its
 		// call may hang on a dead connection.
-		mon.endOutage()
+		mon.regainContact()
+	case !c.isLost:
+		c.respondedAt = mon.c.now
+		c.stopWaiting()
 	case what == Ping:
 		mon.pollNow, c.unansweredPings = true, 0
 	}
@@ -107,9 +117,10 @@ func (mon *monitor) recordResponse(what What) {
 
 // beginOutage polls the other resources, whose listings show the branches that now wait in vain.
 func (mon *monitor) beginOutage() {
-	if mon.contact.isLost() {
+	if mon.contact.isLost {
 		return
 	}
+	mon.contact.isLost = true
 	for _, other := range mon.c.monitors {
 		if other != mon {
 			other.pollNow = true
@@ -118,10 +129,22 @@ func (mon *monitor) beginOutage() {
 	}
 }
 
-func (mon *monitor) endOutage() {
+// regainContact stops the clock, and ends an outage.
+func (mon *monitor) regainContact() {
+	wasLost := mon.contact.isLost
 	mon.contact = contact{respondedAt: mon.c.now, runningPings: mon.contact.runningPings}
 	mon.queue.pending.skipBackoff(mon.c.now)
-	mon.setError(mon.fault)
+	if mon.recordRecovery(); wasLost {
+		mon.setError(mon.fault)
+	}
+}
+
+// expeditePoll is called for a refused request. The database may already be back.
+func (mon *monitor) expeditePoll() {
+	if mon.contact.isLost {
+		mon.nextPoll = min(mon.nextPoll, mon.contact.polledAt+urgentPollInterval)
+		mon.c.scheduler.wake(mon.queue)
+	}
 }
 
 func (mon *monitor) recordRecovery() {
@@ -134,22 +157,27 @@ func (mon *monitor) maybePing() {
 	c, now := &mon.contact, mon.c.now
 	switch {
 	case !mon.needsPings():
-		c.nextPing, c.unansweredPings = 0, 0
+		c.stopWaiting()
 		return
 	case c.nextPing == 0:
+		c.startClock(now)
 		c.nextPing = max(c.respondedAt+quietTime, now+slowCall)
 		return
 	case now < c.nextPing:
 		return
 	case now > c.nextPing+maxTimerDelay:
 		c.unansweredPings = 0
-	case c.unansweredPings >= silentPings && !c.isSilent:
-		mon.beginOutage()
-		c.isSilent, c.silentAt = true, now
-		mon.setError(errSilent)
+	case c.unansweredPings >= silentPings:
+		if c.isSilent = true; now >= c.outageAt && !c.isLost {
+			mon.beginOutage()
+			mon.setError(errSilent)
+		}
 	}
-	if c.nextPing = now + recheckInterval; c.isLost() {
-		c.nextPing = now + outagePingInterval
+	if c.nextPing = now + recheckInterval; c.isLost || c.isSilent {
+		c.nextPing = now + silentPingInterval
+	}
+	if now < c.outageAt {
+		c.nextPing = min(c.nextPing, c.outageAt)
 	}
 	if c.runningPings < MaxPings {
 		c.runningPings++
@@ -161,12 +189,8 @@ func (mon *monitor) maybePing() {
 // needsPings reports whether a response is awaited. No call may overtake the epoch's Hello.
 func (mon *monitor) needsPings() bool {
 	return mon.resource.Pings && mon.helloAccepted && mon.queue.mode != txn.ResourcePaused &&
-		(mon.isPolling || mon.queue.runningCalls > 0 || mon.contact.isLost())
+		(mon.isPolling || mon.queue.runningCalls > 0 || mon.contact.isLost || mon.contact.isSilent)
 }
-
-// statementGrace is how long an application's statement may wait at a silent resource. Ending a
-// transaction costs more than refusing a new one.
-const statementGrace = protocol.Instant(3 * time.Second)
 
 // CheckSilence returns a refusal if statements should no longer wait for the resource. A failing
 // resource gets none: its statements fail without help, or only its sidecar has stopped.
@@ -175,7 +199,7 @@ func (c *Core) CheckSilence(resource string) error {
 	if rq == nil || rq.mode == txn.ResourcePaused {
 		return nil
 	}
-	if k := rq.monitor.contact; !k.isSilent || c.now < k.silentAt+statementGrace {
+	if k := rq.monitor.contact; !k.isSilent || !k.isLost {
 		return nil
 	}
 	return rq.monitor.notUsableError()
@@ -189,7 +213,7 @@ func (c *Core) abortStranded(prepared []protocol.SweptName) {
 	}
 	for _, mon := range c.monitors {
 		// A paused resource gets no calls, so it may have returned unnoticed.
-		if !mon.contact.isLost() || mon.queue.mode == txn.ResourcePaused {
+		if !mon.contact.isLost || mon.queue.mode == txn.ResourcePaused {
 			continue
 		}
 		for _, b := range prepared {

@@ -11,8 +11,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// outageLimit is the time within which admission must follow the route.
-const outageLimit = protocol.Instant(3e9)
+// outageLimit is the time within which admission must follow the route. It includes the wait
+// for the next poll.
+const outageLimit = protocol.Instant(11100e6)
 
 // route is a driver that controls the calls to b. A call that hangs fails at its timeout.
 type route struct {
@@ -116,7 +117,7 @@ func TestSilentResourceTakesNoWork(t *testing.T) {
 		r.advance(outageLimit)
 		r.wantOutage(true, 3*phase+routeStep)
 		r.hangs = nil
-		r.advance(outagePingInterval)
+		r.advance(silentPingInterval)
 		r.wantOutage(false, 10e9)
 	}
 }
@@ -125,9 +126,42 @@ func TestShortRestartIsNoOutage(t *testing.T) {
 	r := newRoute(t)
 	for range 4 {
 		r.isRefusing = true
-		r.wantOutage(false, restartGrace-routeStep)
+		r.wantOutage(false, 9900e6)
 		r.isRefusing = false
 		r.wantOutage(false, 1250e6)
+	}
+}
+
+// The calls that were running during the silence never return.
+func TestShortSilenceIsNoOutage(t *testing.T) {
+	for length := protocol.Instant(1e9); length <= 8e9; length += 500e6 {
+		r := newRoute(t)
+		r.hangs = allCalls
+		r.wantOutage(false, length)
+		r.hangs = nil
+		r.wantOutage(false, 12e9)
+	}
+}
+
+func TestSilenceAndErrorsShareOneClock(t *testing.T) {
+	r := newRoute(t)
+	r.isRefusing = true
+	r.advance(5e9)
+	r.hangs = allCalls
+	r.advance(outageLimit - 5e9)
+	r.wantOutage(true, 1e9)
+}
+
+func TestRefusalsExpediteTheEndOfAnOutage(t *testing.T) {
+	for phase := routeStep; phase <= recheckInterval; phase += routeStep {
+		r := newRoute(t)
+		r.isRefusing = true
+		r.advance(outageLimit + phase)
+		r.wantOutage(true, 2*routeStep)
+		r.ask(both, 0)
+		r.isRefusing = false
+		r.advance(urgentPollInterval)
+		r.wantOutage(false, 1e9)
 	}
 }
 
@@ -143,7 +177,7 @@ func TestSlowCallsAreNoOutage(t *testing.T) {
 }
 
 func TestStalledCoordinatorSeesNoOutage(t *testing.T) {
-	for before := protocol.Instant(0); before <= 2500e6; before += 250e6 {
+	for before := protocol.Instant(0); before <= 9500e6; before += 250e6 {
 		r := newRoute(t)
 		r.hangs = allCalls
 		r.advance(before)
@@ -160,17 +194,23 @@ func TestResourceWithoutResolverLockTakesNoWork(t *testing.T) {
 		}
 	})
 	begin := d.ask(both, 0)
-	d.tick(restartGrace)
+	d.tick(outageAfter)
 	d.refused(begin, txn.ReasonNotReady, "to finish branches")
 }
 
 func TestReturnEndsTheBackoff(t *testing.T) {
+	for _, length := range []protocol.Instant{9e9, 60e9} {
+		checkReturnEndsTheBackoff(t, length)
+	}
+}
+
+func checkReturnEndsTheBackoff(t *testing.T, length protocol.Instant) {
 	r := newRoute(t)
 	r.hangs = func(what What) bool { return what == Commit }
 	r.commit(r.begin("a", "b"))
 	r.run()
 	r.hangs, r.isRefusing = nil, true
-	r.advance(60e9)
+	r.advance(length)
 	r.isRefusing = false
 	r.advance(recheckInterval)
 	if n := r.core.Resources()[1].Pending; n != 0 {
@@ -196,7 +236,7 @@ func TestOutageRollsBackOnlyStrandedTransactions(t *testing.T) {
 		t.Fatal("the prepared branch at a keeps its locks")
 	}
 	r.hangs, r.prepared = nil, nil
-	r.advance(10e9)
+	r.advance(6e9)
 	for id, want := range map[txn.ID]txn.Cause{stranded: txn.CausePrepareLimit, local: "",
 		working: ""} {
 		req := r.commit(id)
@@ -214,11 +254,13 @@ func TestOnlyALongSilenceEndsStatements(t *testing.T) {
 	if r.advance(20e9); r.core.CheckSilence("b") != nil {
 		t.Error("a stopped sidecar ends the application's statements")
 	}
+	r.isRefusing = false
+	r.advance(recheckInterval)
 	r.hangs = allCalls
-	if r.advance(outageLimit); r.core.CheckSilence("b") != nil {
+	if r.advance(9900e6); r.core.CheckSilence("b") != nil {
 		t.Error("a short silence ends the application's statements")
 	}
-	r.advance(10e9)
+	r.advance(outageLimit - 9900e6)
 	if a, b := r.core.CheckSilence("a"), r.core.CheckSilence("b"); a != nil || b == nil {
 		t.Errorf("a: %v; b: %v", a, b)
 	}

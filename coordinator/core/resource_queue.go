@@ -165,7 +165,7 @@ func (rq *resourceQueue) dispatch() {
 // otherwise stay active until the resource is back. As after any failed rollback, the sweep finds a
 // branch that was prepared.
 func (rq *resourceQueue) dropRollbacksIfDown() {
-	if !rq.isDown() || rq.monitor.status.Err == nil && rq.monitor.contact.graceEnd == 0 {
+	if !rq.isDown() || rq.monitor.status.Err == nil && !rq.monitor.contact.isFailing {
 		return
 	}
 	for _, m := range rq.pending.dropRollbacks() {

@@ -84,8 +84,8 @@ func TestBranchesOfASilentResourceGrowOlder(t *testing.T) {
 	d.tick(1e9)
 	down = true
 	d.tick(1e9)
-	d.tick(2e9)
-	if b := d.core.Resources()[1]; b.Up || b.InDoubt != 1 || b.Oldest != 6*time.Second {
+	d.tick(outageAfter)
+	if b := d.core.Resources()[1]; b.Up || b.InDoubt != 1 || b.Oldest != 14*time.Second {
 		t.Errorf("up %v, %d in doubt, the oldest for %v", b.Up, b.InDoubt, b.Oldest)
 	}
 }

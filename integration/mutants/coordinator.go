@@ -172,8 +172,8 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "UNREACHABLE_ADMITTED",
 	fault: "admits new work at a resource that the coordinator cannot reach",
-	edits: []edit{{"coordinator/core/outage.go", `c.isFailing = true`,
-		`c.isFailing = !mutant.On()`}},
+	edits: []edit{{"coordinator/core/outage.go", `mon.contact.isLost = true`,
+		`mon.contact.isLost = !mutant.On()`}},
 	tests: []test{{"L1", "TestUnreachableResourceTakesNoWork", "want RESOURCE_UNAVAILABLE"}},
 }, {
 	name: "AUDIT_TOLD_EARLY", fault: "tells an operator of an act before it is on record",
