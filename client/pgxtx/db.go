@@ -214,7 +214,7 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 		return nil, fmt.Errorf("pgxtx: %s: begin a branch: %w", db.resource, err)
 	}
 	b.server.Watch.Borrow = b.RunIfUnused
-	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
+	b.server.StartWatch(ctx, db.resource, b.pgConn(), db.withSpareConn)
 	err = db.fences.Raise(ctx, &b.server, b.beginOpts)
 	if err == nil && o.Watched && !db.readOnly {
 		err = b.setUpWatcher(ctx, o.Marked)

@@ -61,7 +61,7 @@ func beginPostgres(
 		if err != nil {
 			return db.fences.Explain(err, begin)
 		}
-		s.Watch.Start(ctx, db.resource, pg, db.spareConnLender(c.Conn()))
+		s.StartWatch(ctx, db.resource, pg, db.spareConnLender(c.Conn()))
 		return nil
 	})
 	return s, err

@@ -284,3 +284,19 @@ func TestSerializableImportsSnapshots(t *testing.T) {
 	}
 	join.Wait()
 }
+
+func TestSlowStatementTakesNoSecondConnectionOfAPooler(t *testing.T) {
+	t.Parallel()
+	_, g, pooler := startPooler(t)
+	for _, how := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement,
+		pgx.QueryExecModeExec} {
+		pool := openPools(t, pooler, "transaction", how)[0]
+		must(t, client.New(g).InTx(t.Context(), func(ctx context.Context) error {
+			_, err := pgxtx.New(rig.BankA, pool).Exec(ctx, "SELECT pg_sleep(1)")
+			return err
+		}))
+		if n := pool.Stat().AcquireCount(); n != 1 {
+			t.Errorf("%v: the transaction took %d connections, want 1", how, n)
+		}
+	}
+}

@@ -19,6 +19,9 @@ import (
 //	a call is under way     after firstCallPollDelay, likewise, for the called process
 //
 // Short statements cause no polls, and a poll does not delay a running statement.
+//
+// Through a pooler, a poll would compete with the application for a backend. So the branch only
+// reports its slow statement, and the coordinator looks for blockers on a direct connection.
 const (
 	firstPollDelay     = 200 * time.Millisecond
 	firstCallPollDelay = time.Second
@@ -135,6 +138,10 @@ func (w *Watch) pollBlockers(statementNo uint64, running bool) {
 	stopped := w.mu.timer == nil
 	w.mu.Unlock()
 	if stopped {
+		return
+	}
+	if w.IsPooled {
+		w.reportPooled(statementNo, peers)
 		return
 	}
 	var found []pgbranch.Blocker

@@ -37,6 +37,18 @@ func (w *Watch) reportStall(statementNo uint64, p client.Peers) {
 	}
 }
 
+// reportPooled names no session, because a pooler invents process ids. The coordinator finds the
+// sessions by their tags.
+func (w *Watch) reportPooled(statementNo uint64, p client.Peers) {
+	if p.ID.IsZero() {
+		return
+	}
+	tagAndListSessions(w.ctx, p)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.reportLocked(statementNo, txn.LockWait{Resource: w.resource})
+}
+
 func (w *Watch) reportLocked(statementNo uint64, wait txn.LockWait) {
 	if w.mu.timer == nil || !w.mu.running || w.mu.statementNo != statementNo {
 		return

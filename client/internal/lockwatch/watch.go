@@ -28,6 +28,8 @@ type Lend func(ctx context.Context, f func(*pgconn.PgConn) error) error
 type Watch struct {
 	// Idle is how long the server lets the session be idle within the branch, or zero.
 	Idle time.Duration
+	// IsPooled means that the connection goes through a pooler.
+	IsPooled bool
 	// Borrow, if not nil, calls its argument with exclusive use of the connection. It may skip the
 	// call.
 	Borrow func(func())

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -22,10 +23,16 @@ const pooledKey = "github.com/gavel-tx/gavel/client/internal/postgres.pooled"
 // IsThroughPooler reports whether pgx caches statements on conn although there is a pooler between
 // conn and its server. The first call for a connection asks the server.
 func IsThroughPooler(ctx context.Context, conn *pgx.Conn) (bool, error) {
-	if conn.Config().DefaultQueryExecMode != pgx.QueryExecModeCacheStatement {
-		return false, nil
-	}
-	return isPooled(ctx, conn.PgConn())
+	pooled, err := isPooled(ctx, conn.PgConn())
+	return pooled && conn.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement, err
+}
+
+// StartWatch starts s.Watch. [IsThroughPooler] must have been called for conn.
+func (s *Session) StartWatch(
+	ctx context.Context, resource string, conn *pgconn.PgConn, lend lockwatch.Lend,
+) {
+	s.Watch.IsPooled, _ = conn.CustomData()[pooledKey].(bool)
+	s.Watch.Start(ctx, resource, conn, lend)
 }
 
 func isPooled(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
