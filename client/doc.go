@@ -83,8 +83,9 @@
 //	InTx within InTx             joins the transaction; its error makes the outer one roll back
 //	use after the end            ErrFinished; nothing is sent
 //	goroutines of the function   allowed, on different resources; they must end before it returns
-//	SQLSTATE 40001, 40P01, 55P03 AbortedError.Retryable; repeated if Retry is set
+//	SQLSTATE 40xxx, 55P03, 53300 AbortedError.Retryable; repeated if Retry is set
 //	RESOURCE_UNAVAILABLE         the same
+//	the coordinator restarts     the same, also if it is overloaded or unreachable
 //
 // The presumed-abort protocol follows Mohan, Lindsay and Obermarck, "Transaction Management in the
 // R* Distributed Database Management System" (TODS 1986), section 3; its read-only and one-phase

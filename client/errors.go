@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -175,12 +176,9 @@ func IDOf(err error) txn.ID {
 // isConflictState reports whether a SQLSTATE is a serialization failure or a deadlock.
 func isConflictState(code string) bool { return code == "40001" || code == "40P01" }
 
-// isRetryableState reports whether a SQLSTATE is transient: a conflict or a lock timeout.
-func isRetryableState(code string) bool { return isConflictState(code) || code == "55P03" }
-
 // isRetryable reports whether work that failed with this SQLSTATE and error may succeed later.
 func isRetryable(code string, err error) bool {
-	return isRetryableState(code) || txn.ReasonOf(err) == txn.ReasonNotReady
+	return retryable.IsState(code) || txn.ReasonOf(err) == txn.ReasonNotReady
 }
 
 // sqlState returns the code of the first database error in err's chain. The interface matches every

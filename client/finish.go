@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/gavel-tx/gavel/internal/base/capability"
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -26,6 +27,9 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 	if cause != nil {
 		a := newAbortedError(txn.CauseClient, cause)
 		t.setBranchError(a.addFailureDetails(entries, failure), ctxErr)
+		if _, err := t.registrar.response(); errors.Is(cause, err) && t.registrar.isTransient(err) {
+			a.Retryable = !errors.Is(a.Err, ErrLockLost)
+		}
 		a.addContextCause(ctxErr)
 		if fnErr != nil && ctxErr == nil && !a.Retryable {
 			a = cmp.Or(t.findStaleRead(ctx, entries, fnErr), a)
@@ -206,7 +210,7 @@ func reviewBranches(ctx context.Context, voters []*voter) *AbortedError {
 func newBranchAbort(resource, reason, code string, err error) *AbortedError {
 	return &AbortedError{
 		Cause: txn.CauseVotedNo, Reason: reason, Resource: resource, SQLState: code,
-		Retryable: isRetryableState(code), Err: err,
+		Retryable: retryable.IsState(code), Err: err,
 	}
 }
 

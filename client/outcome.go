@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -84,6 +86,18 @@ func isFinalRefusal(err error) bool {
 	return true
 }
 
+// isTransient reports whether a new transaction may get past the error of a Begin or enlistment.
+func (r *registrar) isTransient(err error) bool {
+	switch txn.ReasonOf(err) {
+	case "":
+		return errors.Is(err, retryable.ErrUnreachable)
+	case txn.ReasonRolledBack:
+		// Before the timeout, the usual cause is a restart or a takeover.
+		return time.Now().Before(r.deadline())
+	}
+	return !isFinalRefusal(err)
+}
+
 // outcomeError is what InTx returns for a result:
 //
 //	Committed     nil
@@ -98,7 +112,7 @@ func outcomeError(r txn.Result) error {
 	case r.Outcome == txn.OutcomeRolledBack:
 		return &AbortedError{
 			ID: r.ID, Cause: r.Cause, Reason: r.Reason, Resource: r.Resource, SQLState: r.SQLState,
-			Retryable: isRetryableState(r.SQLState),
+			Retryable: retryable.IsCause(r.Cause) || retryable.IsState(r.SQLState),
 		}
 	case r.Outcome.IsHeuristic():
 		return &HeuristicError{Result: r}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -187,7 +188,7 @@ func (t *transaction) rollBackAndVoteNo(
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
 	defer cancel()
 	begun, _ := t.registrar.wait(callCtx)
-	if a.Retryable && txn.ReasonOf(a.Err) == txn.ReasonNotReady {
+	if a.Retryable && !retryable.IsState(a.SQLState) {
 		// Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
 		a.SQLState = txn.SerializationFailure
 		if len(begun.Branches) == 0 {

@@ -401,6 +401,7 @@ func (t *transaction) beginWithKey(ctx context.Context) (done bool, err error) {
 // rollback is certain, because no Commit was sent.
 func (t *transaction) newRefusedAbort(err error) *AbortedError {
 	a := newAbortedError(txn.CauseClient, err)
+	a.Retryable = a.Retryable || t.registrar.isTransient(err)
 	if txn.ReasonOf(err) == txn.ReasonPrepared {
 		a.Cause = txn.CauseNoSlot
 	}

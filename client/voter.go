@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -122,5 +123,6 @@ func (v *voter) castVote(ctx context.Context, id txn.ID) {
 func (v *voter) abortedError() *AbortedError {
 	a := newBranchAbort(v.resource, v.vote.Reason, v.vote.SQLState, v.err)
 	a.Cause = cmp.Or(v.cause, a.Cause)
+	a.Retryable = a.Retryable || retryable.IsCause(a.Cause)
 	return a
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -23,7 +24,7 @@ import (
 )
 
 // ErrUnreachable is wrapped by the error of a call that was not answered in time.
-var ErrUnreachable = errors.New("client/remote: the coordinator does not answer")
+var ErrUnreachable = retryable.ErrUnreachable
 
 // maxResponseSize bounds one response, in bytes: a page of a list holds at most 1000 transactions
 // of 64 branches.

@@ -3,6 +3,7 @@ package wire
 import (
 	"google.golang.org/grpc/codes"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -209,9 +210,9 @@ var rollbacks = map[txn.Cause]struct{ what, do string }{
 	txn.CauseIdentity: {"the database at a resource's address is not the one that was registered " +
 		"under its name", "Correct the resource's address, or start the coordinator with " +
 		"--accept-identity NAME to accept the new database."},
-	txn.CauseClientLost: {"the client died or fell silent before it requested the commit",
+	txn.CauseClientLost: {"the coordinator lost contact with the client before the commit",
 		"Run the whole transaction again. If the client was alive, look for a pause of its " +
-			"process or a fault of its network."},
+			"process or a fault of the network or a proxy."},
 	txn.CausePresumed: {"the coordinator restarted before the decision", runAgain},
 	txn.CauseShutdown: {"the coordinator shut down before the decision", runAgain},
 	txn.CauseLogFull: {"the transaction log was full",
@@ -237,16 +238,5 @@ func ExplainCause(c txn.Cause) (Explanation, bool) {
 // Retryable says whether the same work, done again in a new transaction, may well succeed. It is
 // meaningful only for a transaction that was rolled back.
 func Retryable(c txn.Cause, sqlState string) bool {
-	switch c {
-	case txn.CauseVoteUnknown, txn.CausePresumed, txn.CauseShutdown, txn.CausePrepareLimit,
-		txn.CauseOverloaded, txn.CauseClientLost:
-		return true
-	case txn.CauseVotedNo:
-		// Class 40 is transaction rollback (serialization failure, deadlock), 55P03 a lock not
-		// available, 53300 too many connections.
-		return len(sqlState) == 5 && sqlState[:2] == "40" || sqlState == "55P03" ||
-			sqlState == "53300"
-	default:
-		return false
-	}
+	return retryable.IsCause(c) || c == txn.CauseVotedNo && retryable.IsState(sqlState)
 }
