@@ -29,6 +29,7 @@ type LogLister interface {
 type Releaser interface {
 	// Release closes the sessions of a log whose coordinator has stopped, so other coordinators no
 	// longer see that log. The log's next call reopens the sessions.
+	// Release may be called repeatedly.
 	Release(log txn.LogID)
 }
 

@@ -20,6 +20,8 @@ type Right[S Session] struct {
 	Mark string
 	// Number, if not zero, lets sessions that prepare branches verify that the lock is held.
 	Number uint64
+	// isBorrowed means that Control belongs to another resource.
+	isBorrowed bool
 }
 
 // resolverLocks tracks the resolver locks that this process holds.
@@ -27,6 +29,7 @@ type resolverLocks[S Session] struct {
 	name, instance string
 	acquire        func(context.Context, txn.Fence, string) (*Right[S], error)
 	discard        func(S)
+	takeOrBorrow   func(context.Context, txn.Fence) (*Right[S], error)
 
 	mu     sync.Mutex
 	closed bool
@@ -59,7 +62,7 @@ func (r *resolverLocks[S]) getOrAcquire(ctx context.Context, f txn.Fence) (*Righ
 	case have != nil:
 		r.releaseLock(have)
 	}
-	return r.acquireAndStore(ctx, f)
+	return r.takeOrBorrow(ctx, f)
 }
 
 // replaceLock acquires the lock again, unless old was released or replaced in the meantime.
@@ -72,8 +75,8 @@ func (r *resolverLocks[S]) replaceLock(ctx context.Context, f txn.Fence, old *Ri
 	if r.heldLock(f) != old {
 		return nil
 	}
-	if _, err = r.acquireAndStore(ctx, f); err == nil {
-		r.discard(old.Control)
+	if _, err = r.takeOrBorrow(ctx, f); err == nil {
+		r.closeControl(old)
 	}
 	return err
 }
@@ -83,7 +86,7 @@ func (r *resolverLocks[S]) acquireAndStore(ctx context.Context, f txn.Fence) (*R
 	fresh, err := r.acquire(ctx, f, r.instance)
 	if err != nil {
 		if fresh != nil {
-			r.discard(fresh.Control)
+			r.closeControl(fresh)
 		}
 		return nil, err
 	}
@@ -116,7 +119,7 @@ func (r *resolverLocks[S]) storeLock(fresh *Right[S]) error {
 	}
 	r.mu.Unlock()
 	if closed {
-		r.discard(fresh.Control)
+		r.closeControl(fresh)
 		return ErrClosed
 	}
 	return nil
@@ -151,7 +154,13 @@ func (r *resolverLocks[S]) releaseLock(lost *Right[S]) {
 		delete(r.held, lost.Log)
 	}
 	r.mu.Unlock()
-	r.discard(lost.Control)
+	r.closeControl(lost)
+}
+
+func (r *resolverLocks[S]) closeControl(lock *Right[S]) {
+	if !lock.isBorrowed {
+		r.discard(lock.Control)
+	}
 }
 
 func (r *resolverLocks[S]) releaseAll() {
@@ -160,7 +169,7 @@ func (r *resolverLocks[S]) releaseAll() {
 	r.held = map[txn.LogID]*Right[S]{}
 	r.mu.Unlock()
 	for _, have := range all {
-		r.discard(have.Control)
+		r.closeControl(have)
 	}
 }
 

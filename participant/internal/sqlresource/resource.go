@@ -101,6 +101,7 @@ func New[S Session](d Dialect[S], l Limits) *Resource[S] {
 			discard: p.discardSession, held: map[txn.LogID]*Right[S]{},
 			acquiring: map[txn.LogID]chan struct{}{}},
 		fences: map[txn.LogID]txn.Fence{}}
+	r.resolverLocks.takeOrBorrow = r.takeOrBorrowLock
 	p.needsReserve = r.resolverLocks.holdsAny
 	return r
 }
