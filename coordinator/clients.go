@@ -69,8 +69,12 @@ func (c *Coordinator) checkAbsentClients(ctx context.Context) map[string][]proto
 		isAwaited[w.Client] = true
 		switch a := absent[w.Client]; {
 		case !w.CanBlock:
+			if c.stopsSoon.Load() && time.Duration(w.Age) >= presence.DeadAfter {
+				c.abandon(w, "was absent while the coordinator was stopping")
+			}
 		case a.IsDead && time.Duration(w.Age) >= presence.DeadAfter:
-			c.abandon(w, "closed its connection and did not return")
+			c.abandon(w, "lost its connection and did not return; its process, the network or a "+
+				"proxy may have failed")
 		// The client was alive at Begin, even if its next KeepAlive has not arrived yet.
 		case c.cfg.SilentClient > 0 && min(a.For, time.Duration(w.Age)) >= c.cfg.SilentClient:
 			silent[w.Client] = append(silent[w.Client], w)

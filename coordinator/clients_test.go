@@ -24,6 +24,7 @@ func (d contendedDB) Waiting(context.Context, []txn.Name) (txn.Waiting, error) {
 // clientCalls plays the KeepAlive calls of a client.
 type clientCalls func(startCall func() (end func(isBroken bool)))
 
+func neverCalls(func() func(bool))            {}
 func dies(startCall func() func(bool))        { startCall()(true) }
 func fallsSilent(startCall func() func(bool)) { startCall()(false) }
 
@@ -44,6 +45,7 @@ func breaksOlderCall(startCall func() func(bool)) {
 type absentClientCase struct {
 	calls        clientCalls
 	isUnprepared bool
+	isDraining   bool
 	key          string
 	silentClient time.Duration
 	db           contendedDB
@@ -60,7 +62,14 @@ func TestOnlyLostClientsAreRolledBack(t *testing.T) {
 		"dead, holds nothing": {calls: dies, isUnprepared: true},
 		"proxy closes calls":  {calls: reconnects, silentClient: limit, db: busy},
 		"older call breaks":   {calls: breaksOlderCall, silentClient: limit, db: busy},
-		"never calls":         {calls: func(func() func(bool)) {}, silentClient: limit, db: busy},
+		"never calls":         {calls: neverCalls, db: busy},
+		"never calls, and blocks": {calls: neverCalls, silentClient: limit, db: busy,
+			lostAfter: limit},
+		"drain, dead": {calls: dies, isDraining: true, isUnprepared: true, lostAfter: death},
+		"drain, never calls": {calls: neverCalls, isDraining: true, isUnprepared: true,
+			lostAfter: death},
+		"drain, present":             {calls: breaksOlderCall, isDraining: true, isUnprepared: true},
+		"drain, silent and prepared": {calls: fallsSilent, isDraining: true},
 		"silent and blocking": {calls: fallsSilent, silentClient: limit, db: busy,
 			lostAfter: limit},
 		"silent, no setting": {calls: fallsSilent, db: busy},
@@ -98,6 +107,15 @@ func (tc absentClientCase) check(t *testing.T) {
 		}
 		return end
 	})
+	if tc.isDraining {
+		drained := make(chan error)
+		go func() { drained <- c.Drain(ctx) }()
+		defer func() {
+			if err := <-drained; err != nil {
+				t.Error(err)
+			}
+		}()
+	}
 	wantOutcome, wantCause := txn.OutcomeCommitted, txn.CauseNone
 	if tc.lostAfter == 0 {
 		time.Sleep(30 * time.Second)

@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/base/adoption"
+	"github.com/gavel-tx/gavel/internal/base/lockgroup"
 	"github.com/gavel-tx/gavel/internal/base/serverlog"
 	"github.com/gavel-tx/gavel/internal/keytable"
 	"github.com/gavel-tx/gavel/participant"
@@ -49,6 +50,7 @@ type Coordinator struct {
 
 	deadlocks deadlock.Graph
 	clients   presence.Tracker
+	stopsSoon atomic.Bool
 	isolation *isolation.Service
 
 	// inspectSem limits concurrent diagnostic queries to maxInspections.
@@ -204,7 +206,7 @@ func applyEntry(state *protocol.State, e txlog.Entry) error {
 func (c *Coordinator) run(state *protocol.State) {
 	ctx, stop := context.WithCancel(context.Background())
 	c.stop = stop
-	callCtx, cancelCalls := context.WithCancel(context.Background())
+	callCtx, cancelCalls := context.WithCancel(lockgroup.NewContext(context.Background()))
 	c.cancelCalls = cancelCalls
 	c.start = time.Now()
 	l := &loop{c: c, core: core.New(state, c.log, c.cfg.coreConfig(), 0),
@@ -336,6 +338,9 @@ func (c *Coordinator) stoppedError() error {
 // the deadline of ctx, or 10 s without a deadline. The refusal then includes the cause.
 func (c *Coordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	b, err := c.begin(ctx, r)
+	if err == nil && r.Client != "" {
+		c.clients.RecordBegin(r.Client)
+	}
 	if !r.Ahead { // After a refused prefetch, the client makes a regular request.
 		c.observeRefusal(err)
 	}

@@ -15,11 +15,12 @@ import (
 // Drain rejects new transactions, and waits until the running transactions finish or ctx is done.
 // It does not wait for branches that need an operator. It also returns if only decided branches at
 // unreachable or unconfigured resources remain. The server log reports those branches, and the next
-// start finishes them.
+// start finishes them. Drain calls [Coordinator.PrepareDrain].
 //
 // In the first seconds after [Open], Drain also waits until the orphans of earlier epochs are
 // rolled back. So a short-lived program should call Drain before Close.
 func (c *Coordinator) Drain(ctx context.Context) error {
+	c.PrepareDrain()
 	c.drained.Store(true)
 	c.mailbox.put(input{do: func(l *loop) { l.core.Drain() }})
 	tick := time.NewTicker(drainPollInterval)
@@ -55,6 +56,11 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 		}
 	}
 }
+
+// PrepareDrain tells the coordinator that it will stop soon. From then on, it rolls back a
+// transaction that holds nothing once its client has been absent for two seconds; see
+// [Coordinator.TrackClient]. New transactions are still admitted. PrepareDrain does not block.
+func (c *Coordinator) PrepareDrain() { c.stopsSoon.Store(true) }
 
 // awaitRecovery waits for the first sweep. It returns nil if ctx is done, because all transactions
 // have already finished.

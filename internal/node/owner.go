@@ -69,6 +69,7 @@ func (o *Owner) Drain(api *server.Server, limit time.Duration, logger *slog.Logg
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
+	o.PrepareDrain()
 	o.startRound()
 	// Clients return their prefetched transactions when their sessions end.
 	api.EndSessions()

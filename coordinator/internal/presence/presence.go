@@ -7,7 +7,7 @@
 //	        └─ a call returns, and no call follows ──────────────────▶ silent
 //
 // Silence proves less. A blocked event loop or a paused process looks like a lost host. A client
-// that has never called is unknown, and is neither dead nor silent.
+// that has begun a transaction, but has never called, is also silent.
 package presence
 
 import (
@@ -37,16 +37,13 @@ type client struct {
 
 // Absence describes a client without a running call.
 type Absence struct {
-	// For is the time since the end of the last call.
+	// For is the time since the end of the last call, or since the last Begin.
 	For time.Duration
 	// IsDead means that the last call broke.
 	IsDead bool
 }
 
-// StartCall records a call of a client. The result records the end of that call.
-func (t *Tracker) StartCall(id string) (end func(isBroken bool)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (t *Tracker) findOrAddLocked(id string) *client {
 	if t.clients == nil {
 		t.clients = map[string]*client{}
 	}
@@ -56,6 +53,24 @@ func (t *Tracker) StartCall(id string) (end func(isBroken bool)) {
 			t.clients[id] = c
 		}
 	}
+	return c
+}
+
+// RecordBegin records that a client has begun a transaction. A dead client stays dead, because its
+// request may have been in flight.
+func (t *Tracker) RecordBegin(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.findOrAddLocked(id); !c.absence.IsDead {
+		c.absence.For = 0
+	}
+}
+
+// StartCall records a call of a client. The result records the end of that call.
+func (t *Tracker) StartCall(id string) (end func(isBroken bool)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.findOrAddLocked(id)
 	call := c.calls + 1
 	*c = client{calls: call, isPresent: true}
 	return func(isBroken bool) {
