@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
@@ -92,8 +91,12 @@ func (r *registrar) isTransient(err error) bool {
 	case "":
 		return errors.Is(err, retryable.ErrUnreachable)
 	case txn.ReasonRolledBack:
-		// Before the timeout, the usual cause is a restart or a takeover.
-		return time.Now().Before(r.deadline())
+		// Only the outcome has the cause. If the outcome is not known, a retry is not advised.
+		ctx, cancel := context.WithTimeout(r.ctx, notifyTimeout)
+		defer cancel()
+		result, err := r.decider.Outcome(ctx, r.txID())
+		aborted, ok := outcomeError(result).(*AbortedError)
+		return err == nil && ok && aborted.Retryable
 	}
 	return !isFinalRefusal(err)
 }

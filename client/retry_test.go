@@ -5,7 +5,6 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/internal/base/retryable"
@@ -31,34 +30,33 @@ func TestOnlyTransientCausesAreRetryable(t *testing.T) {
 }
 
 func TestOnlyTransientErrorsOfALateJoinAreRetryable(t *testing.T) {
-	const timeout = 100 * time.Millisecond
 	for _, tc := range []struct {
 		err   error
-		delay time.Duration
+		cause txn.Cause
 		want  bool
 	}{
-		{retryable.ErrUnreachable, 0, true},
-		{&txn.Refusal{Reason: txn.ReasonStandby}, 0, true},
-		{&txn.Refusal{Reason: txn.ReasonRolledBack}, 0, true},
-		{&txn.Refusal{Reason: txn.ReasonRolledBack}, 2 * timeout, false},
-		{&txn.Refusal{Reason: txn.ReasonNoResource}, 0, false},
-		{errors.New("invalid certificate"), 0, false},
+		{retryable.ErrUnreachable, "", true},
+		{&txn.Refusal{Reason: txn.ReasonStandby}, "", true},
+		{&txn.Refusal{Reason: txn.ReasonRolledBack}, txn.CausePresumed, true},
+		{&txn.Refusal{Reason: txn.ReasonRolledBack}, txn.CauseExpired, false},
+		{&txn.Refusal{Reason: txn.ReasonRolledBack}, txn.CauseClient, false},
+		{&txn.Refusal{Reason: txn.ReasonNoResource}, "", false},
+		{errors.New("invalid certificate"), "", false},
 	} {
 		for _, isSeenByFunction := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
-				d := &decider{}
+				d := &decider{onOutcome: func(context.Context, txn.ID) (txn.Result, error) {
+					return txn.Result{Outcome: txn.OutcomeRolledBack, Cause: tc.cause}, nil
+				}}
 				d.onBegin = func(_ context.Context, r txn.BeginRequest) (txn.Begun, error) {
 					if !r.ID.IsZero() {
 						return txn.Begun{}, tc.err
 					}
-					begun := d.enlist(r)
-					begun.Timeout = timeout
-					return begun, nil
+					return d.enlist(r), nil
 				}
 				err := client.New(d).InTx(t.Context(), func(ctx context.Context) error {
 					err := errors.Join(writer("a").do(ctx), writer("b").do(ctx))
 					synctest.Wait()
-					time.Sleep(tc.delay)
 					if err = errors.Join(err, writer("c").do(ctx)); isSeenByFunction {
 						synctest.Wait()
 						return tc.err

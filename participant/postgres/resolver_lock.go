@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -119,9 +120,11 @@ func (t resolverLock) terminateHolders(ctx context.Context, lock uint64) error {
 		// 100 ms, and there are many workers.
 		for _, timeout := range []int{0, terminateTimeoutMs} {
 			for _, h := range holders {
-				if err := t.terminateHolder(ctx, readHolder(h), timeout); err != nil {
-					return err
-				}
+				// Continue after an error. With two names, each role can end only its own sessions.
+				err = cmp.Or(err, t.terminateHolder(ctx, readHolder(h), timeout))
+			}
+			if err != nil {
+				return err
 			}
 		}
 	}

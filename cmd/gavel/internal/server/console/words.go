@@ -34,7 +34,7 @@ func describeCause(c txn.Cause) string {
 		txn.CauseClient:       "rolled back by the client",
 		causeReported:         "database error at a client",
 		txn.CauseIdentity:     "database was replaced",
-		txn.CauseClientLost:   "client died or fell silent",
+		txn.CauseClientLost:   "contact with the client was lost",
 		txn.CausePresumed:     "coordinator restarted",
 		txn.CauseShutdown:     "coordinator shut down",
 		txn.CauseLogFull:      "log was full",
