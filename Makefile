@@ -239,7 +239,7 @@ bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and M
 	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 4m $(PEERS_ARGS) -out $(BENCH)/mysql.md
 	$(call publish_peers,$(BENCH)/mysql.md)
 
-bench-recovery: bench-workers ## measure how long each fault blocks other work, for docs; ten minutes
+bench-recovery: bench-workers ## measure how long each fault blocks other work, and what planned events fail, for docs; 15 minutes
 	rm -rf $(BENCH)/recovery
 	$(RUN_PEERS) -recovery -journals $(BENCH)/recovery -out $(BENCH)/recovery.md \
 		-etcd "$$($(GO) tool -n -modfile=internal/testutil/testdb/etcd.mod server)"

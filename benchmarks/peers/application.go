@@ -41,13 +41,23 @@ func (t *trial) startApplication(
 		return nil, err
 	}
 	// The optimizing compiler would take CPU time from the other rows.
-	a.worker.env = []string{"JDK_JAVA_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
+	a.worker.env = []string{"JDK_JAVA_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
+		fmt.Sprint("WORKER_RETRIES=", t.retries)}
 	via := func(_ context.Context, target string) (string, error) { return t.Route(a, target) }
 	a.worker.connectCommand, err = formatConnect(ctx,
 		[]*rig.Database{t.Databases[bankA], t.Databases[second]}, t.Coordinators, via, via,
 		applicationPool)
 	if err != nil {
 		return nil, err
+	}
+	if t.pooler != "" {
+		// PgBouncer before 1.21 does not support named prepared statements.
+		const pgxOption = "default_query_exec_mode=exec&"
+		options := map[string]string{goPlain: pgxOption, goGavel: pgxOption,
+			javaGavel: "prepareThreshold=0&"}
+		path := "/" + t.Databases[bankB].Database + "?"
+		a.worker.connectCommand = strings.Replace(a.worker.connectCommand,
+			t.Databases[bankB].Addr()+path, t.pooler+path+options[l.name], 1)
 	}
 	if err := a.Restart(ctx); err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -9,11 +10,14 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/url"
+	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
 
@@ -26,15 +30,25 @@ import (
 
 // goWorker makes transfers with the Go SDK. Its connections close when the process exits.
 type goWorker struct {
-	client *client.Client
-	banks  [2]addFunc
+	client  *client.Client
+	banks   [2]addFunc
+	retries int
+	// If isPlain is set, the worker uses only pools.
+	isPlain bool
+	pools   []*pgxpool.Pool
 }
+
+const addSQL = "UPDATE acct SET bal = bal + $1 WHERE id = $2"
 
 // addFunc adds an amount to an account of one database.
 type addFunc func(ctx context.Context, account, amount int) error
 
-func serveGoWorker(ctx context.Context, in io.Reader, out io.Writer) error {
-	var w goWorker
+func serveGoWorker(ctx context.Context, isPlain bool, in io.Reader, out io.Writer) error {
+	retries, err := strconv.Atoi(cmp.Or(os.Getenv("WORKER_RETRIES"), "0"))
+	if err != nil {
+		return err
+	}
+	w := goWorker{retries: retries, isPlain: isPlain}
 	var running sync.WaitGroup
 	defer running.Wait()
 	commands := bufio.NewScanner(in)
@@ -86,7 +100,7 @@ func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	for i, name := range []string{"bank_a", second} {
 		open := openMySQL
 		if strings.HasPrefix(urls[i], "postgresql:") {
-			open = openPostgres
+			open = w.openPostgres
 		}
 		add, err := open(ctx, name, urls[i], size)
 		if err != nil {
@@ -94,22 +108,28 @@ func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 		}
 		w.banks[i] = add
 	}
+	if w.isPlain {
+		return "ok", nil
+	}
 	conn, err := remote.Dial(grpc)
 	if err != nil {
 		return "", err
 	}
-	w.client = client.New(conn)
+	w.client = client.New(conn, client.Retry(w.retries))
 	return "ok", nil
 }
 
-func openPostgres(ctx context.Context, name, address string, size int) (addFunc, error) {
+func (w *goWorker) openPostgres(
+	ctx context.Context, name, address string, size int,
+) (addFunc, error) {
 	pool, err := pgxpool.New(ctx, fmt.Sprint(address, "&pool_max_conns=", size))
 	if err != nil {
 		return nil, err
 	}
+	w.pools = append(w.pools, pool)
 	db := pgxtx.New(name, pool)
 	return func(ctx context.Context, account, amount int) error {
-		_, err := db.Exec(ctx, "UPDATE acct SET bal = bal + $1 WHERE id = $2", amount, account)
+		_, err := db.Exec(ctx, addSQL, amount, account)
 		return err
 	}, nil
 }
@@ -165,10 +185,26 @@ func (w *goWorker) runCallers(ctx context.Context, args string) (string, error) 
 }
 
 func (w *goWorker) transfer(ctx context.Context, account, databases int) error {
+	if w.isPlain {
+		return w.transferPlainly(ctx, account)
+	}
 	return w.client.InTx(ctx, func(ctx context.Context) error {
 		if err := w.banks[0](ctx, account, -1); err != nil {
 			return err
 		}
 		return w.banks[databases-1](ctx, account+1, 1)
+	})
+}
+
+// transferPlainly commits a local transaction in each database, so it is not atomic.
+func (w *goWorker) transferPlainly(ctx context.Context, account int) error {
+	return pgx.BeginFunc(ctx, w.pools[0], func(first pgx.Tx) error {
+		if _, err := first.Exec(ctx, addSQL, -1, account); err != nil {
+			return err
+		}
+		return pgx.BeginFunc(ctx, w.pools[1], func(second pgx.Tx) error {
+			_, err := second.Exec(ctx, addSQL, 1, account+1)
+			return err
+		})
 	})
 }

@@ -15,6 +15,7 @@ const (
 	javaSpring      = "java-gavel-spring"
 	javaGroup       = "java-gavel-group"
 	goGavel         = "go-gavel"
+	goPlain         = "go-plain"
 	pythonByHand    = "python-by-hand"
 	pythonGavel     = "python-gavel"
 	nodeByHand      = "node-by-hand"

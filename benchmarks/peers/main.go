@@ -1,7 +1,7 @@
 // Command peers compares gavel's clients with Atomikos, Narayana and hand-written two-phase commit.
 // It measures transfers between two servers of PostgreSQL, or with -mysql, of MariaDB and of MySQL.
-// With -recovery, it measures how long a fault blocks other work; docs/internals/blocking.md has
-// the method. It needs Linux.
+// With -recovery, it measures how long a fault blocks other work, and how many requests fail in a
+// planned event; docs/internals/blocking.md has the method. It needs Linux.
 //
 //	make bench-peers PEERS_ARGS='-only python -rounds 3'
 //	make bench-mysql PEERS_ARGS='-only gavel'
@@ -15,7 +15,8 @@
 //	start ID ACCOUNT DATABASES                  starts a transfer; answers "= ID OUTCOME ERROR"
 //
 // GRPC and HTTP list the coordinators, with commas. NAME_B is the resource of the second database.
-// Only the lines of [listClients] support a name other than bank_b.
+// Only the lines of [listClients] support a name other than bank_b. They also retry as often as the
+// environment variable WORKER_RETRIES says.
 //
 // Caller n picks an even account from 100n to 100n+98, and debits it by 1 in the first database. It
 // credits the next account in the second database, or in the first if DATABASES is 1. Each caller
@@ -56,8 +57,8 @@ type benchmark struct {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
-	if len(args) > 0 && args[0] == "worker" {
-		return serveGoWorker(ctx, os.Stdin, out)
+	if len(args) == 2 && args[0] == "worker" {
+		return serveGoWorker(ctx, args[1] == "plain", os.Stdin, out)
 	}
 	var b benchmark
 	if err := b.parseFlags(args, out); err != nil {
@@ -85,7 +86,7 @@ func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
 	fs := b.NewFlagSet("peers", 2*time.Second, out)
 	fs.StringVar(&b.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
 	fs.TextVar(&b.only, "only", regexp.MustCompile(""),
-		"measure only the lines that match; with -recovery, the rows PART/FAULT/LINE")
+		"measure only the lines that match; with -recovery, PART/FAULT/LINE or planned/EVENT")
 	fs.DurationVar(&b.warmUp, "warm-up", 12*time.Minute,
 		"time limit for warming up the workers that are compared with each other")
 	fs.BoolVar(&b.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
@@ -106,7 +107,7 @@ func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
 	case b.observation < shortestOutage || b.observation > maxObservation:
 		return fmt.Errorf("-observe must be between %v and %v (got %v)", shortestOutage,
 			maxObservation, b.observation)
-	case b.isRecovery && len(b.selectScenarios()) == 0:
+	case b.isRecovery && len(b.selectScenarios())+len(b.selectEvents()) == 0:
 		return fmt.Errorf("-only must match a row, such as %s", listScenarios()[0])
 	case !b.isRecovery && len(b.selectLines()) == 0:
 		return fmt.Errorf("-only must match a line, such as %s", javaGavel)

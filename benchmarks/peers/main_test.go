@@ -43,13 +43,20 @@ func runReport(t *testing.T, args ...string) string {
 
 // No coordinator can finish a branch behind a failed sidecar, so each fault must show in the table.
 func TestEachFaultOfTheSidecarLastsUntilTheReturn(t *testing.T) {
-	report := runReport(t, "-recovery", "-observe", "6s",
+	report := runReport(t, "-recovery", "-observe", shortestOutage.String(),
 		"-only", "sidecar/(killed|paused|cut-off)")
 	for _, f := range []rig.Fault{rig.Killed, rig.Paused, rig.CutOff} {
 		_, row, _ := strings.Cut(report, "| sidecar | "+string(f)+" | go-gavel |")
 		if locked, _, _ := strings.Cut(row, "|"); !strings.Contains(locked, "**return + ") {
 			t.Errorf("%s: the undecided transfer was locked for %q", f, locked)
 		}
+	}
+}
+
+func TestRollingRestartOfCoordinatorsFailsNoRequest(t *testing.T) {
+	report := runReport(t, "-recovery", "-only", "planned/rolling-coordinators")
+	if got, want := strings.Count(report, "| 0 of "), len(listPlannedLines()); got != want {
+		t.Errorf("%d lines have no failure, want %d", got, want)
 	}
 }
 

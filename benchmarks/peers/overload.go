@@ -115,23 +115,29 @@ func (t *trial) contend(ctx context.Context, streams []*stream) {
 var idPattern = regexp.MustCompile(`[0-9a-f-]{32,}`)
 
 func (b *benchmark) writeOutcomes(streams []*stream) {
+	for _, s := range streams {
+		failed := len(s.listFailures())
+		b.AddRow(s.app.worker.name, fmt.Sprint(len(s.list())-failed), fmt.Sprint(failed),
+			formatSeconds(s.findSlowest()))
+	}
+	for _, text := range summarizeFailures(streams) {
+		fmt.Fprintf(b.Report, "\n- %s\n", text)
+	}
+}
+
+// summarizeFailures returns each distinct error with its count.
+func summarizeFailures(streams []*stream) (summary []string) {
 	counts := map[string]int{}
 	for _, s := range streams {
-		all, failures := s.list(), s.listFailures()
-		var slowest time.Duration
-		for _, t := range all {
-			slowest = max(slowest, t.ended.Sub(t.started))
-		}
-		for _, t := range failures {
+		for _, t := range s.listFailures() {
 			counts[fmt.Sprintf("%s, %s: %s", s.app.worker.name, t.outcome,
 				idPattern.ReplaceAllString(t.message, "ID"))]++
 		}
-		b.AddRow(s.app.worker.name, fmt.Sprint(len(all)-len(failures)), fmt.Sprint(len(failures)),
-			formatSeconds(slowest))
 	}
 	for _, text := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(b.Report, "\n- %d × %s\n", counts[text], text)
+		summary = append(summary, fmt.Sprintf("%d × %s", counts[text], text))
 	}
+	return summary
 }
 
 // writeCounters prints outcomes by cause and refusals by reason. They include the attempts that a

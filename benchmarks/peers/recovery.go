@@ -78,7 +78,14 @@ func (b *benchmark) measureRecovery(ctx context.Context) error {
 	if err := b.useTemplate(ctx); err != nil {
 		return err
 	}
+	return errors.Join(b.measureFaults(ctx), b.measureEvents(ctx), b.writeVersions(ctx))
+}
+
+func (b *benchmark) measureFaults(ctx context.Context) error {
 	scenarios := b.selectScenarios()
+	if len(scenarios) == 0 {
+		return nil
+	}
 	rows, errs := make([][]string, len(scenarios)), make([]error, len(scenarios))
 	var trials sync.WaitGroup
 	loaded := make(chan struct{}, b.parallel)
@@ -110,7 +117,7 @@ func (b *benchmark) measureRecovery(ctx context.Context) error {
 			b.AddRow(row...)
 		}
 	}
-	return errors.Join(append(errs, b.writeVersions(ctx))...)
+	return errors.Join(errs...)
 }
 
 func (b *benchmark) measureScenario(

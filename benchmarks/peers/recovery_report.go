@@ -29,6 +29,9 @@ ran once, with up to %d rows under load at a time. The balances were checked aft
 |---|---|---|---|---|---|---|---|---|
 `
 
+// longWait is the time from which the report points out a wait.
+const longWait = 6 * time.Second
+
 func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 
 func (t *trial) formatRow() []string {
@@ -40,7 +43,7 @@ func (t *trial) formatRow() []string {
 	if t.lockedAccounts > 0 {
 		notes = append(notes, fmt.Sprintf("**transfers still locked %s, and not checked: %d**",
 			since, t.lockedAccounts))
-	} else if t.fault != rig.Restarted && t.ended.Sub(t.loadStopped) > shortestOutage {
+	} else if t.fault != rig.Restarted && t.ended.Sub(t.loadStopped) > longWait {
 		notes = append(notes, "the last branch or call ended "+since)
 	}
 	return []string{string(t.target), string(t.fault), t.line.name, t.formatLocks(undecided),
@@ -53,7 +56,7 @@ func (t *trial) formatWait(from, to, limit time.Time) string {
 	switch {
 	case to.IsZero():
 		return "**not ended after " + formatSeconds(limit.Sub(from)) + "**"
-	case to.After(t.returned) && t.returned.Sub(from) > shortestOutage/2 &&
+	case to.After(t.returned) && t.returned.Sub(from) > longWait/2 &&
 		t.fault != rig.Restarted:
 		return "**return + " + formatSeconds(to.Sub(t.returned)) + "**"
 	}

@@ -63,3 +63,17 @@ func TestStandstillShowsHowTheWaitEnded(t *testing.T) {
 		}
 	}
 }
+
+func TestFailuresAreBoldIfThePlainDriverHasNone(t *testing.T) {
+	good := &history{transfers: []*transfer{newEndedTransfer(0, 1, committed)}}
+	bad := &history{transfers: append(good.list(), newEndedTransfer(1, 4, unknown))}
+	for want, got := range map[string]string{
+		"0 of 1, 1.0 s":     formatFailures(good, good),
+		"1 of 2, 3.0 s":     formatFailures(bad, bad),
+		"**1 of 2**, 3.0 s": formatFailures(bad, good),
+	} {
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -41,7 +41,9 @@ func (b *benchmark) useTemplate(ctx context.Context) error {
 
 // startRig starts the trial's installation, with an owner and a standby if the line uses gavel. The
 // name must be unique, and is used as a relative path.
-func (t *trial) startRig(ctx context.Context, name string) (stop func() error, err error) {
+func (t *trial) startRig(
+	ctx context.Context, name string, edits ...func(*rig.Config),
+) (stop func() error, err error) {
 	// init would choose this value, and ask for a restart.
 	settings := map[string]string{"max_prepared_transactions": "100"}
 	healthy, err := t.benchmark.Postgres.Start(ctx, pghost.Config{Settings: settings})
@@ -63,6 +65,9 @@ func (t *trial) startRig(ctx context.Context, name string) (stop func() error, e
 	if t.target == theEtcdLeader {
 		config.Log = rig.LogInEtcd
 		config.PrivateEtcd = &etcdhost.Config{Program: t.benchmark.etcd, Members: 3}
+	}
+	for _, edit := range edits {
+		edit(&config)
 	}
 	if t.Rig, err = t.benchmark.StartRig(ctx, config); err != nil {
 		return nil, errors.Join(err, stopServer())

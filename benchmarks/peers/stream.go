@@ -62,6 +62,14 @@ func (h *history) findStandstill(fault, stopped time.Time) (from, to time.Time) 
 	return from, to
 }
 
+// findSlowest returns the longest time of a transfer. All transfers must have ended.
+func (h *history) findSlowest() (slowest time.Duration) {
+	for _, t := range h.list() {
+		slowest = max(slowest, t.ended.Sub(t.started))
+	}
+	return slowest
+}
+
 // listFailures returns the transfers that have ended without a commit.
 func (h *history) listFailures() []*transfer {
 	return slices.DeleteFunc(h.list(),

@@ -14,15 +14,16 @@ import (
 )
 
 const (
-	// shortestOutage lets the lease and the timeout of a call to a database expire.
-	shortestOutage = 6 * time.Second
+	// shortestOutage lets the lease expire, and exceeds the 10 s after which a database is
+	// unavailable.
+	shortestOutage = 12 * time.Second
 	// aftermath is the least time for which the load continues after the return.
 	aftermath = 2 * time.Second
 	// longestAftermath ends a load that does not recover.
 	longestAftermath = time.Minute
 )
 
-// trial measures one scenario on its own installation.
+// trial measures one scenario or planned event on its own installation.
 type trial struct {
 	scenario
 	*rig.Rig
@@ -30,6 +31,10 @@ type trial struct {
 	// journals is the directory of the server logs.
 	journals string
 	ledger   ledger
+	// retries is passed to the clients.
+	retries int
+	// pooler is the HOST:PORT of a PgBouncer for bankB, or empty.
+	pooler string
 
 	// victim runs the held transfers. Other applications run the streams.
 	victim  *application
@@ -52,7 +57,7 @@ func (t *trial) run(ctx context.Context, onFault, onIdle func()) (err error) {
 	if err := t.setUp(ctx); err != nil {
 		return err
 	}
-	stopLoad := t.startLoad(ctx)
+	stopLoad := t.startLoad(ctx, t.listStreams())
 	defer stopLoad()
 	o, err := t.injectFault(ctx)
 	if err != nil {
@@ -118,10 +123,10 @@ func (t *trial) listStreams() []*stream {
 	return []*stream{t.global, t.local, t.probe}
 }
 
-func (t *trial) startLoad(ctx context.Context) (stop func()) {
+func (t *trial) startLoad(ctx context.Context, callers []*stream) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var streams sync.WaitGroup
-	for _, s := range t.listStreams() {
+	for _, s := range callers {
 		streams.Go(func() { s.run(ctx) })
 	}
 	return sync.OnceFunc(func() {

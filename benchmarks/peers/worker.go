@@ -49,8 +49,8 @@ func (b *benchmark) newWorker(l line) (_ *worker, err error) {
 	w := &worker{line: l}
 	language, argument, _ := strings.Cut(l.name, "-")
 	w.command = []string{filepath.Join(b.workersDir, "run"), language, argument}
-	if l.name == goGavel {
-		w.command = []string{"/proc/self/exe", "worker"}
+	if language == "go" {
+		w.command = []string{"/proc/self/exe", "worker", argument}
 	}
 	w.dir, err = os.MkdirTemp(b.Dir, "worker")
 	return w, err

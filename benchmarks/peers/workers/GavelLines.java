@@ -20,8 +20,9 @@ final class GavelLines {
     Gavel gavel = newClient(target);
     DataSource a = openPool(target.urlA(), target.poolSize());
     DataSource b = openPool(target.urlB(), target.poolSize());
-    Options one = Options.over("bank_a");
-    Options both = Options.over("bank_a", target.nameB());
+    int retries = Integer.parseInt(System.getenv().getOrDefault("WORKER_RETRIES", "0"));
+    Options one = Options.over("bank_a").withRetries(retries);
+    Options both = Options.over("bank_a", target.nameB()).withRetries(retries);
     return (account, databases) -> gavel.transaction(databases == 2 ? both : one, tx -> {
       Connection first = tx.join("bank_a", a);
       Worker.add(first, account, -1);

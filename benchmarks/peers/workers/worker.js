@@ -5,6 +5,7 @@ import { createInterface } from "node:readline";
 import { AbortedError, Gavel, RefusedError } from "@gavel-tx/client";
 import pg from "pg";
 
+const retries = Number(process.env["WORKER_RETRIES"] ?? 0);
 const log = await open("decisions", "a");
 /** @type {Gavel} */
 let gavel;
@@ -30,7 +31,7 @@ function transferWithGavel(account, databases) {
     const first = await tx.join("bank_a", pools[0]);
     await add(first, account, -1);
     await add(databases === 2 ? await tx.join(names[1], pools[1]) : first, account + 1, 1);
-  });
+  }, { retries });
 }
 
 async function transferByHand(account, databases) {

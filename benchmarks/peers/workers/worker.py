@@ -10,10 +10,12 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+from psycopg_pool import ConnectionPool
 
 import gavel
 
 IS_BY_HAND = sys.argv[1] == "by-hand"
+RETRIES = int(os.environ.get("WORKER_RETRIES", "0"))
 
 
 def add(connection: psycopg.Connection, account: int, amount: int) -> None:
@@ -27,7 +29,13 @@ class Worker:
         self.client = gavel.Client([f"http://{address}" for address in http.split(",")], plain_commit=True)
         self.names = ("bank_a", name_b)
         self.urls = (url_a, url_b)
-        self.connections = [self.connect() for _ in range(int(pool))]
+        if RETRIES:
+            # A retry may need a new connection. PgBouncer before 1.21 does not support prepared statements.
+            options = {"prepare_threshold": None, "gssencmode": "disable"}
+            for name, url in zip(self.names, self.urls, strict=True):
+                self.client.register(name, ConnectionPool(url, min_size=int(pool), kwargs=options, open=True))
+        else:
+            self.connections = [self.connect() for _ in range(int(pool))]
         self.threads = ThreadPoolExecutor(int(pool))
         self.log = os.open("decisions", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
 
@@ -56,7 +64,14 @@ class Worker:
         for connection in connections:
             connection.execute(f"COMMIT PREPARED '{name}'", prepare=False)
 
-    def report_transfer(self, number: int, account: int, databases: int) -> None:
+    def transfer_with_retries(self, account: int, databases: int) -> None:
+        def work(tx: gavel.Transaction) -> None:
+            add(tx.join("bank_a"), account, -1)
+            add(tx.join(self.names[databases - 1]), account + 1, 1)
+
+        self.client.run(work, *self.names[:databases], retries=RETRIES)
+
+    def transfer_once(self, account: int, databases: int) -> None:
         connections = self.connections.pop()
         try:
             if any(connection.closed for connection in connections):
@@ -64,12 +79,18 @@ class Worker:
                     connection.close()
                 connections = self.connect()
             self.transfer_with_gavel(connections[:databases], account)
+        finally:
+            self.connections.append(connections)
+
+    def report_transfer(self, number: int, account: int, databases: int) -> None:
+        transfer = self.transfer_with_retries if RETRIES else self.transfer_once
+        try:
+            transfer(account, databases)
             outcome = "committed"
         except (gavel.Aborted, gavel.Refused) as error:
             outcome = f"rolled-back {str(error)!r}"
         except Exception as error:
             outcome = f"unknown {error!r}"
-        self.connections.append(connections)
         # One write keeps the lines of the threads apart.
         os.write(sys.stdout.fileno(), f"= {number} {outcome}\n".encode())
 

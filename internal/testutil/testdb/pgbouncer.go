@@ -34,7 +34,7 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 			return err
 		}
 		*address = fmt.Sprint("127.0.0.1:", port)
-		p, err := startPgbouncer(*server, dir, port, databases)
+		p, err := LaunchPgbouncer(*server, dir, port, databases)
 		if p != nil {
 			s.Cleanup(func() error { p.Kill(); return nil })
 		}
@@ -51,7 +51,7 @@ func StartPgbouncer(t testing.TB, server *pghost.Server, databases map[string]st
 	}
 	stopOnCleanup(t, func(context.Context) error { return os.RemoveAll(dir) })
 	port := testmain.ReservedPort(t)
-	p, err := startPgbouncer(server, dir, port, databases)
+	p, err := LaunchPgbouncer(server, dir, port, databases)
 	if p != nil {
 		t.Cleanup(p.Kill)
 	}
@@ -61,8 +61,8 @@ func StartPgbouncer(t testing.TB, server *pghost.Server, databases map[string]st
 	return fmt.Sprint("127.0.0.1:", port)
 }
 
-// startPgbouncer may return a process together with an error. The caller must kill it.
-func startPgbouncer(
+// LaunchPgbouncer may return a process together with an error. The caller must kill it.
+func LaunchPgbouncer(
 	server *pghost.Server, dir string, port int, databases map[string]string,
 ) (*testproc.Process, error) {
 	// It refuses to run as root, and its user must be able to make a socket.
