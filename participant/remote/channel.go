@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -23,6 +24,14 @@ type channel struct {
 	// retired is the previous connection, or nil. It may only be slow, so its calls may finish.
 	retired  *grpc.ClientConn
 	isClosed bool
+}
+
+// withQuickReconnect shortens gRPC's backoff. Calls fail during the backoff, so it prolongs the
+// outage of a participant that is back. Only coordinators dial, so the attempts are few.
+func withQuickReconnect() grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 5 * time.Second,
+		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2,
+			MaxDelay: 250 * time.Millisecond}})
 }
 
 // Invoke implements grpc.ClientConnInterface.

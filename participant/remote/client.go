@@ -101,7 +101,7 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	}
 	conn := &channel{dial: func() (*grpc.ClientConn, error) {
 		return grpc.NewClient(transport.Endpoint(target),
-			append(transport.DialOptions(creds), o.dial...)...)
+			append(append(transport.DialOptions(creds), withQuickReconnect()), o.dial...)...)
 	}}
 	first, err := conn.dial()
 	if err != nil {
