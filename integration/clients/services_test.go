@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // The headers of client/httptx.
@@ -61,6 +62,9 @@ func (c *trial) runWithGo(isCaller bool, checks []func(*pair)) {
 
 // startService returns the URL at which the driver runs steps behind the middleware.
 func (c *trial) startService() string {
+	// The start of Spring can exceed the short limit of a mutant's trial.
+	defer func(limit time.Duration) { c.limit = limit }(c.limit)
+	c.limit = hang
 	outcomes, err := c.send(step{Do: "serve"})
 	c.must(err)
 	return outcomes["url"].Message
