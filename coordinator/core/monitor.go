@@ -458,4 +458,5 @@ func (mon *monitor) setError(err error) {
 			"resource", mon.resource.Name, "err", err)
 	}
 	mon.c.retryBegins(mon)
+	mon.refuseSlotWaiters()
 }

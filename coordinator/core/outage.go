@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
@@ -30,6 +31,9 @@ const (
 	quietTime   = protocol.Instant(1250 * time.Millisecond)
 	slowCall    = protocol.Instant(250 * time.Millisecond)
 	silentPings = 3
+	// After lostVotePolls prompt errors, a failed PREPARE no longer keeps other branches locked.
+	// Fewer errors may be a broken connection, after which the resource can still give its vote.
+	lostVotePolls = 3
 	// silentPingInterval is longer than recheckInterval, because each ping leaves a connection in
 	// the accept queue of a paused server.
 	silentPingInterval = protocol.Instant(1500 * time.Millisecond)
@@ -54,6 +58,8 @@ type contact struct {
 	// isLost is set during an outage. outageAt is when the clock expires, or zero.
 	isLost   bool
 	outageAt protocol.Instant
+	// promptErrors counts the consecutive polls that have failed without a wait.
+	promptErrors int
 	// polledAt is the start of the latest poll, and respondedAt the time of the latest response.
 	polledAt, respondedAt protocol.Instant
 	// nextPing is zero while no response is awaited.
@@ -81,7 +87,7 @@ func (mon *monitor) recordPollEnd(err error) bool {
 	_, isMisconfigured := errors.AsType[*setupError](err)
 	if err == nil || isMisconfigured || !mon.described {
 		if c.isFailing && !c.isSilent {
-			c.isFailing, c.isLost = false, false
+			c.isFailing, c.isLost, c.promptErrors = false, false, 0
 			c.stopWaiting()
 		}
 		return err != nil || !c.isLost
@@ -89,6 +95,9 @@ func (mon *monitor) recordPollEnd(err error) bool {
 	c.startClock(max(c.polledAt, c.respondedAt))
 	if now-c.polledAt < slowCall {
 		c.unansweredPings, c.isSilent = 0, false // A prompt error is no silence.
+		if c.promptErrors++; c.promptErrors == lostVotePolls {
+			mon.pollOthers()
+		}
 	}
 	mon.nextPoll = min(mon.nextPoll, now+recheckInterval)
 	// The first failed poll may have timed out while this process was stalled.
@@ -115,12 +124,15 @@ func (mon *monitor) recordResponse(what What) {
 	}
 }
 
-// beginOutage polls the other resources, whose listings show the branches that now wait in vain.
 func (mon *monitor) beginOutage() {
-	if mon.contact.isLost {
-		return
+	if !mon.contact.isLost {
+		mon.contact.isLost = true
+		mon.pollOthers()
 	}
-	mon.contact.isLost = true
+}
+
+// pollOthers polls the other resources, whose listings show the branches that now wait in vain.
+func (mon *monitor) pollOthers() {
 	for _, other := range mon.c.monitors {
 		if other != mon {
 			other.pollNow = true
@@ -136,6 +148,19 @@ func (mon *monitor) regainContact() {
 	mon.queue.pending.skipBackoff(mon.c.now)
 	if mon.recordRecovery(); wasLost {
 		mon.setError(mon.fault)
+	}
+}
+
+// refuseSlotWaiters ends the waits for a slot at a lost resource, which frees no slots.
+func (mon *monitor) refuseSlotWaiters() {
+	if !mon.contact.isLost || mon.queue.slots == nil {
+		return
+	}
+	for _, w := range slices.Clone(mon.queue.slots.waiters) {
+		if w.resource == mon.resource.Name {
+			mon.c.removeWaiter(w.begin.Req)
+			mon.c.refuseBegin(w.begin, mon.notUsableError())
+		}
 	}
 }
 
@@ -206,18 +231,20 @@ func (c *Core) CheckSilence(resource string) error {
 }
 
 // abortStranded rolls back the transactions of these prepared branches that still need the vote of
-// a lost resource.
+// a lost resource. Before the outage, it spares those whose clients may still send that vote.
 func (c *Core) abortStranded(prepared []protocol.SweptName) {
 	if len(prepared) == 0 {
 		return
 	}
 	for _, mon := range c.monitors {
 		// A paused resource gets no calls, so it may have returned unnoticed.
-		if !mon.contact.isLost || mon.queue.mode == txn.ResourcePaused {
+		k := mon.contact
+		if !k.isLost && k.promptErrors < lostVotePolls || mon.queue.mode == txn.ResourcePaused {
 			continue
 		}
 		for _, b := range prepared {
-			c.machine.Step(protocol.Stranded{ID: b.Name.ID(), Resource: mon.resource.Name})
+			c.machine.Step(protocol.Stranded{ID: b.Name.ID(), Resource: mon.resource.Name,
+				IfRequested: !k.isLost})
 		}
 	}
 }

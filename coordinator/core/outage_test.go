@@ -248,6 +248,38 @@ func TestOutageRollsBackOnlyStrandedTransactions(t *testing.T) {
 	}
 }
 
+func TestFailedPrepareDoesNotWaitForTheOutage(t *testing.T) {
+	r := newRoute(t)
+	failed, preparing := r.prepareAtA("a", "b"), r.prepareAtA("a", "b")
+	r.isRefusing = true
+	r.commit(failed)
+	r.advance(2500e6)
+	r.wantOutage(false, routeStep)
+	if r.asked("a", Rollback) == 0 {
+		t.Error("the prepared branch at a keeps its locks")
+	}
+	if got := r.core.machine.Running(preparing); got == nil || got.State != txn.StateActive {
+		t.Errorf("the transaction that can still get its vote is %+v", got)
+	}
+}
+
+func TestOutageEndsTheWaitForASlot(t *testing.T) {
+	isDown := false
+	d := narrow(t, 1, func(call *Call, a *Answer) {
+		if isDown && call.Resource == "b" {
+			silent(call, a)
+		}
+	})
+	first, second := d.enlists(both, true), d.enlists(both, true)
+	d.prepares(first, 0)
+	isDown = true
+	d.tick(1e9)
+	d.tick(outageAfter - 1e9)
+	waits := d.prepares(second, 0)
+	d.tick(1e9)
+	d.refused(waits, txn.ReasonNotReady, "b cannot take part")
+}
+
 func TestOnlyALongSilenceEndsStatements(t *testing.T) {
 	r := newRoute(t)
 	r.isRefusing = true

@@ -12,11 +12,13 @@ import (
 type Stranded struct {
 	ID       txn.ID
 	Resource string
+	// IfRequested spares a transaction whose client has not requested the commit yet.
+	IfRequested bool
 }
 
 func (e Stranded) step(m *Machine) {
 	t, r := m.live[e.ID], m.byName[e.Resource]
-	if t == nil || r == nil || !t.isUndecided() {
+	if t == nil || r == nil || !t.isUndecided() || e.IfRequested && t.awaitsClient() {
 		return
 	}
 	// Only a delegate's resource can abort its transaction, but the client may still commit there.
