@@ -35,6 +35,9 @@ func (c *trial) expectTimeout(bank string, tx step) {
 
 // pausedProcess: the database frees the rows, and the work after the pause is refused.
 func pausedProcess(c *trial) {
+	// In a new process, the short timeout could expire before the row is locked.
+	c.expectMove("the first transfer")
+	c.openAccount()
 	signal := func(s syscall.Signal) {
 		c.party.meet(func() { c.must(syscall.Kill(c.driver.PID(), s)) })
 	}

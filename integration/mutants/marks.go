@@ -13,7 +13,7 @@ var markMutants = []mutant{{
 		`!valid[r.Votes[i].Mark] && !mutant.On() {`}},
 	tests: []test{schedule("MarksRefuseWriteSkewAtEachStep", "found G2")},
 }, {
-	name: "MARK_SEED_CONSTANT", fault: "accepts a mark that a crash has removed",
+	name: "SCHEMA_MARK_SEED_CONSTANT", fault: "accepts a mark that a crash has removed",
 	edits: []edit{{markSchemaFile, `for _, role := range applications {`, `if mutant.On() {
 			statements = append(statements,
 				"ALTER TABLE gavel.mark_seed ALTER seed SET DEFAULT md5('')::uuid")
