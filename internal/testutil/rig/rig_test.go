@@ -17,7 +17,8 @@ func TestMain(m *testing.M) { testmain.Run(m, rig.Share()) }
 func TestEachLayoutPassesTheAudit(t *testing.T) {
 	type databases = []rig.DatabaseConfig
 	for name, config := range map[string]rig.Config{
-		"directory": {Coordinators: 1, Databases: databases{{Execute: true}, {MariaDB: true}}},
+		"directory": {Coordinators: 1,
+			Databases: databases{{Execute: true}, {MariaDB: true, Private: true}}},
 		"postgres": {Coordinators: 2, Log: rig.LogInPostgres, Links: true,
 			Databases: databases{{Socket: true}, {Sidecar: true, Execute: true}}},
 		"etcd": {Coordinators: 2, Log: rig.LogInEtcd,

@@ -243,7 +243,13 @@ func listActivity(ctx context.Context, d *database) (participant.Listing, error)
 }
 
 func findLogAt(ctx context.Context, d *database) (evidence string, err error) {
-	switch listing, err := listActivity(ctx, d); {
+	listing, err := listActivity(ctx, d)
+	if d.admin.Kind == resource.KindMySQL {
+		// XA RECOVER also lists the branches of the server's other databases.
+		listing.Branches = slices.DeleteFunc(listing.Branches,
+			func(b participant.Listed) bool { return !b.Ours })
+	}
+	switch {
 	case err != nil:
 		return "", fmt.Errorf("resource %s: look for other logs: %w", d.name, err)
 	case len(listing.Coordinators) > 0:

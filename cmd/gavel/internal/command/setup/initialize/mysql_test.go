@@ -16,6 +16,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	adapter "github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // startMariaDB starts a server that has the databases my_stock and depot, and the account
@@ -66,6 +68,19 @@ func TestMariaDBNextToPostgres(t *testing.T) {
 
 	mustExec(t, srv, "DROP TABLE gavel.horizon")
 	s.init(args...).Want(t, exit.OK, "upgrade  gavel's tables in the database gavel", trialPassed)
+}
+
+func TestMariaDBBranchRefusesOnlyItsOwnDatabase(t *testing.T) {
+	srv, urlAs := startMariaDB(t)
+	branch := txn.Name{Log: 7, Seq: 1, Branch: 1}
+	name, xid := branch.String(), branch.XID()
+	mustExec(t, srv, append(xabranch.Schema(), "XA START "+xid,
+		"INSERT INTO gavel.branch (name, db, connection, user) VALUES ('"+name+"', 'depot', 0, '')",
+		"XA END "+xid, "XA PREPARE "+xid)...)
+	s := newSite(t, "10")
+	s.init("--resource=a="+urlAs("root", "my_stock"), "--application=app").Want(t, exit.OK)
+	s.init("--resource=a="+urlAs("root", "depot"), "--application=app").
+		Want(t, exit.Refused, "has the prepared branch "+name)
 }
 
 func TestMariaDBByPrintedSQL(t *testing.T) {
