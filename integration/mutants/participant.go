@@ -129,6 +129,11 @@ func checkText() string {
 		`sql: branchsql.CheckFence`, `sql: "SELECT " + checkText()`}},
 	tests: []test{{"S9", "TestPausedHolderIsEnded", "error <nil> (<nil>), want an AbortedError"}},
 }, {
+	name: "BORROWER_CLOSES_LOCK", fault: "frees a resolver lock that another name still uses",
+	edits: []edit{{"participant/internal/sqlresource/resolverlock.go", `if !lock.isBorrowed {`,
+		`if !lock.isBorrowed || mutant.On() {`}},
+	tests: []test{{"S5", "TestTwoNamesShareOneDatabase/postgres/fence", "got <nil>, want"}},
+}, {
 	name: "ANY_SESSION_WAITS", fault: "shows a client what the sessions of others wait for",
 	edits: []edit{{"participant/mysql/blockers.go", `owners[holder{session: waiter}] == w.ID {`,
 		`owners[holder{session: waiter}] == w.ID || mutant.On() {`}},
