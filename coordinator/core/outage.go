@@ -18,7 +18,7 @@ import (
 //
 //	           the resource                                 the clock and the outage end when
 //	(failing)  fails its polls                              a listing arrives
-//	(silent)   answers no call, and not silentPings pings   any response arrives
+//	(silent)   leaves a call and its pings unanswered       any response arrives
 //
 // A resource that supports no pings is never silent; its polls fail at their timeout.
 const (
@@ -58,7 +58,7 @@ type contact struct {
 	// isLost is set during an outage. outageAt is when the clock expires, or zero.
 	isLost   bool
 	outageAt protocol.Instant
-	// promptErrors counts the consecutive polls that have failed without a wait.
+	// promptErrors counts the polls that have failed without a wait since the clock started.
 	promptErrors int
 	// polledAt is the start of the latest poll, and respondedAt the time of the latest response.
 	polledAt, respondedAt protocol.Instant
