@@ -132,7 +132,7 @@ func checkText() string {
 	name: "BORROWER_CLOSES_LOCK", fault: "frees a resolver lock that another name still uses",
 	edits: []edit{{"participant/internal/sqlresource/resolverlock.go", `if !lock.isBorrowed {`,
 		`if !lock.isBorrowed || mutant.On() {`}},
-	tests: []test{{"S5", "TestTwoNamesShareOneDatabase/postgres/fence", "got <nil>, want"}},
+	tests: []test{{"S9", "TestTwoNamesShareOneDatabase/postgres/fence", "got <nil>, want"}},
 }, {
 	name: "ANY_SESSION_WAITS", fault: "shows a client what the sessions of others wait for",
 	edits: []edit{{"participant/mysql/blockers.go", `owners[holder{session: waiter}] == w.ID {`,
