@@ -26,7 +26,7 @@ var maxCosts = map[string]struct{ transfer, plain cost }{
 	"psycopg":        {cost{6, 20, 12, 1100}, cost{3, 7, 6, 300}},
 	"asyncpg":        {cost{6, 24, 6, 2000}, cost{3, 8, 3, 450}},
 	"psycopg2":       {cost{12, 30, 12, 2000}, cost{5, 8, 5, 400}},
-	"pg-client":      {cost{6, 20, 46, 300}, cost{3, 7, 9, 150}},
+	"pg-client":      {cost{6, 20, 44, 250}, cost{3, 7, 9, 150}},
 	"jdbc":           {cost{6, 22, 80, 900}, cost{3, 7, 18, 100}},
 	"template-boot4": {cost{4, 23, 78, 900}, cost{2, 7, 15, 100}},
 	"jta-boot4":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},

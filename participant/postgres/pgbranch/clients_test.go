@@ -62,6 +62,38 @@ func TestFailedCheckOfClientsSkipsPrepare(t *testing.T) {
 	}
 }
 
+func TestRecheckKeepsTheChecks(t *testing.T) {
+	s := open(t, srv, "app")
+	pid := fmt.Sprint(s.PID())
+	for _, c := range []struct{ marker, finisher, pid, before, after, state string }{
+		{"marker", "postgres", pid, "off", "on", ""},
+		{"marker", "", pid, "local", "on", ""},
+		{"marker", "", pid, "remote_apply", "remote_apply", ""},
+		{"another", "", pid, "on", "on", clientSQL("STATE_ENDED")},
+		{"marker", "", pid + "0", "on", "on", clientSQL("STATE_WRONG_DATABASE")},
+		{"marker", "other", pid, "on", "on", clientSQL("STATE_NO_FINISHER")},
+	} {
+		err := s.try(strings.Join([]string{"BEGIN", clientSQL("SET_MARKER", "marker"),
+			"SET LOCAL client_min_messages = error; SET LOCAL synchronous_commit = " + c.before,
+			clientSQL("RECHECK", c.marker, "1/1", c.finisher, c.pid),
+			`SELECT 1 / (current_setting('client_min_messages') = 'warning'
+				AND current_setting('synchronous_commit') = '` + c.after + `')::int`}, ";"))
+		s.run("ROLLBACK")
+		if pgbranch.SQLState(err) != c.state {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestOpenNeverLengthensATimeout(t *testing.T) {
+	s := open(t, srv, "app")
+	for before, after := range map[string]string{"0": "2min", "1min": "1min", "1d": "2min"} {
+		s.run("BEGIN; SET LOCAL statement_timeout = '" + before + "';" +
+			clientSQL("OPEN_UNTAGGED", "marker", "120000ms") +
+			"; SELECT 1 / (current_setting('statement_timeout') = '" + after + "')::int; ROLLBACK")
+	}
+}
+
 func TestVectorsOfClientsMatchGo(t *testing.T) {
 	var vectors struct {
 		Tags []struct {

@@ -13,10 +13,11 @@ DECLARE_GUARD = (
 OPEN = (
     "SELECT pg_catalog.current_setting('transaction_isolation'), "
     "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN "
-    "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND "
-    "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE "
-    "WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout')::interval NOT "
-    "BETWEEN '1ms' AND $2::text::interval THEN "
+    "(NULLIF(pg_catalog.current_setting('statement_timeout'), '0')::interval <= "
+    "$2::text::interval) IS NOT TRUE THEN pg_catalog.set_config('statement_timeout', $2, "
+    "true) END, CASE WHEN "
+    "(NULLIF(pg_catalog.current_setting('idle_in_transaction_session_timeout'), "
+    "'0')::interval <= $2::text::interval) IS NOT TRUE THEN "
     "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END, "
     "pg_catalog.pg_advisory_xact_lock_shared($3::text::int, $4::text::int)"
 )
@@ -25,10 +26,11 @@ OPEN = (
 OPEN_UNTAGGED = (
     "SELECT pg_catalog.current_setting('transaction_isolation'), "
     "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN "
-    "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND "
-    "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE "
-    "WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout')::interval NOT "
-    "BETWEEN '1ms' AND $2::text::interval THEN "
+    "(NULLIF(pg_catalog.current_setting('statement_timeout'), '0')::interval <= "
+    "$2::text::interval) IS NOT TRUE THEN pg_catalog.set_config('statement_timeout', $2, "
+    "true) END, CASE WHEN "
+    "(NULLIF(pg_catalog.current_setting('idle_in_transaction_session_timeout'), "
+    "'0')::interval <= $2::text::interval) IS NOT TRUE THEN "
     "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END"
 )
 
@@ -109,6 +111,23 @@ CHECK = (
     "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE "
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
     "'remote_apply' ELSE 'on' END, true)"
+)
+
+#: Is a cheaper CHECK for arguments in which registered and verified are not empty.
+RECHECK = (
+    "SELECT pg_catalog.pg_current_xact_id()::text, $2::text, CASE WHEN "
+    "pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' ELSE "
+    "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, "
+    "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "
+    "$1::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work "
+    "before', true, true, '') IS NULL WHEN pg_catalog.pg_backend_pid() <> $4::int THEN "
+    "pg_catalog.has_database_privilege('the connection has changed its session', 'connect') "
+    "WHEN NOT pg_catalog.pg_has_role(NULLIF($3::name, ''), current_user, CASE WHEN "
+    "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
+    "'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the coordinator could "
+    "not finish the branch', 'usage') WHEN pg_catalog.current_setting('synchronous_commit') "
+    "<> ALL ('{on,remote_apply}') THEN pg_catalog.set_config('synchronous_commit', 'on', "
+    "true) IS NULL END, pg_catalog.set_config('client_min_messages', 'warning', true)"
 )
 
 #: Allows PREPARE or COMMIT.

@@ -10,10 +10,15 @@ import type { Statement } from "./statements.js";
 const minTransactions = 3;
 const unknownStatement = "26000";
 const cachedTexts = [
-  "BEGIN", text.DECLARE_GUARD, text.OPEN, text.OPEN_UNTAGGED, text.RUN_TRIGGERS, text.CHECK, text.CLOSE_GUARD, text.POSITION,
+  "BEGIN", text.DECLARE_GUARD, text.OPEN, text.OPEN_UNTAGGED, text.RUN_TRIGGERS, text.CHECK, text.RECHECK, text.CLOSE_GUARD,
+  text.POSITION,
 ];
-// A name depends on its text, because two versions of this package may use one session.
-const names = new Map(cachedTexts.map((sql) => [sql, `gavel_${createHash("sha256").update(sql).digest("hex").slice(0, 12)}`]));
+const names = new Map(cachedTexts.map((sql) => [sql, nameStatement(sql)]));
+
+/** A name depends on its text, because two versions of this package may use one session. */
+function nameStatement(sql: string): string {
+  return `gavel_${createHash("sha256").update(sql).digest("hex").slice(0, 12)}`;
+}
 
 /** The prepared statements of one connection. A pooler may change the session, so only a direct connection has any. */
 export class PlanCache {
@@ -29,6 +34,7 @@ export class PlanCache {
     connection.prependListener("errorMessage", ({ code }: { code?: string }) => {
       // After an error, the server skips the remaining Parse messages.
       this.#prepared.clear();
+      if (code === text.STATE_WRONG_DATABASE) this.#verifiedIdentity = undefined;
       // A function or a proxy has removed a statement without a command tag, and may do so again.
       if (code === unknownStatement) this.isEnabled = false;
     });
@@ -41,7 +47,7 @@ export class PlanCache {
 
   /** Records the registered identity that CHECK has accepted. */
   recordIdentity(registered: string): void {
-    if (this.isEnabled) this.#verifiedIdentity = registered;
+    if (this.isEnabled && registered) this.#verifiedIdentity = registered;
   }
 
   /** Reports whether the connection is direct, and CHECK has accepted this identity on it. */
@@ -56,6 +62,12 @@ export class PlanCache {
 
   #encodeStatement(statement: Statement): string {
     const { template, values } = typeof statement === "string" ? { template: statement, values: [] } : statement;
+    if (template === text.SET_OWNER) {
+      // SET takes no parameters, and there are few owners.
+      const filled = inlineValues(statement);
+      if (!names.has(filled)) names.set(filled, nameStatement(filled));
+      return this.#encodeStatement(filled);
+    }
     const name = this.isEnabled ? names.get(template) : undefined;
     if (!name) return encodeParse("", inlineValues(statement)) + encodeExecute("", []);
     if (this.#prepared.has(name)) return encodeExecute(name, values);

@@ -107,7 +107,7 @@ export function checkBranch({ preparedName }: Marker): string {
  * `verified` is the process id of a backend that is known to be in the registered database, or "".
  */
 export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: boolean, verified: string): Statement[] {
-  const check = bindCheck(text.CHECK, branch, marker, verified);
+  const check = bindCheck(verified ? text.RECHECK : text.CHECK, branch, marker, verified);
   return [...beforeCheck(branch, needsMark), check, text.CLOSE_GUARD, fillText(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
@@ -115,7 +115,7 @@ export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: b
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
   const check = wrapBlock(inlineValues(bindCheck(text.CHECK_BLOCK, branch, branch)));
-  return [...beforeCheck(branch, false), check, fillText(text.PREPARE, branch.preparedName)];
+  return [...beforeCheck(branch, false).map(inlineValues), check, fillText(text.PREPARE, branch.preparedName)];
 }
 
 const featureNotSupported = "0A000";
@@ -208,8 +208,8 @@ function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 
-function beforeCheck({ owner }: BranchAnswer, needsMark: boolean): string[] {
-  return [text.RUN_TRIGGERS, ...(needsMark ? [text.INSERT_MARK] : []), ...(owner?.role ? [fillText(text.SET_OWNER, owner.role)] : [])];
+function beforeCheck({ owner }: BranchAnswer, needsMark: boolean): Statement[] {
+  return [text.RUN_TRIGGERS, ...(needsMark ? [text.INSERT_MARK] : []), ...(owner?.role ? [bindValues(text.SET_OWNER, owner.role)] : [])];
 }
 
 function bindCheck(template: string, branch: BranchAnswer, marker: Marker, ...more: string[]): Statement {

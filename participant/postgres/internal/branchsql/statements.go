@@ -37,8 +37,8 @@ const (
 
 // limitTimeout sets a timeout to $2 for the transaction, unless the session has a shorter timeout.
 func limitTimeout(setting string) string {
-	return fmt.Sprintf(`CASE WHEN pg_catalog.current_setting('%[1]s')::interval
-		NOT BETWEEN '1ms' AND $2::text::interval
+	return fmt.Sprintf(`CASE WHEN (NULLIF(pg_catalog.current_setting('%[1]s'), '0')::interval
+		<= $2::text::interval) IS NOT TRUE
 		THEN pg_catalog.set_config('%[1]s', $2, true) END`, setting)
 }
 
@@ -103,6 +103,19 @@ var check = `SELECT pg_catalog.pg_current_xact_id()::text,
 		THEN pg_catalog.has_schema_privilege(` + cannotFinishMessage + `, 'usage')
 	END, ` + EnforceSettings(true)
 
+// recheck is check for the backend $4, and fails on any other backend. The server initializes every
+// expression of a statement for each run, so the identity costs time even where check skips it.
+const recheck = `SELECT pg_catalog.pg_current_xact_id()::text, $2::text, ` + Timeline + `, CASE
+	WHEN ` + hasEnded + `
+		THEN pg_catalog.cursor_to_xmlschema(` + endedMessage + `, true, true, '') IS NULL
+	WHEN pg_catalog.pg_backend_pid() <> $4::int
+		THEN pg_catalog.has_database_privilege('the connection has changed its session', 'connect')
+	WHEN NOT pg_catalog.pg_has_role(NULLIF($3::name, ''), current_user, ` + SetRolePrivilege + `)
+		THEN pg_catalog.has_schema_privilege(` + cannotFinishMessage + `, 'usage')
+	WHEN pg_catalog.current_setting('synchronous_commit') <> ALL ('{on,remote_apply}')
+		THEN pg_catalog.set_config('synchronous_commit', 'on', true) IS NULL
+	END, pg_catalog.set_config('client_min_messages', 'warning', true)`
+
 // raiseIf returns a PL/pgSQL statement.
 func raiseIf(condition, message, sqlState string) string {
 	return fmt.Sprintf(" IF (%s) THEN RAISE USING MESSAGE = %s, ERRCODE = '%s'; END IF; ",
@@ -123,6 +136,8 @@ var preparing = []Constant{
 		Text: `SET LOCAL ROLE $1`},
 	{Name: "CHECK", Bindable: true, Text: check,
 		Doc: "Takes marker, registered, finisher and verified. Returns xid, identity, timeline."},
+	{Name: "RECHECK", Text: recheck,
+		Doc: "Is a cheaper CHECK for arguments in which registered and verified are not empty."},
 	{Name: "CLOSE_GUARD", Doc: "Allows PREPARE or COMMIT.", Text: `CLOSE gavel_guard`},
 	{Name: "PREPARE", Doc: "Takes the prepared name.", Text: `PREPARE TRANSACTION $1`},
 	{Name: "POSITION", Doc: "Returns the WAL position.", Text: Position},
