@@ -13,8 +13,8 @@ type identityError interface {
 }
 
 // isReplaced reports whether the resource is unavailable, and its address leads to a database other
-// than the registered database. A sidecar's errors lose their type, so only its next description
-// shows the new identity.
+// than the registered database. An older sidecar's errors lose their type, so only its next
+// description shows the new identity.
 func (mon *monitor) isReplaced() bool {
 	if mon.status.Err == nil {
 		return false

@@ -265,7 +265,7 @@ func (c *Client) List(ctx context.Context, f txn.Fence) (participant.Listing, er
 	}
 	first, err := stream.Recv()
 	if err != nil {
-		return participant.Listing{}, callError("list", err)
+		return participant.Listing{}, withErrorTrailers(callError("list", err), stream.Trailer())
 	}
 	if first.GetHeader() == nil {
 		return participant.Listing{}, invalidResponse("list",

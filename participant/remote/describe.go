@@ -25,7 +25,7 @@ func (c *Client) Describe(ctx context.Context) (participant.Description, error) 
 	a, err := c.service.Describe(ctx, &gavelv1.DescribeRequest{Resource: c.resource},
 		grpc.Trailer(&trailer))
 	if err != nil {
-		return participant.Description{}, withSQLState(callError("describe", err), trailer)
+		return participant.Description{}, withErrorTrailers(callError("describe", err), trailer)
 	}
 	return wire.DecodeDescription(a), nil
 }
@@ -47,7 +47,7 @@ func (s *Server) Describe(
 	}
 	description, err := d.Describe(ctx)
 	if err != nil {
-		return nil, wire.Status(sendSQLState(ctx, err))
+		return nil, wire.Status(sendErrorTrailers(ctx, err))
 	}
 	// Advertise only the capabilities whose interfaces the resource implements.
 	_, ok = s.resource.(participant.OnePhaser)

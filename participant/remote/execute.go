@@ -33,7 +33,7 @@ type executeStream = grpc.BidiStreamingServer[gavelv1.ExecuteRequest, gavelv1.Ex
 func (s *sqlServer) Execute(stream executeStream) error {
 	branch, err := s.attachBranch(stream)
 	if err != nil {
-		return wire.Status(sendSQLState(stream.Context(), err))
+		return wire.Status(sendErrorTrailers(stream.Context(), err))
 	}
 	defer branch.Close()
 	served := make(chan error, 1)
@@ -184,7 +184,7 @@ func (c *Client) openStream(ctx context.Context, a session.Attachment) (*remoteB
 	}
 	m, err := stream.Recv()
 	if err != nil {
-		return nil, withSQLState(sqlError(err), stream.Trailer())
+		return nil, withErrorTrailers(sqlError(err), stream.Trailer())
 	}
 	if m.GetAttached() == nil {
 		return nil, invalidResponse("attach",

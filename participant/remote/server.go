@@ -297,7 +297,7 @@ func (s *Server) ListInDoubt(
 	}
 	listing, err := s.resource.List(stream.Context(), f)
 	if err != nil {
-		return wire.Status(err)
+		return wire.Status(sendErrorTrailers(stream.Context(), err))
 	}
 	for _, c := range s.callers.list() {
 		if r.GetFence() == nil || c.Log != f.Log && c.Idle < s.idle.after {
