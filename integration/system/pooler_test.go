@@ -300,3 +300,27 @@ func TestSlowStatementTakesNoSecondConnectionOfAPooler(t *testing.T) {
 		}
 	}
 }
+
+func TestServiceThatWaitsForItsCallerIsNotRetryableThroughAPooler(t *testing.T) {
+	t.Parallel()
+	r, g, pooler := startPooler(t)
+	pool := openPools(t, pooler, "transaction", pgx.QueryExecModeExec)[0]
+	c, db := client.New(g), pgxtx.New(rig.BankA, pool)
+	update := func(ctx context.Context) error {
+		_, err := db.Exec(ctx, "SET LOCAL lock_timeout = '3s'; UPDATE account SET balance = 0")
+		return err
+	}
+	err := c.InTx(t.Context(), func(ctx context.Context) error {
+		must(t, update(ctx))
+		call, err := client.Carry(ctx)
+		must(t, err)
+		return call.Done(c.TakePart(t.Context(), call.ID(), call.Remaining(), update))
+	})
+	if a, ok := errors.AsType[*client.AbortedError](err); !ok || a.SQLState != "55P03" || a.Retryable {
+		t.Errorf("got %#v, want a final lock timeout", err)
+	}
+	if n := pool.Stat().AcquireCount(); n != 2 {
+		t.Errorf("caller and service took %d connections, want 2", n)
+	}
+	wantChanges(t, r, 0)
+}

@@ -21,7 +21,8 @@ import (
 // Short statements cause no polls, and a poll does not delay a running statement.
 //
 // Through a pooler, a poll would compete with the application for a backend. So the branch only
-// reports its slow statement, and the coordinator looks for blockers on a direct connection.
+// reports its slow statement, and the coordinator looks for blockers on a direct connection. During
+// a call, the branch is idle, and polls on its own connection.
 const (
 	firstPollDelay     = 200 * time.Millisecond
 	firstCallPollDelay = time.Second
@@ -142,6 +143,9 @@ func (w *Watch) pollBlockers(statementNo uint64, running bool) {
 	}
 	if w.IsPooled {
 		w.reportPooled(statementNo, peers)
+		if !running {
+			w.recordBlockers(statementNo, running, w.pollInBranch(peers), peers)
+		}
 		return
 	}
 	var found []pgbranch.Blocker
@@ -167,6 +171,35 @@ func (w *Watch) pollBlockers(statementNo uint64, running bool) {
 		// Tag the sessions: the called process may wait for a transaction that waits for them.
 		tagAndListSessions(w.ctx, peers)
 	}
+	w.recordBlockers(statementNo, running, found, peers)
+}
+
+// pollInBranch returns the blockers of a called process, if this branch's connection is idle.
+func (w *Watch) pollInBranch(peers client.Peers) (found []pgbranch.Blocker) {
+	poll := func() {
+		w.connMu.Lock()
+		defer w.connMu.Unlock()
+		ctx, cancel := context.WithTimeout(w.ctx, inBranchTimeout)
+		defer cancel()
+		// The savepoint keeps a refused query from failing the branch. Any other error is reported
+		// when the branch ends.
+		if w.CanQuery() && w.conn.Exec(ctx, "SAVEPOINT gavel_poll").Close() == nil {
+			found, _ = pgbranch.Blockers(ctx, w.conn, 0, peers.ID)
+			_ = w.conn.Exec(ctx, "ROLLBACK TO gavel_poll; RELEASE gavel_poll").Close()
+		}
+	}
+	for _, b := range peers.Branches {
+		if own, ok := b.(watchedBranch); ok && own.Watch() == w {
+			own.RunIfIdle(poll)
+		}
+	}
+	return found
+}
+
+// recordBlockers keeps the result of a poll for the advice of a later error.
+func (w *Watch) recordBlockers(
+	statementNo uint64, running bool, found []pgbranch.Blocker, peers client.Peers,
+) {
 	h, blocker := w.chooseHolder(found, peers)
 	if blocker != nil && blocker != w {
 		blocker.setPeerWait(holder{"another call of this transaction, at " + w.resource +

@@ -46,8 +46,9 @@ func (s *Seat) Run(ctx context.Context, statement func()) {
 	}, statement)
 }
 
-// tagTimeout bounds the statement that tags a session. If it takes longer, the session is lost.
-const tagTimeout = 5 * time.Second
+// inBranchTimeout bounds a statement of the watch on a branch's connection. The session is then
+// lost, so the limit equals the time after which a pause of the database is an outage.
+const inBranchTimeout = 10 * time.Second
 
 // tagSession tags the session with its transaction, once. The caller holds the connection.
 func (w *Watch) tagSession(ctx context.Context, id txn.ID) {
@@ -58,7 +59,7 @@ func (w *Watch) tagSession(ctx context.Context, id txn.ID) {
 	if !due {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tagTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inBranchTimeout)
 	defer cancel()
 	w.connMu.Lock()
 	defer w.connMu.Unlock()

@@ -35,6 +35,8 @@ type Watch struct {
 	Borrow func(func())
 	// Tag marks the idle session with its transaction, visibly to other sessions.
 	Tag func(context.Context, *pgconn.PgConn, txn.ID) error
+	// CanQuery reports whether a query would leave the snapshot of the idle branch unchanged.
+	CanQuery func() bool
 
 	// The arguments of Start.
 	resource string

@@ -12,7 +12,7 @@ import (
 // version of pgx is not supported.
 func (s *Session) SetUp(o pgbranch.BeginOptions, fences *Fences) error {
 	s.beginOpts, s.fences = o, fences
-	s.Watch.Idle, s.Watch.Tag = o.IdleTimeout, s.Opening.Tag
+	s.Watch.Idle, s.Watch.Tag, s.Watch.CanQuery = o.IdleTimeout, s.Opening.Tag, s.Opening.IsOver
 	return errUnsupportedPgx
 }
 
