@@ -6,10 +6,12 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/gavel-tx/gavel/coordinator/server"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
@@ -47,13 +49,14 @@ func commitWithNextBegin(
 ) method[gavelv1.CommitTransactionRequest, commitResponse] {
 	commit := intercept(o, Path+"CommitTransaction", s.CommitTransaction)
 	begin := intercept(o, Path+"BeginTransaction", nameClient(beginIfSlotsAreFree(s)))
+	var parser nextBeginParser
 	return func(ctx context.Context, r *gavelv1.CommitTransactionRequest) (*commitResponse, error) {
 		committed, err := commit(ctx, r)
 		if err != nil {
 			return nil, err
 		}
 		response := &commitResponse{CommitTransactionResponse: committed}
-		if next := parseNextBegin(ctx); next != nil && !r.GetIntent() && ctx.Err() == nil {
+		if next := parser.parseHeader(ctx); next != nil && !r.GetIntent() && ctx.Err() == nil {
 			ctx, cancel := context.WithTimeout(transport.Untraced(ctx), nextBeginTimeout)
 			defer cancel()
 			// An error must not hide the commit. The client's own Begin reports a lasting error.
@@ -63,18 +66,30 @@ func commitWithNextBegin(
 	}
 }
 
-// parseNextBegin returns nil unless the call uses JSON and has a valid nextBeginHeader.
-func parseNextBegin(ctx context.Context) *gavelv1.BeginTransactionRequest {
+// nextBeginParser remembers the last header, which most commits repeat.
+type nextBeginParser struct{ last atomic.Pointer[parsedBegin] }
+
+type parsedBegin struct {
+	text    string
+	request *gavelv1.BeginTransactionRequest
+}
+
+// parseHeader returns nil unless the call uses JSON and has a valid nextBeginHeader.
+func (p *nextBeginParser) parseHeader(ctx context.Context) *gavelv1.BeginTransactionRequest {
 	call, ok := connect.CallInfoForHandlerContext(ctx)
 	if !ok || !strings.HasPrefix(call.RequestHeader().Get("Content-Type"), "application/json") {
 		return nil
 	}
 	text, next := call.RequestHeader().Get(nextBeginHeader), &gavelv1.BeginTransactionRequest{}
+	if last := p.last.Load(); last != nil && last.text == text {
+		return proto.CloneOf(last.request)
+	}
 	if text == "" || unmarshalJSON([]byte(text), next) != nil {
 		return nil
 	}
 	next.Ahead = true
-	return next
+	p.last.Store(&parsedBegin{text, next})
+	return proto.CloneOf(next)
 }
 
 // beginIfSlotsAreFree returns a BeginTransaction that discards its transaction, and returns nil,

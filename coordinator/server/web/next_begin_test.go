@@ -109,3 +109,15 @@ func TestSmallResponseIsNotCompressed(t *testing.T) {
 		t.Errorf("%q", body)
 	}
 }
+
+func TestNextBeginFollowsAChangedHeader(t *testing.T) {
+	t.Parallel()
+	f := &prefetchingFake{fake: fake{result: committed()}}
+	s := site(t, f, web.Options{})
+	for i, label := range []string{"a", "a", "b", "a"} {
+		post(t, s, "CommitTransaction", ask(testID()), "Gavel-Next-Begin", `{"label":"`+label+`"}`)
+		if f.begun.Label != label || !f.begun.Ahead || f.open != i+1 {
+			t.Errorf("commit %d began %+v, want label %s", i, f.begun, label)
+		}
+	}
+}
