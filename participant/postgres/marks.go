@@ -36,7 +36,8 @@ const withoutReadsSQL = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHER
 var markPattern = regexp.MustCompile(`^[0-9a-f]{1,16}\(\d{1,9},[1-9]\d{0,3}\)$`)
 
 var errNoMarks = fmt.Errorf("%w: the coordinator's role cannot call gavel.validate_marks; run "+
-	"gavel init again with --application, or grant that role USAGE on the schema gavel",
+	"gavel init again with --application, or grant that role USAGE on the schema gavel "+
+	"and EXECUTE on the function",
 	errors.ErrUnsupported)
 
 // ValidateMarks implements participant.Isolator.

@@ -54,7 +54,7 @@ func checkApplication(ctx context.Context, o resource.Opened) ([]Finding, error)
 	if err != nil {
 		return nil, err
 	}
-	state, err := session.Inspect(ctx, dbsetup.Watched(), "", row)
+	state, err := session.Inspect(ctx, dbsetup.Watched(), finisher.ConnConfig.User, row)
 	if err != nil || state == dbsetup.Current {
 		return nil, err
 	}
@@ -63,6 +63,6 @@ func checkApplication(ctx context.Context, o resource.Opened) ([]Finding, error)
 	if state == dbsetup.Outdated {
 		f = OK(o.Name, "the set-up for serializable transactions across databases is outdated")
 	}
-	f.Fix = strings.Join(pgbranch.WatchSchema(row...), ";\n") + ";"
+	f.Fix = strings.Join(dbsetup.Watched().Schema(finisher.ConnConfig.User, row...), ";\n") + ";"
 	return []Finding{f}, nil
 }

@@ -2,6 +2,8 @@ package dbsetup
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -57,8 +59,34 @@ func Witness() Table {
 // Watched is the table through which PostgreSQL orders serializable global transactions.
 func Watched() Table {
 	return Table{Name: "watched", IfUnusable: "Serializable transactions fail at this database.",
-		Schema: func(_ string, applications ...string) []string {
-			return pgbranch.WatchSchema(applications...)
-		},
-		Check: func(context.Context, *pgconn.PgConn) (string, error) { return "", nil }}
+		Schema: buildWatchSchema,
+		Check:  func(context.Context, *pgconn.PgConn) (string, error) { return "", nil }}
+}
+
+// revokeIfNewSQL must precede the creation of gavel.watched. In an existing installation, roles that
+// init does not know may depend on the grant to PUBLIC.
+const revokeIfNewSQL = `DO $$ BEGIN
+  IF to_regclass('gavel.watched') IS NULL THEN
+    REVOKE ALL ON FUNCTION gavel.insert_mark, gavel.validate_marks FROM PUBLIC;
+  END IF;
+END $$`
+
+// buildWatchSchema is pgbranch.WatchSchema with grants to the given roles instead of PUBLIC.
+func buildWatchSchema(finisher string, applications ...string) []string {
+	var first, rest []string
+	for _, s := range pgbranch.WatchSchema(applications...) {
+		if strings.HasPrefix(s, "CREATE SCHEMA") || createsFunction.MatchString(s) {
+			first = append(first, s)
+		} else if !strings.HasSuffix(s, " TO PUBLIC") {
+			rest = append(rest, s)
+		}
+	}
+	grant := func(function, role string) string {
+		return "GRANT EXECUTE ON FUNCTION " + function + " TO " + pgbranch.QuoteIdentifier(role)
+	}
+	rest = append(rest, grant("gavel.validate_marks", finisher))
+	for _, role := range applications {
+		rest = append(rest, grant("gavel.insert_mark", role))
+	}
+	return slices.Concat(first, []string{revokeIfNewSQL}, rest)
 }

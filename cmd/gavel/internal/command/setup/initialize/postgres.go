@@ -356,6 +356,11 @@ func (s *setup) planTables(sec *section, d *database) {
 		default:
 			sec.keep(object)
 		}
+		if slices.Contains(names, serializable) && state != dbsetup.Missing &&
+			state != dbsetup.Current {
+			sec.note("this grants gavel.insert_mark to " + strings.Join(d.applications, ", ") +
+				", and gavel.validate_marks to " + d.role)
+		}
 	}
 }
 

@@ -67,3 +67,23 @@ func TestCurrentTablesAreNotLocked(t *testing.T) {
 	s.exec("postgres", "CREATE ROLE shop LOGIN")
 	s.initBoth("--application=shop", "--apply").Want(t, exit.OK, "grant    the use of", trialPassed)
 }
+
+func TestMarkFunctionsAreGrantedOnlyToTheirUsers(t *testing.T) {
+	s := newSite(t, "10")
+	apply := func(plan, want string) {
+		t.Helper()
+		s.init(s.resource("orders"), "--application=app", "--apply").Want(t, exit.OK, plan)
+		got := s.query("orders", `SELECT string_agg(proname || ':' || r, ' ' ORDER BY proname, r)
+			FROM pg_proc, unnest('{app,gavel,public}'::name[]) r
+			WHERE proname IN ('insert_mark', 'validate_marks')
+			AND has_function_privilege(r, oid, 'EXECUTE')`)
+		if got != want {
+			t.Errorf("the grants are %q, want %q", got, want)
+		}
+	}
+	apply("create", "insert_mark:app validate_marks:gavel")
+	s.exec("orders", "REVOKE ALL ON FUNCTION gavel.insert_mark FROM app")
+	apply("this grants gavel.insert_mark to app", "insert_mark:app validate_marks:gavel")
+	s.exec("orders", "GRANT ALL ON FUNCTION gavel.insert_mark TO PUBLIC; DROP TABLE gavel.mark_seed")
+	apply("upgrade", "insert_mark:app insert_mark:gavel insert_mark:public validate_marks:gavel")
+}
