@@ -31,6 +31,19 @@ package: ## what users install, in build/package: the binary's packages for all 
 package-gavel: ## only the binary's packages, for this platform; needs no Python, npm or Maven
 	deploy/package.sh
 
+.PHONY: package-binary package-python package-node package-java
+package-binary:
+	SYSTEM_PACKAGES= deploy/package.sh
+
+package-python: package-binary ## the two wheels for this machine, in build/package
+	clients/python/package.sh build/package
+
+package-node: package-binary ## the two npm packages for this machine, in build/package
+	clients/typescript/package.sh build/package
+
+package-java: package-binary ## the two Maven archives for this machine, in build/package
+	clients/java/package.sh build/package
+
 .PHONY: image
 image: build ## the container image gavel:dev
 	docker build -f deploy/Dockerfile -t gavel:dev \

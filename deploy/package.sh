@@ -2,6 +2,7 @@
 # package.sh [GOOS/GOARCH…] builds what users install, in build/package. Each platform gets a tar.gz, a wheel, an
 # npm package and a Maven artifact, and Linux also gets a deb and an rpm. The default is the platform of `go env`.
 # Run it from anywhere. No date comes from the clock, so two builds of one commit are the same to the byte.
+# An empty SYSTEM_PACKAGES leaves out the deb and the rpm, and keeps the clients in build/package.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -11,7 +12,9 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 
 packages=build/package stage=build/stage
-rm -rf "$packages" "$stage"
+system_packages=${SYSTEM_PACKAGES-deb rpm}
+[[ -z $system_packages ]] || rm -rf "$packages"
+rm -rf "$stage" "$packages"/gavel_[0-9]*.tar.gz
 mkdir -p "$packages"
 
 # license FOLDER NAME prints the licenses of a module, which binaries of it must carry along.
@@ -53,7 +56,7 @@ for platform in "${@:-$(go env GOOS)/$(go env GOARCH)}"; do
 
   if [[ "$GOOS" == linux ]]; then
     gzip -9n "$stage"/man/*.1
-    for kind in deb rpm; do
+    for kind in $system_packages; do
       env -u GOOS -u GOARCH ARCH="$GOARCH" go tool -modfile=deploy/tools/go.mod nfpm package \
         --config deploy/package/nfpm.yaml --packager "$kind" --target "$packages/"
     done

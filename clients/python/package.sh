@@ -6,7 +6,11 @@ if [[ $# -ne 1 ]]; then
   exit 2
 fi
 here=$(dirname "$0")
-environment=$("$here/environment.sh")
+environment=$(mktemp -d)
+trap 'rm -rf "$environment"' EXIT
+python3 -m venv "$environment"
+"$environment/bin/pip" install --quiet --disable-pip-version-check --no-compile \
+  --constraint "$here/tests/requirements.txt" build hatchling
 
 # Without isolation, the version of hatchling is the pinned one.
 "$environment/bin/python" -m build --quiet --no-isolation --outdir "$1" "$here"

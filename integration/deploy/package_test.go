@@ -71,12 +71,10 @@ func buildPackages(t *testing.T) string {
 	t.Helper()
 	u := newUser(t)
 	clone := u.clone(t)
-	// The clone uses the Python tools that are already installed.
+	// The clone uses the clients' tools that are already installed.
 	tools := filepath.Join(languages.PythonEnvironment(t, root), "../../..")
 	must(t, os.Mkdir(filepath.Join(clone, "build"), 0o755))
 	must(t, os.Symlink(tools, filepath.Join(clone, "build", "_clients")))
-	// TestJavaPackage in integration/clients runs the unit tests of the Java client.
-	u.env = append(u.env, "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" -Dmaven.test.skip")
 	u.run(t, clone, "make", "package", "PLATFORMS="+runtime.GOOS+"/"+runtime.GOARCH)
 	return filepath.Join(clone, "build", "package")
 }
