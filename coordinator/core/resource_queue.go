@@ -85,6 +85,7 @@ type resourceQueue struct {
 	// heldInquiries wait until this epoch has the resource's resolver lock.
 	heldInquiries []protocol.Message
 	runningCalls  int
+	congestion    congestion
 	// retryAt is when to check pending again, or zero.
 	retryAt protocol.Instant
 	// order is the position in the configuration. The scheduler owns the next three fields. heapPos
@@ -148,8 +149,12 @@ func (rq *resourceQueue) dispatch() {
 		return
 	}
 	rq.dropRollbacksIfDown()
-	for rq.runningCalls < rq.c.cfg.Workers {
-		batch, at := rq.pending.nextBatch(rq.c.now, rq.c.cfg.Workers-rq.runningCalls)
+	maxCalls := rq.c.cfg.Workers
+	if until := rq.congestion.limitUntil; rq.c.now < until {
+		maxCalls, rq.retryAt = min(maxCalls, congestedCalls), until
+	}
+	for rq.runningCalls < maxCalls {
+		batch, at := rq.pending.nextBatch(rq.c.now, maxCalls-rq.runningCalls)
 		if batch == nil {
 			rq.retryAt = at
 			return
@@ -248,6 +253,9 @@ func (c *Core) Answered(call *Call, a Answer) {
 		return
 	}
 	rq.runningCalls--
+	if call.What == Commit && a.Err == nil {
+		rq.congestion.recordCall(call.startedAt, c.now)
+	}
 	asked := len(call.batch)
 	err := a.Err
 	switch {

@@ -254,12 +254,12 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S18", "TestQuotaAndKeysOfClients", "the key of another client: <nil>"}},
 }, {
 	name: "DOWN_FOR_ALL", fault: "stops asking every resource when one does not answer",
-	edits: []edit{{"coordinator/core/resource_queue.go", `for rq.runningCalls < rq.c.cfg.Workers {`,
+	edits: []edit{{"coordinator/core/resource_queue.go", `for rq.runningCalls < maxCalls {`,
 		`if mutant.On() &&
 		slices.ContainsFunc(rq.c.queues, (*resourceQueue).isDown) {
 		return
 	}
-	for rq.runningCalls < rq.c.cfg.Workers {`}},
+	for rq.runningCalls < maxCalls {`}},
 	tests: []test{{"L2", "TestDeadResourceHarmsNobodyElse", "result {"}},
 }, {
 	name: "ROOM_IGNORED", fault: "takes on work while the disk is full",

@@ -1,0 +1,42 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/coordinator/protocol"
+)
+
+func TestOnlyCongestionBatchesCommits(t *testing.T) {
+	for name, c := range map[string]struct {
+		fastest, usual protocol.Instant
+		want           int
+	}{"slow disk": {5e6, 30e6, 8}, "idle": {4e5, 8e5, 8}, "saturated": {4e5, 5e6, congestedCalls}} {
+		d := newDriver(t, 1)
+		d.core.cfg.Workers = 16
+		var running []*Call
+		d.late = func(call *Call) bool {
+			isLate := call.Resource == "b" && call.What == Commit
+			if isLate {
+				running = append(running, call)
+			}
+			return isLate
+		}
+		startCommit := func() { d.commit(d.begin("a", "b")); d.run() }
+		duration := c.fastest
+		for range len(congestion{}.durations) {
+			startCommit()
+			d.tick(duration)
+			d.core.Answered(running[0], d.answer(running[0]))
+			running, duration = nil, c.usual
+		}
+		for range 8 {
+			startCommit()
+		}
+		if len(running) != c.want {
+			t.Errorf("%s: %d calls run, want %d", name, len(running), c.want)
+		}
+		if d.tick(maxBatchDelay); len(running) != 8 {
+			t.Errorf("%s: hanging calls hold back %d commits", name, 8-len(running))
+		}
+	}
+}
