@@ -237,12 +237,20 @@ func (e *setupError) Unwrap() error { return e.error }
 // a bad role or password, 3D000 is an unknown database, and 08P01 comes from a pooler that rejects
 // the session settings.
 func isLoginRejected(err error) bool {
-	e, ok := errors.AsType[interface {
+	state := findSQLState(err)
+	return strings.HasPrefix(state, "28") || state == "3D000" || state == "08P01"
+}
+
+const sqlStateLockTimeout = "55P03"
+
+func findSQLState(err error) string {
+	if e, ok := errors.AsType[interface {
 		error
 		SQLState() string
-	}](err)
-	return ok && (strings.HasPrefix(e.SQLState(), "28") || e.SQLState() == "3D000" ||
-		e.SQLState() == "08P01")
+	}](err); ok {
+		return e.SQLState()
+	}
+	return ""
 }
 
 // notUsableError returns the refusal of a Begin, with the resource's last error.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -17,6 +18,8 @@ type blockedBranches struct {
 	// recent has the rollbacks that were refused since the last listing was requested. That listing
 	// may be older than their PREPARE.
 	recent adviceByBranch
+	// listed has the blocked branches of the last listing, even if another resource can finish them.
+	listed map[txn.Name]bool
 }
 
 type adviceByBranch map[txn.ID]map[txn.Name]string
@@ -38,6 +41,27 @@ func (b *blockedBranches) addRefusedRollback(name txn.Name, advice string) {
 
 // forgetOlder drops the branches that a new listing must show if they are still prepared.
 func (b *blockedBranches) forgetOlder() { b.known, b.recent = b.recent, nil }
+
+// leaveToOtherNames returns the branches of a listing. Several resources may lead to one database
+// with different roles. A branch then stays blocked only if all of them have listed it as blocked.
+func (mon *monitor) leaveToOtherNames(l participant.Listing) []participant.Listed {
+	mon.blocked.listed = map[txn.Name]bool{}
+	branches := slices.Clone(l.Branches)
+	for i, b := range branches {
+		if b.Blocked == "" || b.Name.Log != mon.c.log.ID() {
+			continue
+		}
+		mon.blocked.listed[b.Name] = true
+		// Copies of a database have the same identity, but do not share a resolver lock.
+		if l.Right != 0 && slices.ContainsFunc(mon.c.monitors, func(other *monitor) bool {
+			return other.resolverLock == l.Right && other.status.Up &&
+				other.queue.mode != txn.ResourcePaused && !other.blocked.listed[b.Name]
+		}) {
+			branches[i].Blocked = ""
+		}
+	}
+	return branches
+}
 
 // showBlocked updates a rolled-back transaction with its branches that are still prepared. It also
 // adds branches that the result lacks, as after a restart.

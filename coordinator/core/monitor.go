@@ -243,7 +243,11 @@ func (mon *monitor) handleAnswer(call *Call, a Answer) {
 	case a.Err != nil:
 		mon.checkingForeign = false
 		mon.needsDescribe = mon.needsDescribe || isLoginRejected(a.Err)
-		mon.endPoll(fmt.Errorf("list: %w", a.Err))
+		err := fmt.Errorf("list: %w", a.Err)
+		if findSQLState(err) == sqlStateLockTimeout {
+			err = &setupError{err} // The database responds and finishes branches: it has no outage.
+		}
+		mon.endPoll(err)
 	case mon.checkingForeign:
 		mon.checkingForeign = false
 		mon.registerUnlessForeign(a.Listing)
@@ -333,6 +337,7 @@ func (mon *monitor) handleRegistration(err error) {
 
 // handleListing lets the machine evaluate a listing.
 func (mon *monitor) handleListing(call *Call, listing participant.Listing) {
+	listing.Branches = mon.leaveToOtherNames(listing)
 	names := make([]protocol.SweptName, len(listing.Branches))
 	for i, b := range listing.Branches {
 		names[i] = protocol.SweptName{Name: b.Name, Ours: b.Ours, Blocked: b.Blocked,

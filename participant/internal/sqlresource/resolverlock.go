@@ -110,6 +110,12 @@ func (r *resolverLocks[S]) holdsAny() bool {
 	return len(r.held) > 0
 }
 
+func (r *resolverLocks[S]) isClosed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.closed
+}
+
 // storeLock stores a newly acquired lock, unless the resource was closed in the meantime.
 func (r *resolverLocks[S]) storeLock(fresh *Right[S]) error {
 	r.mu.Lock()

@@ -25,6 +25,11 @@ const (
 func (r *Resource[S]) takeOrBorrowLock(ctx context.Context, f txn.Fence) (*Right[S], error) {
 	group := lockgroup.FromContext(ctx)
 	group.Members.Store(r, nil)
+	for member := range group.Members.Range {
+		if other, ok := member.(*Resource[S]); ok && other.resolverLocks.isClosed() {
+			group.Members.Delete(member)
+		}
+	}
 	group.Acquiring.Add(1)
 	lock, err := r.resolverLocks.acquireAndStore(ctx, f)
 	group.Acquiring.Add(-1)
