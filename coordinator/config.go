@@ -92,7 +92,8 @@ type Config struct {
 	// retried. Describe gets twice as long after each timeout, up to 5 s. Defaults to 5 s.
 	CallTimeout time.Duration
 	// Workers is the maximum number of concurrent calls to one resource. While all workers are
-	// busy, further branches are batched for the next call. Defaults to 16.
+	// busy, further branches are batched for the next call. If the resource has a fast disk and a
+	// saturated CPU, the coordinator uses only two workers. Defaults to 16.
 	Workers int
 	// SnapshotEvery is how many bytes of log are written between two snapshots. Defaults to 64 MiB.
 	SnapshotEvery int64

@@ -18,7 +18,7 @@ type blockedBranches struct {
 	// recent has the rollbacks that were refused since the last listing was requested. That listing
 	// may be older than their PREPARE.
 	recent adviceByBranch
-	// listed has the blocked branches of the last listing, even if another resource can finish them.
+	// listed has the blocked branches of the last listing, even if another name can finish them.
 	listed map[txn.Name]bool
 }
 

@@ -9,7 +9,7 @@ import (
 
 // A batch of commits needs less CPU time than separate calls, but its commits wait for each other's
 // disk syncs. So batches pay only if syncs are quick, and calls spend most of their time in queues.
-// The fastest recent call shows the time of a round trip with a sync, and the median adds the queues.
+// The fastest recent call shows a round trip with a sync, and the median adds the queues.
 //
 //	fastest call   median call         cause                          concurrent calls
 //	slow           any                 disk, standby or network       Config.Workers

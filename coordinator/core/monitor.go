@@ -243,11 +243,7 @@ func (mon *monitor) handleAnswer(call *Call, a Answer) {
 	case a.Err != nil:
 		mon.checkingForeign = false
 		mon.needsDescribe = mon.needsDescribe || isLoginRejected(a.Err)
-		err := fmt.Errorf("list: %w", a.Err)
-		if findSQLState(err) == sqlStateLockTimeout {
-			err = &setupError{err} // The database responds and finishes branches: it has no outage.
-		}
-		mon.endPoll(err)
+		mon.endPoll(mon.classifyListError(fmt.Errorf("list: %w", a.Err)))
 	case mon.checkingForeign:
 		mon.checkingForeign = false
 		mon.registerUnlessForeign(a.Listing)

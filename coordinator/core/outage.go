@@ -81,6 +81,16 @@ func (c *contact) stopWaiting() {
 	}
 }
 
+// classifyListError turns a lasting lock on one of gavel's tables into a set-up error, which the
+// status shows. It is no outage while the database finishes branches.
+func (mon *monitor) classifyListError(err error) error {
+	isLasting := mon.status.Err != nil || mon.contact.isFailing && mon.c.now >= mon.contact.outageAt
+	if isLasting && findSQLState(err) == sqlStateLockTimeout && !mon.queue.isDown() {
+		return &setupError{err}
+	}
+	return err
+}
+
 // recordPollEnd takes the result of a poll, and reports whether the status must show that result.
 func (mon *monitor) recordPollEnd(err error) bool {
 	c, now := &mon.contact, mon.c.now

@@ -19,9 +19,14 @@ func TestLockedMarkerTableStopsNoTransfer(t *testing.T) {
 	must(t, err)
 	transfer := func(n int64) error {
 		return client.New(c).InTx(t.Context(), func(ctx context.Context) error {
-			return errors.Join(r.Databases[0].Move(ctx, n, 0, -1), r.Databases[1].Move(ctx, n, 0, 1))
+			return errors.Join(r.Databases[0].Move(ctx, n, 0, -1),
+				r.Databases[1].Move(ctx, n, 0, 1))
 		})
 	}
+	testmain.Await(t, "the database is listed", func() bool {
+		all, err := c.Resources(t.Context())
+		return err == nil && all[0].Up
+	})
 	must(t, transfer(1))
 	holder, err := r.Databases[0].Admin.Begin(t.Context())
 	must(t, err)

@@ -316,7 +316,8 @@ func TestServiceThatWaitsForItsCallerIsNotRetryableThroughAPooler(t *testing.T) 
 		must(t, err)
 		return call.Done(c.TakePart(t.Context(), call.ID(), call.Remaining(), update))
 	})
-	if a, ok := errors.AsType[*client.AbortedError](err); !ok || a.SQLState != "55P03" || a.Retryable {
+	a, ok := errors.AsType[*client.AbortedError](err)
+	if !ok || a.SQLState != "55P03" || a.Retryable {
 		t.Errorf("got %#v, want a final lock timeout", err)
 	}
 	if n := pool.Stat().AcquireCount(); n != 2 {

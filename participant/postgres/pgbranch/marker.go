@@ -139,12 +139,10 @@ func wrapMarkerError(e *pgconn.PgError) error {
 
 // ListMarkers returns up to limit transactions of a log that have a commit marker, in id order,
 // starting at sequence number from. A log's ids form one range. For errors, see [EnsureMarkers].
-// If the table stays locked for 4 s, the error is a lock timeout.
 func ListMarkers(
 	ctx context.Context, conn *pgconn.PgConn, log txn.LogID, from txn.Seq, limit int,
 ) ([]txn.ID, error) {
-	replies, err := sendQueries(ctx, conn, fmt.Sprintf(`SET LOCAL lock_timeout = 4000;
-		SELECT txid::text FROM gavel.marker
+	replies, err := sendQueries(ctx, conn, fmt.Sprintf(`SELECT txid::text FROM gavel.marker
 		WHERE txid BETWEEN '%s' AND '%s' AND decision IS NOT NULL ORDER BY txid LIMIT %d`,
 		txn.NewID(log, from), txn.NewID(log, txn.MaxSeq), limit))
 	if err != nil {
@@ -153,7 +151,7 @@ func ListMarkers(
 	if e := replies[0].err; e != nil {
 		return nil, wrapMarkerError(e)
 	}
-	rows := replies[0].results[1].rows
+	rows := replies[0].results[0].rows
 	ids := make([]txn.ID, len(rows))
 	for i, row := range rows {
 		if ids[i], err = txn.ParseID(row[0]); err != nil {

@@ -63,8 +63,8 @@ func Watched() Table {
 		Check:  func(context.Context, *pgconn.PgConn) (string, error) { return "", nil }}
 }
 
-// revokeIfNewSQL must precede the creation of gavel.watched. In an existing installation, roles that
-// init does not know may depend on the grant to PUBLIC.
+// revokeIfNewSQL must precede the creation of gavel.watched. In an existing installation, roles
+// that init does not know may depend on the grant to PUBLIC.
 const revokeIfNewSQL = `DO $$ BEGIN
   IF to_regclass('gavel.watched') IS NULL THEN
     REVOKE ALL ON FUNCTION gavel.insert_mark, gavel.validate_marks FROM PUBLIC;

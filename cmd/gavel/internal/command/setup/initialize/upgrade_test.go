@@ -84,6 +84,7 @@ func TestMarkFunctionsAreGrantedOnlyToTheirUsers(t *testing.T) {
 	apply("create", "insert_mark:app validate_marks:gavel")
 	s.exec("orders", "REVOKE ALL ON FUNCTION gavel.insert_mark FROM app")
 	apply("this grants gavel.insert_mark to app", "insert_mark:app validate_marks:gavel")
-	s.exec("orders", "GRANT ALL ON FUNCTION gavel.insert_mark TO PUBLIC; DROP TABLE gavel.mark_seed")
+	s.exec("orders", "GRANT ALL ON FUNCTION gavel.insert_mark TO PUBLIC",
+		"DROP TABLE gavel.mark_seed")
 	apply("upgrade", "insert_mark:app insert_mark:gavel insert_mark:public validate_marks:gavel")
 }
