@@ -16,8 +16,9 @@ var _ participant.Overseer = (*Resource)(nil)
 // waitsSQL lists the sessions that wait for locks. Each row has the waiter, its first blocker,
 // their tags and application names, and the locked object. A prepared blocker has PID 0 and a gid.
 // pg_blocking_pids is called only once per session, because it blocks the lock manager.
+// A session that has resumed under a new id has several tags, and the newest tag counts.
 const waitsSQL = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks),
-	tags AS (SELECT pid, min(objid::bigint) AS low FROM locks WHERE locktype = 'advisory'
+	tags AS (SELECT pid, max(objid::bigint) AS low FROM locks WHERE locktype = 'advisory'
 		AND classid = %d::oid AND objsubid = 2 AND granted AND pid IS NOT NULL GROUP BY pid),
 	waits AS MATERIALIZED (SELECT pid, transactionid, relation,
 		(pg_blocking_pids(pid))[1] AS blocker FROM locks WHERE NOT granted LIMIT 1000)

@@ -40,7 +40,7 @@ const (
 				JOIN pg_catalog.pg_prepared_xacts p ON p.transaction = l.transactionid
 				WHERE q.pid = 0 AND l.pid = q.waiter AND NOT l.granted LIMIT 1),
 			(SELECT t.objid FROM pg_catalog.pg_locks t WHERE t.pid = q.pid AND ` + isTagSQL + `
-				ORDER BY t.objid <> $3::oid LIMIT 1)::text,
+				ORDER BY t.objid <> $3::oid, t.objid DESC LIMIT 1)::text,
 			(SELECT CASE l.locktype WHEN 'tuple' THEN format('row (%%s,%%s) of ', l.page, l.tuple)
 					ELSE 'table ' END || l.relation::regclass
 				FROM pg_catalog.pg_locks l WHERE l.pid = q.waiter
