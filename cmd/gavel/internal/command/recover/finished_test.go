@@ -28,3 +28,12 @@ func TestCommitsBeforeThePlanAreReported(t *testing.T) {
 		t.Errorf("done: %+v", done)
 	}
 }
+
+func TestSummaryNamesTheWorkBehindExitCodeOne(t *testing.T) {
+	const want = "0 branches remain; 1 transaction must be repaired by hand; " +
+		"2 resources must be added with --resource"
+	r := report{Heuristic: []string{"id: mixed"}, Unlisted: []string{"a", "b"}}
+	if got := r.describeRemaining(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

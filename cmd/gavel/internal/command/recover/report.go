@@ -157,7 +157,7 @@ func (r report) printTable(io ui.IO, heading string, include func(branchRow) boo
 	if heading != "" {
 		fmt.Fprintln(io.Out, heading)
 	}
-	ui.WriteTable(io.Out, []string{"resource", "xid", "verdict", "because"}, rows)
+	ui.WriteTable(io.Out, []string{"resource", "prepared name", "verdict", "because"}, rows)
 }
 
 // isRemaining reports whether a branch is left after --apply. One that has ended may be listed
@@ -208,8 +208,7 @@ func (r report) printManualActions(out io.Writer) {
 func (r report) printConclusion(out io.Writer) {
 	switch {
 	case r.Applied:
-		fmt.Fprintf(out, "%d finished, %s.\n", len(r.Done),
-			pluralize(r.countRemaining(), "branch remains", "branches remain"))
+		fmt.Fprintf(out, "%d finished, %s.\n", len(r.Done), r.describeRemaining())
 		if len(r.Waits) > 0 {
 			fmt.Fprintln(out, "The time limit ended before the rest was done. See to what the "+
 				"lines above name, then run this again, or start the coordinator.")
@@ -236,6 +235,26 @@ func (r report) printConclusion(out io.Writer) {
 	default:
 		fmt.Fprintln(out, "Nothing was changed. Recovery leaves these branches alone.")
 	}
+}
+
+// describeRemaining names each kind of work that is left after --apply.
+func (r report) describeRemaining() string {
+	text := pluralize(r.countRemaining(), "branch remains", "branches remain")
+	for _, kind := range []struct {
+		count           int
+		one, more, need string
+	}{
+		{len(r.Rows) - r.countRemaining(), "ended branch", "ended branches", "acknowledged"},
+		{len(r.Heuristic), "transaction", "transactions", "repaired by hand"},
+		{len(r.Lost), "loss of commits", "losses of commits", "acknowledged"},
+		{len(r.Unlisted), "resource", "resources", "added with --resource"},
+		{len(r.Unreachable), "unreachable resource", "unreachable resources", "checked"},
+	} {
+		if kind.count > 0 && (r.hasWorkLeft() || len(r.Unreachable) > 0) {
+			text += "; " + pluralize(kind.count, kind.one, kind.more) + " must be " + kind.need
+		}
+	}
+	return text
 }
 
 // pluralize returns a number with the right form of its noun.

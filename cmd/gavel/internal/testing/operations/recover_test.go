@@ -70,7 +70,8 @@ func TestThePlanIsRight(t *testing.T) {
 			t.Errorf("the plan is %v", verdicts)
 		}
 	}
-	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "XID", "VERDICT", "BECAUSE",
+	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "PREPARED NAME",
+		"VERDICT", "BECAUSE",
 		txn.NameOf(c.Decided, 1).String(), "the log has a commit decision", "presumed abort",
 		"Run this again with --apply")
 }
