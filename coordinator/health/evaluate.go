@@ -46,6 +46,7 @@ func Evaluate(f Facts, previous Report) Report {
 		Traffic: f.Traffic, Failures: f.Failures, Resources: append([]Resource{}, f.Resources...)}
 	if f.Role == RoleOwner {
 		r.LostStandbys, r.Advisories = len(f.LostStandbys), e.checkStandbys()
+		r.Standbys = new(f.Standbys)
 	} else {
 		r.State = Unknown
 	}

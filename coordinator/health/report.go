@@ -107,6 +107,8 @@ type Report struct {
 	Advisories []Incident `json:"advisories,omitempty"`
 	// LostStandbys counts the standbys that left without an orderly stop, and were not replaced.
 	LostStandbys int `json:"lost_standbys,omitempty"`
+	// Standbys counts the standbys that are connected to this owner. It is nil if that is unknown.
+	Standbys *int `json:"standbys,omitempty"`
 }
 
 // AddIncidents adds incidents, sorts them by severity, and sets r.State to the worst state.

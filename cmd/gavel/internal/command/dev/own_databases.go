@@ -61,12 +61,10 @@ func (s *ownDatabases) open(ctx context.Context) (err error) {
 		return err
 	}
 	v := s.opts.newScreen(s.coordinator.grpc, s.coordinator.http)
-	var next nextstep.Setup
 	for _, d := range s.databases.Databases {
-		next.Databases = append(next.Databases, d.Database)
 		v.Databases = append(v.Databases, databaseRow{d.Name, d.Address})
 	}
-	v.Code, v.Took = next.Format(), s.io.Now().Sub(begun).Round(100*time.Millisecond)
+	v.Code, v.Took = nextstep.Guides, s.io.Now().Sub(begun).Round(100*time.Millisecond)
 	return screenTemplate.ExecuteTemplate(s.io.Out, "own", v)
 }
 

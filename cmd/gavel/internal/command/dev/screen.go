@@ -44,7 +44,7 @@ type screenData struct {
 	First, Data string
 	// Gavel and PSQL are how a shell finds the programs. PSQL is empty if there is none.
 	Gavel, PSQL string
-	// Code shows a transaction in an application. ProgramDir is where the module of the Go program
+	// Code shows a transaction, or the guides. ProgramDir is where the module of the Go program
 	// can be written and run; if that is empty, Missing says why.
 	Code, ProgramDir, Missing string
 	Took                      time.Duration
@@ -72,12 +72,10 @@ func (o options) newScreen(grpc, http string) screenData {
 // printStartScreen makes a first transfer, and prints where everything is and what to do with it.
 // Programs that start this one wait for the line that says ready.
 func (s *base) printStartScreen(ctx context.Context, v screenData) error {
-	var next nextstep.Setup
 	for _, b := range s.banks {
-		next.Databases = append(next.Databases, nextstep.Database{Name: b.Name()})
 		v.Databases = append(v.Databases, databaseRow{b.Name(), b.Describe()})
 	}
-	v.Banks, v.Code = s.banks, next.Format()
+	v.Banks, v.Code = s.banks, nextstep.Guides
 	v.Elsewhere = v.Log == "" && v.GRPC != settings.Defaults().GRPC
 	v.Gavel, v.Keys = shellCommand("gavel", s.opts.binary), keys.IsInteractive(s.io)
 	if s.opts.fallback {

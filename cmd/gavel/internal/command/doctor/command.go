@@ -8,6 +8,7 @@ package doctor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -26,6 +27,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/participant"
 )
 
 const long = `Check the log, its disk, the certificates, each resource and the running
@@ -33,12 +35,14 @@ coordinator. Each problem is printed with a fix. The command changes no data: it
 transaction in each database and rolls it back. With --application, it repeats that test with an
 application's role.
 
-If the coordinator answers, the output starts with the verdict of gavel status. A critical
+If the coordinator answers, the output starts with the incidents of gavel status. A critical
 incident is a FAIL.
 
 Pass the coordinator's settings file, or the same flags. The checks also run while the
 coordinator is down. A stopped coordinator is a FAIL, or a warning if you pass only --data or
 --resource.
+
+With a settings file, the command also warns about what production needs, such as a standby.
 
 A check that cannot run is shown as skip, with the reason. It does not count as a failure.
 
@@ -50,6 +54,7 @@ type options struct {
 	coordinator reach.Coordinator
 	oldAfter    time.Duration
 	format      ui.Format
+	showsAll    bool
 	// coordinatorOptional: only a log or resources are named, and no coordinator.
 	coordinatorOptional bool
 	hasSettingsFile     bool
@@ -84,6 +89,7 @@ func Command(io ui.IO) *cobra.Command {
 		"timeout for each request")
 	input.DurationVar(fs, &o.oldAfter, "older-than", time.Hour, "report prepared transactions at "+
 		"least this old, with their owner role and the sessions that they block")
+	fs.BoolVar(&o.showsAll, "all", false, "also print the checks that passed, as the JSON does")
 	o.coordinator.AddFlags(fs, io.Getenv)
 	input.AddAlias(fs, "app", "application")
 	input.AddAlias(fs, "old", "older-than")
@@ -148,10 +154,29 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		found = slices.Concat(found, running, resources)
 	}
 	found = append(found, checkup.CheckLogNeighbors(found)...)
-	if err := checkup.Print(io, o.format, found); err != nil {
+	if o.hasSettingsFile {
+		found = append(found, checkSettings(o.set)...)
+	}
+	if err := o.printFindings(io, found); err != nil {
 		return err
 	}
 	return exit.Silent(checkup.ExitCode(found))
+}
+
+// printFindings replaces the checks that passed with their number, unless all are requested.
+func (o *options) printFindings(io ui.IO, found []checkup.Finding) error {
+	if o.showsAll || o.format == ui.JSON {
+		return checkup.Print(io, o.format, found)
+	}
+	problems := slices.DeleteFunc(slices.Clone(found), func(f checkup.Finding) bool {
+		return f.Level == participant.LevelOK.String()
+	})
+	if err := checkup.Print(io, o.format, problems); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(io.Out, "%d of %d checks passed; --all shows every check.\n",
+		len(found)-len(problems), len(found))
+	return err
 }
 
 // checkResources opens and asks each resource. One that cannot be opened is a finding, and only
@@ -170,6 +195,7 @@ func (o *options) checkResources(
 			map[string]string{name: o.set.Resource[name]}, opts)
 		if err == nil {
 			opened = append(opened, one...)
+			found = append(found, checkDatabaseTLS(name, one[0].Target)...)
 			continue
 		}
 		switch e := exit.Classify(err); {
@@ -198,7 +224,12 @@ func (o *options) checkResources(
 		}
 		opened = append(opened, checked[i])
 	}
-	return slices.Concat(found, checkup.CheckResources(ctx, o.set.CallTimeout, checked),
-		applications,
+	found = append(found, checkup.CheckResources(ctx, o.set.CallTimeout, checked)...)
+	if o.hasSettingsFile && checkup.ExitCode(found) == exit.OK {
+		for _, one := range checked {
+			found = append(found, checkup.CheckReserve(ctx, o.set.CallTimeout, one)...)
+		}
+	}
+	return slices.Concat(found, applications,
 		checkup.CheckWitnesses(ctx, io, o.set, checked, o.hasSettingsFile, logFindings)), nil
 }

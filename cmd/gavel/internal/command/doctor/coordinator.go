@@ -87,7 +87,7 @@ func (o *options) checkCoordinator(
 // checkRemoteDisk reports what the coordinator has measured of its log's disk. If that is full, it
 // has said so.
 func (o *options) checkRemoteDisk(ctx context.Context) []checkup.Finding {
-	c, err := scrape.ForTarget(o.coordinator.Target, o.set.CallTimeout).FindOwner(ctx)
+	c, err := scrape.ForTarget(o.coordinator, o.set.CallTimeout).FindOwner(ctx)
 	if err != nil {
 		// The error would say that no coordinator decides, but one has just answered.
 		return []checkup.Finding{checkup.Skip("log", "name the HTTP address of the coordinator "+

@@ -34,6 +34,7 @@ func (o *options) checkVerdict(
 	for _, i := range slices.Concat(report.Incidents, report.Advisories) {
 		found = append(found, o.describeIncident(report, i))
 	}
+	found = append(found, o.checkStandbys(report)...)
 	if report.State == health.Critical && !slices.ContainsFunc(report.Incidents, isRedacted) {
 		return found
 	}
@@ -46,7 +47,7 @@ func (o *options) checkVerdict(
 
 // readVerdict returns the verdict of the log's owner.
 func (o *options) readVerdict(ctx context.Context, now time.Time) (health.Report, error) {
-	report, asked, err := scrape.ForTarget(o.coordinator.Target, o.set.CallTimeout).
+	report, asked, err := scrape.ForTarget(o.coordinator, o.set.CallTimeout).
 		Verdict(ctx, now)
 	if err != nil || report.Role == health.RoleOwner {
 		return report, err

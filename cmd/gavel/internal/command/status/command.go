@@ -4,6 +4,7 @@ package status
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
@@ -38,7 +39,8 @@ func Command(io ui.IO) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			report, asked, err := coordinators.Verdict(cmd.Context(), io.Now())
-			if err != nil {
+			// Programs get their JSON even for a wrong address.
+			if err != nil && (format == ui.Table || !reach.IsMismatch(err)) {
 				return err
 			}
 			a := answer{report, asked}

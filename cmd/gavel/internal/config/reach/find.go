@@ -1,11 +1,11 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -104,7 +104,8 @@ func (t *Target) findGRPC(ctx context.Context, timeout time.Duration) (string, O
 		return "", FromFile, err
 	}
 	stated, origin, err := t.Address()
-	if err != nil || t.addr != "" || t.httpAddrs == "" && (t.namesGRPC(set) || !set.HasHTTP) {
+	if err != nil || t.addr != "" ||
+		t.httpAddrs == "" && !t.usesURLEnv() && (t.namesGRPC(set) || !set.HasHTTP) {
 		return stated, origin, err
 	}
 	named, httpOrigin, err := t.namedHTTP()
@@ -146,12 +147,16 @@ func joinEndpoints(found []Endpoint) (string, error) {
 	return strings.Join(addrs, ","), nil
 }
 
-// namedHTTP returns the addresses of --http, or else of the settings file unless --coordinator
+// namedHTTP returns the addresses of --http, GAVEL_URL, or the settings file unless --coordinator
 // overrides the file. It returns nil if there are none.
 func (t *Target) namedHTTP() ([]string, Origin, error) {
 	if t.httpAddrs != "" {
-		addrs, err := parseHTTPAddrs("--http", t.httpAddrs)
+		addrs, err := t.parseURLs("--http", t.httpAddrs)
 		return addrs, FromFlag, err
+	}
+	if t.usesURLEnv() {
+		addrs, err := t.parseURLs(urlEnv, t.getenv(urlEnv))
+		return addrs, FromEnv, err
 	}
 	set, err := t.File.Load()
 	if err != nil || !set.HasHTTP || t.addr != "" {
@@ -159,6 +164,23 @@ func (t *Target) namedHTTP() ([]string, Origin, error) {
 	}
 	addrs, err := parseHTTPAddrs(t.File.Path, DialAddr(set.HTTP))
 	return addrs, FromFile, err
+}
+
+// usesURLEnv reports whether GAVEL_URL is the only source of an address, apart from --http.
+func (t *Target) usesURLEnv() bool {
+	return t.addr == "" && t.File.Path == "" && t.getenv(AddrEnv) == "" && t.getenv(urlEnv) != ""
+}
+
+// parseURLs refuses https:// without TLS files, because the command would send plaintext.
+func (t *Target) parseURLs(source, text string) ([]string, error) {
+	if strings.Contains(text, "https://") {
+		if creds, err := t.Credentials(FromFlag); err != nil || creds.TLS.IsZero() {
+			return nil, cmp.Or[error](err, exit.Usagef("Give --tls DIR, --config or "+TLSEnv+".",
+				"%s: https:// needs the certificate of the coordinator's authority", source))
+		}
+	}
+	text = strings.NewReplacer("https://", "", "/,", ",").Replace(text)
+	return parseHTTPAddrs(source, strings.TrimSuffix(text, "/"))
 }
 
 func parseHTTPAddrs(source, text string) ([]string, error) {
@@ -224,6 +246,8 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 	switch {
 	case answer.err == nil:
 		return Endpoint{Addr: answer.otherAddr}
+	case IsMismatch(answer.err):
+		return Endpoint{l.named, answer.err}
 	case l.expected == "":
 	case answer.isRunning && answer.isLocal, !transport.Loopback(l.expected):
 		// The process at the expected address may reveal that it is another coordinator.
@@ -236,28 +260,11 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 	if !answer.isRunning {
 		return Endpoint{l.named, answer.err}
 	}
-	if l.over == overHTTP && ask(overGRPC, l.named).err == nil {
-		return Endpoint{l.named, errGRPCAddr}
+	if ask(wanted, l.named).err == nil {
+		return Endpoint{l.named, [...]error{overGRPC: errGRPCAddr, overHTTP: errHTTPAddr}[wanted]}
 	}
 	return Endpoint{l.named, fmt.Errorf("the %v address is unknown, so give %s: %w", wanted,
 		wanted.flag(), answer.err)}
-}
-
-var errGRPCAddr = errors.New("this is the coordinator's gRPC address; give it as --coordinator")
-
-// ExplainHTTPError replaces the error of an HTTP request if a coordinator serves gRPC at addr.
-func (t *Target) ExplainHTTPError(
-	ctx context.Context, creds Credentials, addr string, err error,
-) error {
-	request, hasNoResponse := errors.AsType[*url.Error](err)
-	op, isOp := errors.AsType[*net.OpError](err)
-	if !hasNoResponse || request.Timeout() || isOp && op.Op == "dial" {
-		return err
-	}
-	if t.askPorts(ctx, creds, overGRPC, addr).err == nil {
-		return errGRPCAddr
-	}
-	return err
 }
 
 // hostOf returns the host of HOST:PORT, or "" for any other text.

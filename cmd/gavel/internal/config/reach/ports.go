@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -69,6 +70,8 @@ func askPorts(ctx context.Context, creds Credentials, over protocol, addr string
 		isRunning: isConnected.Load() && !errors.Is(err, context.DeadlineExceeded)}
 	if err == nil {
 		a.otherAddr, a.err = parsePorts(header, over, addr, a.isLocal)
+	} else if a.isRunning {
+		a.err = cmp.Or(findTLSMismatch(ctx, creds, addr), err)
 	}
 	return a
 }

@@ -19,10 +19,12 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
-// The environment variables. The clients for other languages read the last two as well.
+// The environment variables. The clients for other languages read the last three as well.
 const (
 	// AddrEnv holds the address of the coordinator.
 	AddrEnv = "GAVEL_ADDR"
+	// urlEnv holds the URLs of the HTTP addresses.
+	urlEnv = "GAVEL_URL"
 	// TLSEnv holds a directory with ca.pem, and with cert.pem and key.pem unless there is a token.
 	TLSEnv = "GAVEL_TLS"
 	// TokenEnv holds a token.
@@ -54,8 +56,8 @@ func (t *Target) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 	input.ParsedVar(fs, &t.addr, "coordinator", "gRPC `ADDR` of the coordinator: HOST or "+
 		"HOST:PORT, or a comma-separated list (default from --config, "+AddrEnv+
 		", or "+defaultAddr+")", parseAddrs)
-	fs.StringVar(&t.httpAddrs, "http", "", "HTTP `ADDR` of the coordinator, or a comma-separated "+
-		"list; either this flag or --coordinator is enough")
+	fs.StringVar(&t.httpAddrs, "http", "", "HTTP `ADDR` or URL of the coordinator, or a "+
+		"comma-separated list; either this flag or --coordinator is enough")
 	t.File.AddFlag(fs, "the defaults of the other flags")
 	t.secure.AddFlags(fs)
 	t.insecureFlag = fs.Lookup("insecure")

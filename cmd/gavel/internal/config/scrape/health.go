@@ -58,6 +58,7 @@ type Process struct {
 
 // Verdict asks all coordinators, and returns the report of the one that knows most: the owner that
 // decides, else one that says why none does, else a standby. The error is one of the command line.
+// If reach.IsMismatch holds for the error, the other results are still set.
 func (c *Coordinators) Verdict(
 	ctx context.Context, now time.Time,
 ) (best health.Report, asked []Process, err error) {
@@ -91,7 +92,7 @@ func (c *Coordinators) Verdict(
 	if best.At.IsZero() {
 		best = c.NoAnswer(strings.Join(why, "; "), now)
 	}
-	return best, asked, nil
+	return best, asked, explainMismatches(all)
 }
 
 // listOwnIncidents returns those of a standby that its owner cannot know.

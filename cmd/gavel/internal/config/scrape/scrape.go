@@ -35,8 +35,8 @@ func (c *Coordinators) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 }
 
 // ForTarget are the coordinators of a command that also asks over gRPC.
-func ForTarget(target reach.Target, timeout time.Duration) *Coordinators {
-	return &Coordinators{target: reach.Coordinator{Target: target}, timeout: timeout}
+func ForTarget(target reach.Coordinator, timeout time.Duration) *Coordinators {
+	return &Coordinators{target: target, timeout: timeout}
 }
 
 // File is the settings file that --config names, or empty.
@@ -122,6 +122,9 @@ func (c *Coordinators) FindOwner(ctx context.Context) (owner *Client, err error)
 		}
 		one.Close()
 	}
+	if err := explainMismatches(all); err != nil {
+		return nil, err
+	}
 	if owner == nil {
 		return nil, &exit.Error{Code: exit.Unreachable,
 			What: "no coordinator decides transactions: " + strings.Join(why, "; "),
@@ -131,6 +134,19 @@ func (c *Coordinators) FindOwner(ctx context.Context) (owner *Client, err error)
 				"coordinator is running."}
 	}
 	return owner, nil
+}
+
+// explainMismatches returns an error if every address is wrong. The health is then unknown.
+func explainMismatches(all []*Client) error {
+	var why []string
+	for _, one := range all {
+		if !reach.IsMismatch(one.Err) {
+			return nil
+		}
+		why = append(why, fmt.Sprintf("%s: %v", one.Addr, one.Err))
+	}
+	return &exit.Error{Code: exit.Unreachable, Err: all[0].Err, What: strings.Join(why, "\n"),
+		Data: "The coordinator was not asked, and may be healthy."}
 }
 
 func (c *Coordinators) newClient(at reach.Endpoint, creds reach.Credentials) (*Client, error) {

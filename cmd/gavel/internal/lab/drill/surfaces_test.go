@@ -50,7 +50,7 @@ func (o *operator) surfacesThatSayWell() (names []string) {
 		"metric":  strings.Contains(o.get("/metrics"), "\ngavel_health_state 0\n"),
 		"status":  status.Code == exit.OK || strings.Contains(status.Out, allIsWell),
 		"check":   check.Code == exit.OK || strings.Contains(check.Out, "GAVEL OK"),
-		"doctor":  strings.Contains(o.ask("doctor").Out, "its verdict has no incident"),
+		"doctor":  strings.Contains(o.ask("doctor", "--all").Out, "its verdict has no incident"),
 		"top":     strings.Contains(top.Out, allIsWell),
 	} {
 		if says {

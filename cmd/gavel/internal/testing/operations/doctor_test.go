@@ -23,9 +23,15 @@ func TestDoctorWithoutACoordinator(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := clitest.Run(t, "doctor", "--config", file).Want(t, exit.Unreachable, "records verified",
+	r := clitest.Run(t, "doctor", "--all", "--config", file).Want(t, exit.Unreachable,
+		"records verified",
 		"a sync of the disk takes", "coordinator  FAIL", "bank_a       ok", "fix: ")
 	if strings.Count(r.Out, "FAIL") != 1 {
+		t.Error(r.Out)
+	}
+	r = clitest.Run(t, "doctor", "--config", file).
+		Want(t, exit.Unreachable, "coordinator  FAIL", "silent-client: 5s", " checks passed; --all")
+	if strings.Contains(r.Out, "  ok  ") {
 		t.Error(r.Out)
 	}
 	// Who names only the log, or resources, may not have a coordinator yet.
@@ -43,14 +49,14 @@ func TestDoctorAsksTheCoordinator(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
 	s := clitest.Start(t, "coordinator", "--data", c.Log, "--resource", "bank_a=kv:"+c.Stores[0])
-	clitest.Run(t, "doctor", "--coordinator", s.GRPC, "--data", c.Log, "--resource",
+	clitest.Run(t, "doctor", "--all", "--coordinator", s.GRPC, "--data", c.Log, "--resource",
 		"bank_a=kv:"+c.Stores[0]).Want(t, exit.OK, s.GRPC+" answers",
 		"bank_a       skip  the store was not checked", "in use by another process")
 	// From another machine its own measurements have to do.
-	clitest.Run(t, "doctor", "--coordinator", s.GRPC, "--http", s.HTTP).Want(t, exit.OK,
+	clitest.Run(t, "doctor", "--all", "--coordinator", s.GRPC, "--http", s.HTTP).Want(t, exit.OK,
 		"log          ok    the disk has ", "a sync of the disk takes ")
 	clitest.Run(t, "doctor", "--coordinator", s.GRPC, "--http", testmain.RefusingAddr(t)).Want(t,
-		exit.OK, "log          skip  the disk was not checked: the metrics of the active "+
+		exit.OK, "skip  the disk was not checked: the metrics of the active "+
 			"coordinator cannot be read over HTTP: 127.0.0.1:", "with --http")
 	s.Stop(t).Want(t, exit.OK)
 }

@@ -17,7 +17,7 @@ func TestDoctorFindsFaultsOfTheLogsServer(t *testing.T) {
 	t.Parallel()
 	r, primary := newLogRig(t)
 	doctor := func(more ...string) clitest.Result {
-		return clitest.Run(t, append([]string{"doctor", "--data", r.Log, "--coordinator",
+		return clitest.Run(t, append([]string{"doctor", "--all", "--data", r.Log, "--coordinator",
 			testmain.RefusingAddr(t)}, more...)...)
 	}
 	// The coordinator that is down is the only FAIL.

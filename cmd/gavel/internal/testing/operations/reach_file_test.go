@@ -179,3 +179,33 @@ func TestGRPCAddressGivenAsHTTPIsNamed(t *testing.T) {
 	clitest.Run(t, "status", "--http", s.GRPC).Want(t, exit.Unreachable, want)
 	clitest.Run(t, "tx", "ls", "--http", s.GRPC).Want(t, exit.Unreachable, want)
 }
+
+func TestWrongAddressIsNoOutage(t *testing.T) {
+	t.Setenv("GAVEL_ADDR", "")
+	certs := filepath.Join(t.TempDir(), "certs")
+	clitest.Run(t, "init", "certs", certs, "--server=own").Want(t, exit.OK)
+	tls := "--tls=" + filepath.Join(certs, "own")
+	plain := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
+	secure := clitest.Start(t, "coordinator", "--data", clitest.Log(t), tls)
+	secure.HTTP = strings.TrimPrefix(secure.HTTP, "https://")
+	for _, c := range [][]string{
+		{"give it as --http", "--coordinator", plain.HTTP},
+		{"give it as --http", "--coordinator", secure.HTTP, tls},
+		{"give it as --coordinator", "--http", secure.GRPC, tls},
+		{"the server uses TLS", "--coordinator", secure.GRPC},
+		{"the server uses TLS", "--http", secure.HTTP},
+		{"the server does not use TLS", "--http", plain.HTTP, tls},
+		{"the server does not use TLS", "--coordinator", plain.GRPC, tls},
+	} {
+		args := append([]string{"status"}, c[1:]...)
+		if r := clitest.Run(t, args...).Want(t, exit.Unreachable, c[0]); r.Out != "" {
+			t.Errorf("%v printed a verdict:\n%s", args, r.Out)
+		}
+		clitest.Run(t, append(args, "-o", "json")...).Want(t, exit.Unreachable, `"coordinators"`)
+	}
+	t.Setenv("GAVEL_URL", "https://"+secure.HTTP+"/")
+	clitest.Run(t, "status").Want(t, exit.Usage, "--tls DIR")
+	clitest.Run(t, "status", tls).Want(t, exit.OK)
+	clitest.Run(t, "tx", "ls", tls).Want(t, exit.OK)
+	clitest.Run(t, "status", tls, "--http", "https://"+secure.HTTP).Want(t, exit.OK)
+}

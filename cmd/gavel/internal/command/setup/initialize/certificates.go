@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/authority"
@@ -101,8 +102,11 @@ func (s *setup) printSignIn(url string) {
 }
 
 // listHosts returns the names at which clients, and other coordinators, can reach this one.
+// localhost separates the --host flags from the name of the machine on which init runs.
 func (s *setup) listHosts() []string {
-	hosts := append([]string{}, s.hosts...)
+	hosts := slices.DeleteFunc(slices.Clone(s.hosts),
+		func(h string) bool { return h == "localhost" })
+	hosts = append(hosts, "localhost")
 	for _, addr := range []string{s.set.GRPC, s.set.HTTP} {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
 			hosts = append(hosts, reachableHost(host))

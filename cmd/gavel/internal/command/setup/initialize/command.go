@@ -178,6 +178,9 @@ func (s *setup) run(ctx context.Context) error {
 		s.plan.printSQL(s.io.Out)
 		return nil
 	}
+	if s.apply && s.hasFile && !s.isRemoval {
+		s.plan.dropKept()
+	}
 	s.plan.print(s.io.Out)
 	if isRefused {
 		printTasks(s.io.Out, "Nothing was changed. Resolve this, then run the command again:",

@@ -37,7 +37,7 @@ func TestTwoResourcesOnOneServer(t *testing.T) {
 	}
 	s.wantUntouched()
 
-	s.initBoth("--apply").Want(t, exit.Failure, restart, "pgxtx.New(\"orders\", poolB)")
+	s.initBoth("--apply").Want(t, exit.Failure, restart, "docs/guides/django.md")
 	before := s.files()
 	s.initBoth("--apply").Want(t, exit.Failure, restart, "There was nothing to change")
 	s.restart()

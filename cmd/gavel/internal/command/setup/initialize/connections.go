@@ -25,20 +25,10 @@ type connectionFacts struct {
 	hasReserve bool
 }
 
-// connectionsSQL takes the coordinator's role.
-const connectionsSQL = `SELECT total, reserved IS NOT NULL,
-	EXISTS (SELECT FROM pg_roles WHERE rolname = $1 AND (rolsuper OR reserved > 0
-		AND pg_has_role(oid, to_regrole('pg_use_reserved_connections')::oid, 'USAGE')))
-	OR (SELECT min(rolconnlimit) >= 0 AND sum(rolconnlimit) < total FROM pg_roles
-		WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname <> $1)
-	FROM (SELECT current_setting('max_connections')::int
-			- current_setting('superuser_reserved_connections')::int AS total,
-		current_setting('reserved_connections', true)::int AS reserved) AS s`
-
 func surveyConnections(
 	ctx context.Context, session *dbsetup.Session, d *database,
 ) (f connectionFacts, err error) {
-	row, err := session.QueryRow(ctx, connectionsSQL, d.role)
+	row, err := session.QueryRow(ctx, checkup.ReserveSQL, d.role)
 	if err != nil {
 		return f, err
 	}

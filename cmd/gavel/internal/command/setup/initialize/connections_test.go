@@ -29,3 +29,12 @@ func TestConnectionShortageIsReported(t *testing.T) {
 		return strings.Contains(strings.Join(strings.Fields(out), " "), shortage)
 	})
 }
+
+func TestDoctorAdvisesToReserveConnections(t *testing.T) {
+	s, nowhere := newSite(t, "10"), testmain.RefusingAddr(t)
+	s.init(s.resource("orders"), "--application=app", "--apply").Want(t, exit.OK)
+	doctor := []string{"doctor", "--all", "--config", s.config, "--coordinator", nowhere}
+	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "warn  applications can take all")
+	s.exec("orders", "ALTER ROLE app CONNECTION LIMIT 20")
+	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "ok    connections are reserved")
+}

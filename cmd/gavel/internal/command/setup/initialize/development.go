@@ -15,7 +15,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/nextstep"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/participant"
@@ -33,7 +32,7 @@ type Development struct {
 
 // DevelopmentDatabase is one resource of a [Development].
 type DevelopmentDatabase struct {
-	nextstep.Database
+	Name string
 	// Address names the server and the database, without the role and its secrets.
 	Address string
 	// URL is for the coordinator, and may contain a password.
@@ -96,8 +95,8 @@ func (dev *Development) addDatabase(d *database, role string) error {
 		u = u.withParam(ownerRoleParam, d.ownerRole).withParam(pgserver.DisposableSetting, "on")
 	}
 	dev.Databases = append(dev.Databases, DevelopmentDatabase{URL: u.format(),
-		Database: nextstep.Database{Name: d.name, IsMySQL: d.isMySQL()},
-		Address:  u.server() + "/" + cmp.Or(u.params["dbname"], u.database)})
+		Name:    d.name,
+		Address: u.server() + "/" + cmp.Or(u.params["dbname"], u.database)})
 	return dev.setup.takeAccountOfSettings(d, u.format())
 }
 

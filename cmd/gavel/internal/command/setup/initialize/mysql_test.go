@@ -51,8 +51,7 @@ func TestMariaDBNextToPostgres(t *testing.T) {
 	s.init(append(args, "--application=stock=ap")...).Want(t, exit.Usage, `Did you mean "app"`)
 	s.init(append(args, "--role=app@10.%")...).Want(t, exit.Usage, "would take logins from app@")
 	s.init(args...).Want(t, exit.OK, "create   account gavel@%", "app@localhost",
-		trialPassed+"depot, orders, stock.", `sqltx.New("depot", poolA, sqltx.MariaDB,`,
-		"sqltx.NativeMySQL()", ".nativeMysql(true)")
+		trialPassed+"depot, orders, stock.")
 	s.init(args...).Want(t, exit.OK, "There was nothing to change", trialPassed)
 	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed)
 	s.init("--application=app", "--apply").Want(t, exit.Usage, "cannot grant to applications")

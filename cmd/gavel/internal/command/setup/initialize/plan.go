@@ -79,6 +79,16 @@ func (p *plan) countChanges() (n int) {
 	return n
 }
 
+// dropKept leaves only changes, notes, and steps that show a command.
+func (p *plan) dropKept() {
+	p.sections = slices.DeleteFunc(p.sections, func(s *section) bool {
+		s.steps = slices.DeleteFunc(s.steps, func(one step) bool {
+			return one.verb == "keep" && !strings.Contains(one.object, "\n")
+		})
+		return len(s.steps) == 0
+	})
+}
+
 func (p *plan) print(w io.Writer) {
 	for i, s := range p.sections {
 		if i > 0 {

@@ -62,7 +62,8 @@ func TestRemovalRestoresTheServer(t *testing.T) {
 	s.wantDump(before)
 	s.removeGavel(s.resource("billing"), "--apply").Want(t, exit.OK, "remove   billing", "delete ")
 	s.removeGavel(s.resource("billing")).Want(t, exit.OK, "There is nothing to remove")
-	s.initBoth("--apply").Want(t, exit.OK, "keep     log", trialPassed)
+	s.initBoth().Want(t, exit.OK, "keep     log")
+	s.initBoth("--apply").Want(t, exit.OK, trialPassed)
 }
 
 func TestRemovalRefusesToLoseData(t *testing.T) {

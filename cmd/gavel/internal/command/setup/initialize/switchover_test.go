@@ -31,7 +31,7 @@ func TestInitAndDoctorExplainASwitchover(t *testing.T) {
 	s.write(s.dir+".url", s.srv.TCPDSN("gavel"))
 	runInit := func(more ...string) clitest.Result { return s.init(append(more, flags...)...) }
 	runDoctor := func() clitest.Result {
-		r := clitest.Run(t, "doctor", "--config", s.config)
+		r := clitest.Run(t, "doctor", "--all", "--config", s.config)
 		t.Log(r.Out)
 		return r
 	}

@@ -88,3 +88,15 @@ func TestMarkFunctionsAreGrantedOnlyToTheirUsers(t *testing.T) {
 		"DROP TABLE gavel.mark_seed")
 	apply("upgrade", "insert_mark:app insert_mark:gavel insert_mark:public validate_marks:gavel")
 }
+
+// The server has no slots, so init ends before it would listen.
+func TestEachRunPrintsAllCoordinators(t *testing.T) {
+	s := newSite(t, "0")
+	want := []string{"GAVEL_ADDR=g1:1,g2:1 ", "GAVEL_URL=https://g1:2,https://g2:2\n"}
+	s.initBoth("--grpc=0.0.0.0:1", "--http=0.0.0.0:2", "--host=g1", "--host=g2", "--apply").
+		Want(t, exit.Failure, want...)
+	r := s.initBoth("--apply").Want(t, exit.Failure, want...)
+	if strings.Contains(r.Out, "  keep ") || strings.Contains(r.Out, "docs/guides") {
+		t.Errorf("the second run repeats the first:\n%s", r.Out)
+	}
+}
