@@ -21,7 +21,8 @@ const (
 
 var (
 	errConflict = errors.New("could not serialize access: a concurrent transaction has changed " +
-		"data that this transaction read, or the database has restarted")
+		"data that this transaction read, or the database has restarted; if retries keep " +
+		"failing, read in a read-only transaction, and store the result in a second one")
 	errOvertaken = errors.New("could not serialize access: a serializable reader has passed this " +
 		"transaction, which uses watchers; update its client, and run gavel init again")
 	errUnknownTimeline = errors.New("the database has failed over, and the coordinator has not " +
