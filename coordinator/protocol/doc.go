@@ -8,7 +8,7 @@
 //
 // # Terms
 //
-// docs/internals/glossary.md has the glossary. This package also uses the following terms.
+// docs/internals/design.md has the glossary. This package also uses the following terms.
 //
 // A sequence is the number of a transaction within its log. A hole is a range of sequences that the
 // log has skipped, and whose outcomes are unknown.

@@ -4,7 +4,7 @@
 // # Packages
 //
 // The tests install gavel outside of this tree, in each way that docs/operations/install.md
-// describes. They also follow docs/operations/without-go.md, and check the coordinators that the
+// describes. They also check the coordinators that the
 // clients start for an application's tests.
 //
 // # Image

@@ -84,7 +84,7 @@ func (p *project) useBanks(t *testing.T, b banks, isJDBC bool) {
 	if isJDBC {
 		b = banks{languages.JDBC(t, b.a), languages.JDBC(t, b.b)}
 	}
-	p.env = append(p.env, "BANK_A="+b.a, "BANK_B="+b.b)
+	p.env = append(p.env, "BANK_A="+b.a, "BANK_B="+b.b, "ADMIN_A="+b.a, "ADMIN_B="+b.b)
 }
 
 func (p *project) command(line string) *exec.Cmd {

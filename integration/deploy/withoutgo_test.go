@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// language describes the project of one section in docs/operations/without-go.md. Its commands run
+// language describes the project of one section in docs/operations/install.md. Its commands run
 // after the section's commands.
 type language struct {
 	heading string
@@ -73,7 +73,7 @@ func checkWithoutGo(t *testing.T, packages string) {
 
 func (l language) followManual(t *testing.T, p *project) (output string) {
 	t.Helper()
-	text, blocks := readSection(t, "docs/operations/without-go.md", l.heading)
+	text, blocks := readSection(t, "docs/operations/install.md", l.heading)
 	commands := strings.Join(blocks, "")
 	if strings.Count(commands, "\n") > 3 || strings.ContainsAny(commands, ";&|(`") {
 		t.Errorf("the manual needs more than three commands:\n%s", commands)

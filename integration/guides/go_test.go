@@ -93,7 +93,7 @@ func TestKeyValueStore(t *testing.T) {
 	// The test stops and starts the store in place of systemd.
 	store.Terminate(t, syscall.SIGTERM)
 	r.run(`systemctl() { :; }; ln stock/kv.db before
-		{{kv-store.md: gavel kv compact}}
+		{{kv.md: gavel kv compact}}
 		test ! stock/kv.db -ef before`)
 	r.start(participant, sidecar)
 	coordinator.AwaitResources(t, "stock")

@@ -33,7 +33,7 @@
 // Constants limit the size of a key, a value, a call and a branch. [Config] limits the number of
 // branches, the memory and the file. At Config.MaxBytes the store is full, and branches that would
 // enlarge it vote No. Other branches proceed, and a prepared branch can always commit.
-// docs/reference/kv-store.md lists the limits and covers compaction, backup and restore.
+// docs/guides/kv.md lists the limits and covers compaction, backup and restore.
 //
 // # File format
 //

@@ -211,9 +211,9 @@ func TestLogsAreBounded(t *testing.T) {
 	}
 }
 
-// TestLimitsOfThePage: docs/reference/kv-store.md says what the constants and the defaults are.
+// TestLimitsOfThePage: docs/guides/kv.md says what the constants and the defaults are.
 func TestLimitsOfThePage(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/kv-store.md")
+	text, err := os.ReadFile("../../docs/guides/kv.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -262,7 +262,7 @@ func TestNewOwnerCommitsOnReservedConnections(t *testing.T) {
 	}
 	s.admin.run("ALTER SYSTEM SET max_connections = 100")
 	for line := range strings.Lines(
-		testdb.DocumentedSQL(t, "../../docs/operations/connections.md", begin)) {
+		testdb.DocumentedSQL(t, "../../docs/operations/maintenance.md", begin)) {
 		s.admin.run(line)
 	}
 	if err := s.srv.Restart(t.Context()); err != nil {

@@ -17,7 +17,7 @@
 // retry the call or use GetTransaction. Retry ExecuteTransaction only with an idempotency key.
 //
 // A request may have short forms, such as "args": [30, "alice"] and "timeout": 30; see
-// docs/reference/input.md.
+// docs/reference/settings.md.
 //
 // A CommitTransaction call can prefetch the next transaction. Put the request of BeginTransaction
 // in the header Gavel-Next-Begin. If both succeed, the response has the additional member "next".

@@ -120,7 +120,7 @@ func (o *options) loadSettings(given func(string) bool) error {
 	for _, name := range slices.Sorted(maps.Keys(o.set.Execute)) {
 		if _, ok := o.set.Resource[name]; !ok {
 			return exit.Usagef(
-				"For example: --resource bank_a=env:BANK_A --application bank_a=env:APP_URL",
+				"For example: --resource bank_a=env:COORD_A --application bank_a=env:BANK_A",
 				"--application must name a --resource (got %q)", name)
 		}
 	}

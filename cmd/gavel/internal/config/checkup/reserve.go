@@ -40,7 +40,7 @@ func CheckReserve(ctx context.Context, limit time.Duration, o resource.Opened) [
 			exit.Classify(err).What)}
 	case row[2] == "f":
 		return []Finding{Warn(o.Name,
-			"see docs/operations/connections.md#reserve-connections-for-recovery",
+			"see docs/operations/maintenance.md#reserve-connections-for-recovery",
 			"applications can take all connections, and so keep a new coordinator out")}
 	}
 	return []Finding{OK(o.Name, "connections are reserved for recovery")}

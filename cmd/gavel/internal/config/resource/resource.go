@@ -78,7 +78,7 @@ func SplitNameURL(s string) (name, ref string, err error) {
 	name, ref, ok := strings.Cut(s, "=")
 	if !ok || !wire.IsResourceName(name) || ref == "" {
 		// What stands there may be a URL with a password, without its name: it is not repeated.
-		return "", "", exit.Usagef("For example: --resource bank_a=env:BANK_A_URL",
+		return "", "", exit.Usagef("For example: --resource bank_a=env:COORD_A",
 			"a resource must be NAME=URL, with a NAME of 1 to %d characters of [A-Za-z0-9_.-]",
 			txn.MaxResourceNameLen)
 	}

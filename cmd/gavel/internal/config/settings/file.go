@@ -236,7 +236,7 @@ func formatPair(item yaml.MapItem) (string, error) {
 	default:
 		return fmt.Sprintf("%v=%v", item.Key, v), nil
 	}
-	return "", errors.New("each name must have one URL on its line, as in bank_a: env:BANK_A")
+	return "", errors.New("each name must have one URL on its line, as in bank_a: env:COORD_A")
 }
 
 // fault is what is wrong at a line of the file, and what to do about it. No part of it repeats a

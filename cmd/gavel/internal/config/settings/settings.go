@@ -2,7 +2,7 @@
 //
 //	data: /var/lib/gavel
 //	resource:
-//	  bank_a: env:BANK_A_URL
+//	  bank_a: env:COORD_A
 //	  bank_b: grpc://bank-b.internal:7450
 //	grace: 2s
 //
@@ -297,7 +297,7 @@ var publicRefPattern = regexp.MustCompile(`^((env|file|kv):[^:=@]+|` +
 
 func (resourceFlag) validatePair(s string) error {
 	if _, _, err := resource.SplitNameURL(s); err != nil {
-		return exit.Usagef("For example, indented below the key: bank_a: env:BANK_A",
+		return exit.Usagef("For example, indented below the key: bank_a: env:COORD_A",
 			"a resource must be NAME: URL, with a NAME of 1 to %d characters of [A-Za-z0-9_.-]",
 			txn.MaxResourceNameLen)
 	}

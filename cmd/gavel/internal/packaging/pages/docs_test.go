@@ -23,10 +23,10 @@ func TestDocs(t *testing.T) {
 		return filled
 	}
 	for name, want := range map[string]string{
-		"errors.md":          errorsPage(),
-		"commands.md":        configurationPage(),
-		"metrics.md":         fill("metrics.md", "metrics", metricTable()),
-		"recovery-labels.md": fill("recovery-labels.md", "labels", labelTable()),
+		"errors.md":   errorsPage(),
+		"commands.md": configurationPage(),
+		"metrics.md":  fill("metrics.md", "metrics", metricTable()),
+		"recovery.md": fill("recovery.md", "labels", labelTable()),
 	} {
 		path := folder + name
 		if *rewrite {

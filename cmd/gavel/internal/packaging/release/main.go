@@ -72,7 +72,7 @@ var copies = [...]versionCopy{
 	{"clients/java/jta/pom.xml", mavenParent},
 	{"clients/java/starter/pom.xml", mavenParent},
 	{"clients/java/README.md", `<artifactId>gavel-spring-boot-starter</artifactId>\s+<version>`},
-	{"docs/operations/without-go.md", `<gavel\.version>`},
+	{"docs/operations/install.md", `<gavel\.version>`},
 	{"examples/java/jdbc/pom.xml", `<gavel\.version>`},
 	{"examples/java/spring/pom.xml", `<gavel\.version>`},
 	{"deploy/helm/gavel/Chart.yaml", `(?m)^version: `},

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { testmain.Run(m) }
 
 // integration/deploy installs the packages, but only for the platform that it runs on.
 func TestManualSelectsTheFilesOfEachPlatform(t *testing.T) {
-	manual, err := os.ReadFile("../../../../../docs/operations/without-go.md")
+	manual, err := os.ReadFile("../../../../../docs/operations/install.md")
 	must(t, err)
 	stage, out := t.TempDir(), t.TempDir()
 	for _, name := range []string{"gavel", "LICENSE", "NOTICES"} {

@@ -40,7 +40,7 @@ func movedPages() map[string]string {
 		"errors":        "reference/errors",
 		"go":            "guides/go",
 		"groups":        "guides/groups",
-		"input":         "reference/input",
+		"input":         "reference/settings",
 		"install":       "operations/install",
 		"kv":            "guides/kv",
 		"languages":     "guides/http",
@@ -53,6 +53,20 @@ func movedPages() map[string]string {
 		"security":      "operations/security",
 		"setup":         "operations/setup",
 		"testing":       "internals/testing",
+
+		"operations/without-go":        "operations/install",
+		"reference/kv-store":           "guides/kv",
+		"reference/lock-command":       "guides/locks",
+		"reference/group-limits":       "guides/groups",
+		"reference/recovery-labels":    "reference/recovery",
+		"reference/identity-providers": "operations/oidc",
+		"reference/traces":             "operations/monitoring",
+		"reference/embedded":           "guides/replicas",
+		"operations/patroni":           "operations/availability",
+		"operations/staging":           "operations/backup",
+		"internals/glossary":           "internals/design",
+		"operations/connections":       "operations/maintenance",
+		"reference/input":              "reference/settings",
 	}
 }
 

@@ -76,7 +76,7 @@ func logIn(t *testing.T, realm, client, user string) (tokens keycloakTokens) {
 }
 
 // TestKeycloakTokensProveNames uses a real Keycloak. Its client "plain" has the default settings,
-// and "my.app" has the audience mapper that docs/reference/identity-providers.md asks for.
+// and "my.app" has the audience mapper that docs/operations/oidc.md asks for.
 func TestKeycloakTokensProveNames(t *testing.T) {
 	realm := startKeycloak(t)
 	file := writeDocumented(t, "Keycloak", "https://login.example.org/realms/corp", realm)

@@ -62,11 +62,11 @@ func wantDenied(t *testing.T, r clitest.Result, says string) {
 	}
 }
 
-// writeDocumented writes the example under a heading of identity-providers.md to an access file.
+// writeDocumented writes the example under a heading of oidc.md to an access file.
 // The other arguments are pairs of a text and its replacement.
 func writeDocumented(t *testing.T, heading string, replacements ...string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../../../docs/reference/identity-providers.md")
+	page, err := os.ReadFile("../../../../../docs/operations/oidc.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -104,7 +104,7 @@ func restartAsPatroni(t *testing.T, primary *pghost.Server) {
 func TestPatroniStepsContinueTheLog(t *testing.T) {
 	t.Parallel()
 	r, primary := newLogRig(t)
-	page, err := os.ReadFile("../../../../../docs/operations/patroni.md")
+	page, err := os.ReadFile("../../../../../docs/operations/availability.md")
 	rig.Must(t, err)
 	var steps [][]string
 	for line := range strings.Lines(string(page)) {
