@@ -1,6 +1,6 @@
 //go:build soak
 
-// Package benchmarks runs the programs reads and shared with tiny sizes.
+// Package benchmarks runs the programs reads, overhead and shared with tiny sizes.
 package benchmarks_test
 
 import (
@@ -33,6 +33,8 @@ func TestEveryFigureIsReported(t *testing.T) {
 			"| coordinator process | 32 | REPEATABLE READ |",
 			"| embedded coordinator | 32 | STRICT |",
 			"| coordinator process | 32 | SERIALIZABLE |"}},
+		"overhead": {"./overhead -workers overhead -only Django",
+			[]string{"| Django, write | **", "| Django, read | **"}},
 		"etcd": {"./shared " + faults + "-duration 50ms -takeovers 1 -records 1000", []string{
 			"| records forced", "| p50 of a transfer", "| kill -9 of", "owner hangs",
 			"with 1,000 records", "a log in etcd 3."}},

@@ -1,0 +1,104 @@
+"""Runs transactions at one of two configured databases: worker.py django|sqlalchemy|sqlalchemy-binds own|gavel."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+URLS = {name: os.environ[name.upper()] for name in ("bank_a", "bank_b")}
+RUNS = 200
+
+#: Runs one transaction. The argument says whether it writes.
+Workload = Callable[[bool], None]
+
+
+def start_django(uses_gavel: bool) -> tuple[Workload, int]:
+    """Returns the workload and the process id of its backend."""
+    import django
+    from django.conf import settings
+    from django.db import connection, models, transaction
+
+    def describe(name: str) -> dict[str, Any]:
+        url = urlsplit(URLS[name])
+        return {
+            "ENGINE": "gavel.django.postgresql" if uses_gavel else "django.db.backends.postgresql",
+            "GAVEL_RESOURCE": name, "NAME": url.path[1:], "HOST": url.hostname, "PORT": url.port,
+            "USER": url.username, "PASSWORD": url.password,
+        }  # fmt: skip
+
+    settings.configure(DATABASES={"default": describe("bank_a"), "other": describe("bank_b")})
+    django.setup()
+
+    class Account(models.Model):  # type: ignore[misc]
+        bal = models.BigIntegerField()
+
+        class Meta:
+            app_label, db_table = "bank", "acct"
+
+    def run(writes: bool) -> None:
+        with transaction.atomic():
+            account = Account.objects.get(id=1)
+            if writes:
+                account.bal += 1
+                account.save()
+
+    connection.ensure_connection()
+    return run, connection.connection.info.backend_pid
+
+
+def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
+    import sqlalchemy as sa
+    from sqlalchemy import orm
+
+    class Base(orm.DeclarativeBase):
+        pass
+
+    class Account(Base):
+        __tablename__ = "acct"
+        id, bal = orm.mapped_column(sa.Integer, primary_key=True), orm.mapped_column(sa.BigInteger)
+
+    class OtherBase(orm.DeclarativeBase):
+        pass
+
+    a, b = (sa.create_engine(url.replace("postgres:", "postgresql+psycopg:", 1)) for url in URLS.values())
+    options: dict[str, Any] = {"binds": {Base: a, OtherBase: b}} if has_binds else {"bind": a}
+    if uses_gavel:
+        import gavel.sqlalchemy
+
+        client, options["class_"] = gavel.Client(plain_commit=True), gavel.sqlalchemy.Session
+        client.register("bank_a", a)
+        client.register("bank_b", b)
+    create_session = orm.sessionmaker(**options)
+
+    def run(writes: bool) -> None:
+        with create_session() as session:
+            account = session.get_one(Account, 1)
+            if writes:
+                account.bal += 1
+                session.commit()
+
+    with a.connect() as connection:
+        return run, connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+
+
+def read_cpu_times(backend: int) -> tuple[float, float]:
+    return time.process_time(), int(Path(f"/proc/{backend}/schedstat").read_text().split()[0]) / 1e9
+
+
+def main() -> None:
+    name, uses_gavel = sys.argv[1], sys.argv[2] == "gavel"
+    run, backend = start_django(uses_gavel) if name == "django" else start_sqlalchemy(uses_gavel, "binds" in name)
+    for line in sys.stdin:
+        writes, before = line.strip() == "write", read_cpu_times(backend)
+        for _ in range(RUNS):
+            run(writes)
+        print(*((now - then) / RUNS * 1e6 for now, then in zip(read_cpu_times(backend), before)), flush=True)
+
+
+if __name__ == "__main__":
+    main()
