@@ -50,12 +50,16 @@ func (w *world) forbiddenURL() string {
 // runDjango runs a command of env with the settings of the client's Django project.
 func (w *world) runDjango(t *testing.T, command ...string) string {
 	t.Helper()
-	return languages.Output(t, append([]string{"env",
-		pythonPath(copyClient(t, t.TempDir(), pythonClient)),
+	dir := copyClient(t, t.TempDir(), pythonClient)
+	return languages.Output(t, w.withDjangoEnv(t, dir, command...)...)
+}
+
+func (w *world) withDjangoEnv(t *testing.T, dir string, command ...string) []string {
+	return append([]string{"env", pythonPath(dir),
 		"BANK_A=" + developerDSN(t, w.Databases[0]),
 		"BANK_B=" + developerDSN(t, w.Databases[1]),
 		"GAVEL_URL=" + w.URL(),
-	}, command...)...)
+	}, command...)
 }
 
 // TestDjangoProject tests a project with a router, a query cache and Django REST framework.
@@ -83,8 +87,12 @@ func (w *world) runDjangoEngine(t *testing.T, driver, programs string) {
 	t.Helper()
 	test := []string{driver, programs, languages.PythonEnvironment(t, root),
 		"-m", "django", "test", "--settings=project.engine.settings"}
-	w.runDjango(t, slices.Concat(test, []string{"--testrunner=project.runner.Runner",
-		"project.engine.live", "project.engine.differential"})...)
+	live := slices.Concat(test, []string{"--testrunner=project.runner.Runner",
+		"project.engine.live", "project.engine.differential"})
+	w.runDjango(t, live...)
+	// A query cache keeps transactions from being ordinary.
+	live = append(live, "project.engine.ordinary")
+	w.runDjango(t, slices.Insert(live, 0, "CACHE=off")...)
 	w.runDjango(t, slices.Concat([]string{w.forbiddenURL()}, test,
 		[]string{"--noinput", "--parallel=2", "project.engine.tests"})...)
 }

@@ -4,9 +4,11 @@ package clients
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // TestPythonSeams renames each private name of a library in turn.
@@ -33,6 +35,82 @@ func TestPlainPsycopg2(t *testing.T) {
 			c := w.newTrial(plainPsycopg2, d.get(t, plainPsycopg2), &party{size: 1}, hang)
 			if err := c.try(b); err != nil {
 				t.Fatal(err)
+			}
+		})
+	}
+}
+
+func TestPythonServers(t *testing.T) {
+	t.Parallel()
+	dir := copyClient(t, t.TempDir(), pythonClient)
+	newWorld(t).runProgram(t, pythonPath(dir)+":"+filepath.Join(dir, "tests", "misuse"),
+		languages.PythonEnvironment(t, root, "requirements-servers.txt"), "-m", "unittest",
+		"discover", "--verbose", "--start-directory", filepath.Join(dir, "tests", "servers"))
+}
+
+// ordinaryMutants have the name of a Python test as their behaviour. TestOrdinary is Django's.
+var ordinaryMutants = []mutant{
+	{behaviour: "Ordinary.test_early_end_commits_nothing",
+		file: "gavel/_postgres/ordinary.py",
+		old:  "not lead.text or lead.ends_transaction", new: "not lead.text"},
+	{behaviour: "TestOrdinary.test_early_end_commits_nothing",
+		file: "gavel/_postgres/ordinary.py",
+		old:  `and ";" not in text `, new: ""},
+	{behaviour: "Ordinary.test_early_end_commits_nothing",
+		file: "gavel/_libraries/sqlalchemy/session_ordinary.py",
+		old:  "is_called_by_program(sys._getframe().f_back)", new: "False"},
+	{behaviour: "TestOrdinary.test_early_end_commits_nothing",
+		file: "gavel/_libraries/psycopg/driver.py",
+		old:  "is_called_by_program(caller)", new: "False"},
+	{behaviour: "Ordinary.test_commit_on_a_handle_from_before_is_loud",
+		file: "gavel/_postgres/ordinary.py",
+		old:  "not (self.has_begun and", new: "not (False and"},
+	{behaviour: "Ordinary.test_failures_are_loud_and_reported",
+		file: "gavel/_core/ordinary.py",
+		old:  "not branch.is_intact()", new: "False"},
+	{behaviour: "Ordinary.test_lost_commit_is_in_doubt",
+		file: "gavel/_core/ordinary.py",
+		old:  "not is_statement_error(error)", new: "False"},
+	{behaviour: "Ordinary.test_adoption_survives_its_savepoint",
+		file: "gavel/_postgres/branch.py",
+		old:  "= ordinary.may_have_savepoint", new: "= False"},
+	{behaviour: "Ordinary.test_savepoint_cannot_hide_an_early_end",
+		file: "gavel/_postgres/branch.py",
+		old:  `self._start_time not in ("", start_time)`, new: "False"},
+	{behaviour: "Ordinary.test_savepoint_cannot_hide_an_early_end",
+		file: "gavel/_postgres/guard.py",
+		old:  "and lead.ends_transaction", new: "and False"},
+	{behaviour: "Suspension.test_commit_after_hidden_writes_is_atomic",
+		file: "gavel/_core/implicit.py",
+		old:  "await self._resume()  #", new: "#"},
+	{behaviour: "Suspension.test_query_that_writes_keeps_the_timeout",
+		file: "gavel/_core/implicit.py",
+		old:  "not await branch.has_only_read()", new: "False"},
+	{behaviour: "TestOrdinary.test_each_adoption_survives_its_savepoint",
+		file: "gavel/django/_ordinary.py",
+		old:  "block.adopt(adapter)", new: "pass"},
+	{behaviour: "TestOrdinary.test_driver_is_refused_before_its_database_has_joined",
+		file: "gavel/django/_ordinary.py",
+		old:  "raise fail_as_unjoined(", new: "("},
+}
+
+func TestPythonOrdinaryMutants(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	for _, m := range ordinaryMutants {
+		t.Run(m.behaviour, func(t *testing.T) {
+			dir := copyClient(t, t.TempDir(), pythonClient)
+			m.write(t, dir)
+			command := append(w.setUpSessionTests(t, dir, "0"), "test_ordinary."+m.behaviour)
+			class, test, _ := strings.Cut(m.behaviour, ".")
+			if class == "TestOrdinary" {
+				command = w.withDjangoEnv(t, dir, "CACHE=off", languages.PythonEnvironment(t, root),
+					"-m", "django", "test", "--settings=project.engine.settings",
+					"--testrunner=project.runner.Runner", "project.engine.ordinary."+m.behaviour)
+			}
+			code, out := testproc.Run(t, testproc.Command(nil, command...))
+			if code == 0 || !strings.Contains(out, ", in "+test) {
+				t.Errorf("the test did not fail without %q:\n%s", m.old, out)
 			}
 		})
 	}

@@ -17,6 +17,12 @@ func TestSQLAlchemySessions(t *testing.T) {
 // runSessionTests runs the tests of gavel.sqlalchemy, with a number of seeds for each driver.
 func runSessionTests(t *testing.T, seeds string) {
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
+	languages.Output(t, append(w.setUpSessionTests(t, dir, seeds), "discover", "--verbose",
+		"--start-directory", filepath.Join(dir, "tests", "sessions"))...)
+}
+
+// setUpSessionTests creates the tables, and returns the command line of unittest.
+func (w *world) setUpSessionTests(t *testing.T, dir, seeds string) []string {
 	c := w.newTrial(pythonClient.libraries[0], nil, &party{size: 1}, hang)
 	for _, bank := range banks {
 		c.exec(bank, `CREATE TABLE IF NOT EXISTS session_order
@@ -30,8 +36,7 @@ func runSessionTests(t *testing.T, seeds string) {
 	if err := c.failure(); err != nil {
 		t.Fatal(err)
 	}
-	w.runProgram(t, pythonPath(dir)+":"+filepath.Join(dir, "tests", "misuse"),
-		"SEEDS="+seeds,
-		languages.PythonEnvironment(t, root), "-m", "unittest", "discover", "--verbose",
-		"--start-directory", filepath.Join(dir, "tests", "sessions"))
+	path := pythonPath(dir) + ":" + filepath.Join(dir, "tests", "misuse") + ":" +
+		filepath.Join(dir, "tests", "sessions")
+	return w.withEnv(path, "SEEDS="+seeds, languages.PythonEnvironment(t, root), "-m", "unittest")
 }

@@ -6,10 +6,20 @@ import os
 import threading
 from collections.abc import Callable
 
+
+class ProcessMutex:
+    """A reentrant mutex that each process creates at its first use. An inherited mutex may be held."""
+
+    def __init__(self) -> None:
+        self._mutexes: dict[int, threading.RLock] = {}
+
+    def get(self) -> threading.RLock:
+        return self._mutexes.setdefault(os.getpid(), threading.RLock())
+
+
 _resets: list[Callable[[], None]] = []
 _process = os.getpid()
-# Each process has its own mutex, because an inherited mutex may be held.
-_mutexes: dict[int, threading.Lock] = {}
+_mutex = ProcessMutex()
 
 
 def register_reset(reset: Callable[[], None]) -> None:
@@ -21,7 +31,7 @@ def reset_if_forked() -> None:
     global _process  # noqa: PLW0603
     if (current := os.getpid()) == _process:
         return
-    with _mutexes.setdefault(current, threading.Lock()):
+    with _mutex.get():
         if current != _process:
             for reset in _resets:
                 reset()

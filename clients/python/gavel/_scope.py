@@ -14,7 +14,7 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
@@ -22,6 +22,7 @@ from typing import Any, Protocol, TypeVar
 from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
 from ._policy import Policy
 from ._tasks import bind_context, run_in_thread
+from ._threads import keep_thread
 from ._transport.coordinators import Coordinators
 from ._transport.failures import DatabaseErrors
 
@@ -43,6 +44,9 @@ OUTER_BLOCK = (
 _entered: ContextVar[tuple[Scope, ...]] = ContextVar("gavel_transactions", default=())
 # The claims of open transactions, by the id of their targets.
 _claims: dict[int, Claim] = {}
+#: Each statement of an application needs these two, so they are no Python functions. Unlike `find_claim`, the second
+#: does not check the caller.
+list_entered, get_claim_by_id = _entered.get, _claims.get
 
 
 class HeldLock(Protocol):
@@ -59,52 +63,69 @@ class HeldLock(Protocol):
 class Scope:
     """The state that the parts of one transaction share. Any thread may make it fail."""
 
+    #: It is empty while the coordinator does not know the transaction.
+    id = ""
+    #: When the timeout is over, by time.monotonic.
+    deadline = float("inf")
+    #: The program may send statements.
+    open = False
+    #: The block runs again after a conflict, so it must not adopt earlier changes.
+    has_retries = False
+    #: The transaction is read committed over databases, so each branch has a barrier.
+    is_isolated = False
+    #: How long a barrier looks for a coordinator that serves, in seconds.
+    connect_timeout = 0.0
+    committer: Any = None
+    policy = Policy()
+    is_test_mode = False
+    #: Another service has begun the transaction, and decides it.
+    is_part = False
+    #: The commit was requested or voted for, and no rollback is known.
+    may_have_committed = False
+    finished_calls = 0
+    #: The error code of the last statement that has failed.
+    last_sqlstate = ""
+    #: Set if some of the work may have committed alone.
+    hazard: Heuristic | None = None
+    #: The watchdog closes the connection to a silent database.
+    has_outage = False
+    #: The transaction is open, has no Committer yet, and has not failed.
+    is_ordinary = False
+    #: For an ordinary transaction in the context: creates its Committer.
+    adopt: Callable[[], None] | None = None
+    #: A branch's driver blocks all greenlets while it waits.
+    blocks_greenlets = False
+    can_suspend = False
+    #: While an idle transaction is suspended: must run before each statement.
+    resume: Callable[[], Awaitable[None]] | None = None
+
     def __init__(self, coordinators: Coordinators, locks: tuple[HeldLock, ...], asynchronous: bool) -> None:
         self.coordinators = coordinators
         self.locks = locks
         self.asynchronous = asynchronous
-        #: It is empty while the coordinator does not know the transaction.
-        self.id = ""
-        #: When the timeout is over, by time.monotonic.
-        self.deadline = float("inf")
-        #: The program may send statements.
-        self.open = False
-        #: The block runs again after a conflict, so it must not adopt earlier changes.
-        self.has_retries = False
-        #: The transaction is read committed over databases, so each branch has a barrier.
-        self.is_isolated = False
-        #: How long a barrier looks for a coordinator that serves, in seconds.
-        self.connect_timeout = 0.0
-        #: The Committer.
-        self.owner: Any = None
-        self.policy = Policy()
-        self.is_test_mode = False
-        #: Another service has begun the transaction, and decides it.
-        self.is_part = False
-        #: The commit was requested or voted for, and no rollback is known.
-        self.may_have_committed = False
+        self.created_at = time.monotonic()
         #: Requests to other services and inner blocks that have not ended.
         self.pending_calls: list[str] = []
         self.inner_blocks: list[object] = []
-        self.finished_calls = 0
         #: The sessions of SQLAlchemy whose objects the transaction's code has changed.
         self.edited_sessions: set[Any] = set()
-        #: The error code of the last statement that has failed.
-        self.last_sqlstate = ""
         self.database_errors = DatabaseErrors()
         #: The exception that was being handled when the block began. Python chains it to the block's exceptions.
         self.earlier_error = sys.exc_info()[1]
-        #: Set if some of the work may have committed alone.
-        self.hazard: Heuristic | None = None
         #: All claims by the id of their targets, also the released ones.
         self.claims: dict[int, Claim] = {}
         # The first one counts. An append is atomic.
-        #: The watchdog closes the connection to a silent database.
-        self.has_outage = False
         self._failures: list[Aborted] = []
 
     def __str__(self) -> str:
         return f"transaction {self.id}" if self.id else "the transaction"
+
+    @property
+    def owner(self) -> Any:
+        """The Committer. Code that needs it adopts an ordinary transaction."""
+        if self.adopt:
+            self.adopt()
+        return self.committer
 
     @property
     def allows_takeover(self) -> bool:
@@ -122,10 +143,12 @@ class Scope:
 
     def leave(self) -> None:
         # A token could not be reset here: some frameworks enter and leave a block in different contexts.
-        _entered.set(tuple(scope for scope in _entered.get() if scope is not self))
+        entered = _entered.get()
+        _entered.set(() if entered == (self,) else tuple(scope for scope in entered if scope is not self))
 
     def fail(self, why: str, *, resource: str = "", cause: BaseException | None = None, **about: Any) -> Error:
         """Lets the transaction only roll back from now on. Returns the error of its first failure."""
+        self.is_ordinary = False
         if not self._failures:
             self._failures.append(self._create_aborted(why, resource, cause, **about))
         return self.error()
@@ -206,6 +229,9 @@ class Scope:
 
     async def call(self, function: Callable[..., T], *args: Any) -> T:
         """Makes a blocking call, without blocking an event loop."""
+        if self.blocks_greenlets:
+            with keep_thread():
+                return function(*args)
         return await self.wait(run_in_thread(bind_context(function), *args)) if self.asynchronous else function(*args)
 
     async def wait(self, future: Future[T]) -> T:
@@ -235,6 +261,9 @@ class Scope:
 class Claim:
     """A transaction's exclusive use of a connection or session."""
 
+    #: The transaction's next claim on the target replaces this claim.
+    is_provisional = False
+
     def __init__(self, scope: Scope, target: object) -> None:
         if not scope.open:
             raise scope.late_error()
@@ -242,6 +271,8 @@ class Claim:
         # The reference keeps the id from being used again.
         self.target = target
         holder = _claims.setdefault(id(target), self)
+        if holder is not self and holder.scope is scope and holder.is_provisional:
+            holder = _claims[id(target)] = self
         if holder is not self and holder.scope is not scope and scope.is_test_mode:
             raise ValueError(
                 "transactions that overlap cannot share the connection of a rollback fixture: let this test commit, "
@@ -259,7 +290,7 @@ class Claim:
         return _claims.get(id(self.target)) is self
 
     def release(self) -> None:
-        if self.is_held():
+        if _claims.get(id(self.target)) is self:
             del _claims[id(self.target)]
 
     def is_returned(self) -> bool:
@@ -311,6 +342,7 @@ def _close_inherited_scopes() -> None:
     """A block in a child process must not join its parent's transaction, which would never commit the block's work."""
     for scope in _entered.get():
         scope.open &= not scope.policy.is_ambient
+        scope.is_ordinary = False
 
 
 if hasattr(os, "register_at_fork"):

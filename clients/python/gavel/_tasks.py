@@ -7,13 +7,13 @@ import contextlib
 import contextvars
 import functools
 import queue
-import threading
 import types
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar, cast
 
 from ._fork import register_reset, reset_if_forked
+from ._threads import start_thread
 
 T = TypeVar("T")
 
@@ -79,7 +79,7 @@ def run_in_thread(function: Callable[..., T], *args: Any) -> Future[T]:
         calls = _idle_workers.pop()
     except IndexError:
         calls = queue.SimpleQueue()
-        threading.Thread(target=_run_worker, args=(calls,), name="gavel", daemon=True).start()
+        start_thread("gavel", _run_worker, calls)
     calls.put(call)
     return future
 

@@ -400,6 +400,12 @@ class TestPrefetch(unittest.TestCase):
         with mock.patch("os.getpid", return_value=-1):
             self.assertEqual(_tasks.run_in_thread(int).result(60), 0)
 
+    def test_child_of_a_fork_needs_no_mutex_of_its_parent(self) -> None:
+        coordinators = gavel.Client("http://unused.invalid")._coordinators
+        _tasks.run_in_thread(coordinators._mutex.get().acquire).result(60)
+        with mock.patch("os.getpid", return_value=-2):
+            self.assertTrue(coordinators._mutex.get().acquire(blocking=False))
+
     def test_transaction_of_another_token_is_returned_unused(self) -> None:
         token = mock.Mock(return_value="first")
         with Coordinator() as c, client(c, token=token) as g:

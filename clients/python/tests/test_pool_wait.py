@@ -14,7 +14,7 @@ from gavel._scope import Scope
 class PoolWaitTest(unittest.TestCase):
     def test_late_connection_returns_to_its_pool(self) -> None:
         scope = Scope(mock.Mock(), (), asynchronous=False)
-        scope.open, scope.owner = True, mock.Mock()
+        scope.open, scope.committer = True, mock.Mock()
         lent: queue.Queue[str] = queue.Queue()
         returned: queue.Queue[str] = queue.Queue()
         wait = PoolWait(scope, "bank_b", lambda: gavel.Refused("no contact", retryable=True))

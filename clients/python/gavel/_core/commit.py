@@ -9,10 +9,9 @@ import time
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
-from .._errors import Aborted, Committed, Error, Heuristic, InDoubt, Refused, is_statement_error, log, sqlstate
+from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
 from .._postgres.barrier import Barrier
 from .._postgres.branch import Branch
-from .._postgres.branch_sql import AWAIT_WRITERS
 from .._postgres.statements import Statements
 from .._scope import NOT_OPEN, Scope, detached
 from .._tasks import run_interleaved
@@ -23,12 +22,10 @@ from .adapter import Adapter
 from .lock import held_locks
 from .native_errors import combine_errors
 from .options import Options
+from .outcome import describe_hook_failure, describe_interruption, log_outcome, report_failure
 from .pool_gate import PoolUser
 from .pool_wait import PoolWait
-from .retries import will_retry
 from .source import Source, session_sources
-
-_WAIT_ADVICE = "; it may still wait for a standby and appear later, so run error.wait_sql before you check the data"
 
 # A hook of a flush may change objects again. SQLAlchemy has the same limit.
 _MAX_FLUSHES = 100
@@ -44,12 +41,18 @@ class Committer:
     """
 
     def __init__(
-        self, service: TransactionService, request: BeginRequest, options: Options, asynchronous: bool
+        self,
+        service: TransactionService,
+        request: BeginRequest,
+        options: Options,
+        asynchronous: bool,
+        adopted: Scope | None = None,
     ) -> None:
-        self.scope = Scope(service.coordinators, held_locks.get(), asynchronous)
+        """With the scope of an ordinary transaction as `adopted`, it needs no `begin`."""
+        self.scope = adopted or Scope(service.coordinators, held_locks.get(), asynchronous)
         self.scope.is_isolated, self.scope.connect_timeout = options.is_isolated, service.connect_timeout
-        self.scope.owner, self.scope.policy = self, options.registry.policy
-        if options.registry.is_test_mode:
+        self.scope.committer, self.scope.policy = self, options.registry.policy
+        if options.registry.is_test_mode and not adopted:
             self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
         #: The objects that have joined, by resource.
         self.handles: dict[str, Any] = {}
@@ -83,6 +86,9 @@ class Committer:
         self._part_fields: dict[str, str] = {}
         # The transaction that the Commit call is to prefetch.
         self._next_request: BeginRequest | None = None
+        self._is_logged = False
+        if adopted:
+            adopted.is_ordinary, adopted.deadline, self.active = False, self._begun_at + MAX_TIMEOUT, adopted.open
 
     async def begin(self) -> None:
         scope, request = self.scope, self.request
@@ -256,6 +262,17 @@ class Committer:
         self.add_adapter(adapter)
         return self._attach_adapter(adapter, resource, bind)
 
+    async def adopt(self, resource: str, handle: object, adapter: Adapter, source: Source | None = None) -> None:
+        """Is the join of an ordinary transaction's connection, even after a failure. `source` takes the handle back."""
+        adapter.claim(self.scope, resource)
+        self._joined[resource], self.handles[resource] = adapter, handle
+        self.add_adapter(adapter)
+        if source:
+            self._leases[source.factory or source] = source, handle
+        self._statements[resource] = Statements(self.scope, {}, None)
+        branch = await adapter.attach(self.scope, resource, None)
+        await branch.adopt(self._statements[resource])
+
     def add_adapter(self, adapter: Adapter) -> None:
         """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
         if adapter not in self._adapters:
@@ -368,8 +385,12 @@ class Committer:
             except Aborted:
                 self.scope.may_have_committed = False
                 raise
+            except Heuristic:
+                self._log_outcome(is_heuristic=True)
+                raise
             finally:
                 await self.release()
+                self._log_outcome()
             await self._run_hooks_after()
         except Error:
             raise
@@ -407,27 +428,20 @@ class Committer:
             await self.rollback("the transaction failed before its commit")
             raise
         except Exception as error:
-            self._report_failure(error)
+            report_failure(self._service, self.scope, error)
             if is_statement_error(error):
                 raise self.scope.fail_commit(error, branch.resource) from error
             raise
         self._service.failures.count_local_commit()
 
-    def _report_failure(self, error: BaseException | None) -> str:
-        """Reports the transaction if a database's error has ended it. Returns the reason for its rollback, or ""."""
-        scope, failure = self.scope, self.scope.database_errors.find_cause(error)
-        has_expired = scope.id and time.monotonic() >= scope.deadline  # The coordinator counts an expiry itself.
-        if failure and not (scope.is_test_mode or has_expired or will_retry(error)):
-            self._service.failures.record(failure, has_id=bool(scope.id))
-        return str(failure or "")
-
     def _describe_interruption(self, error: BaseException) -> Error:
-        scope = self.scope
-        if self.committed:
-            message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
-            return Committed(message, id=scope.id, reason="HOOK_FAILED")
-        message = f"the commit of {scope} was interrupted, and it may have committed: {error!r}"
-        return InDoubt(message, id=scope.id) if scope.id else InDoubt(message + _WAIT_ADVICE, wait_sql=AWAIT_WRITERS)
+        return describe_interruption(self.scope, error, committed=self.committed)
+
+    def _log_outcome(self, *, is_heuristic: bool = False) -> None:
+        has_work = self._joined or self._manual or self.has_calls
+        if has_work and not (self._is_logged or self.scope.is_part):
+            self._is_logged = True
+            log_outcome(self.scope, committed=self.committed, is_heuristic=is_heuristic)
 
     async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
         """Raises Heuristic if something may remain."""
@@ -438,11 +452,12 @@ class Committer:
         scope.may_have_committed = False
         await self.release()
         votes = [*votes, *self.remote_votes.values()] if votes else []
-        reason = self._report_failure(error) or reason
+        reason = report_failure(self._service, scope, error) or reason
         if scope.id:
             writers = {known.number for known in self._statements.values() if not known.read_only}
             outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)
             scope.hazard = outcome or scope.hazard
+        self._log_outcome()
         if scope.hazard is not None:
             raise scope.error()
 
@@ -526,11 +541,7 @@ class Committer:
         for later in errors[1:]:
             log.error("another hook has failed after the commit of %s", self.scope, exc_info=later)
         if errors:
-            raise Committed(
-                f"{self.scope} is committed, but a hook has failed afterwards: {errors[0]!r}; do not "
-                "repeat the work",
-                id=self.scope.id, reason="HOOK_FAILED",
-            ) from errors[0]  # fmt: skip
+            raise describe_hook_failure(self.scope, errors[0])
 
     async def release(self) -> None:
         """Gives all connections back. After an interrupt, another call continues with the remaining connections."""

@@ -13,6 +13,7 @@ from typing import Any
 from .._errors import LockHeld, Refused, log
 from .._scope import is_in_transaction
 from .._tasks import bind_context, run_in_thread, run_to_end
+from .._threads import start_thread
 from .._transport.coordinators import Coordinators, Timeouts
 from .._transport.http import Cancellation
 from .._transport.responses import CallError, parse_seconds, seconds
@@ -102,7 +103,7 @@ class Lock:
         self._used = True
 
     def _enter_block(self) -> Lock:
-        threading.Thread(target=bind_context(self._renew_periodically), name="gavel-lock", daemon=True).start()
+        start_thread("gavel-lock", bind_context(self._renew_periodically))
         held_locks.set((*(lock for lock in held_locks.get() if lock.name != self.name), self))
         return self
 

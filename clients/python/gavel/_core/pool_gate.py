@@ -12,6 +12,7 @@ import enum
 import itertools
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -176,11 +177,24 @@ class PoolGate:
         # Only the pools with requests, by the id of the library's pool.
         self._pools: dict[int, _Pool] = {}
         self._delayed: dict[_Request, None] = {}
-        self._histories: dict[str, _History] = {}
+        self._histories: defaultdict[str, _History] = defaultdict(_History)
+        # While all users have the same single pool, no rule applies, so they get no requests. The value says whether
+        # the user is connected.
+        self._lone_users: dict[PoolUser, bool] = {}
+        self._lone_pool: tuple[str, PoolLimit] = "", PoolLimit(None, 0)
+
+    def try_admit(self, user: PoolUser, resource: str, limit: PoolLimit) -> bool:
+        """Is a cheaper `add` for a user's first request. It fails while another pool is in use."""
+        with self._mutex:
+            if self._pools or (self._lone_users and self._lone_pool != (resource, limit)):
+                return False
+            self._lone_pool, self._lone_users[user] = (resource, limit), False
+            return True
 
     def add(self, user: PoolUser, resource: str, limit: PoolLimit) -> concurrent.futures.Future[None] | None:
         """Returns the future of the admission if the new request is delayed."""
         with self._mutex:
+            self._create_lone_requests()
             if user.has_left or resource in user.requests:
                 return None
             request = self._create_request(user, resource, limit)
@@ -204,7 +218,10 @@ class PoolGate:
 
     def connect(self, user: PoolUser, resource: str, limit: PoolLimit) -> None:
         with self._mutex:
-            if not user.has_left:
+            if user in self._lone_users and self._lone_pool[0] == resource:
+                self._lone_users[user] = True
+            elif not user.has_left:
+                self._create_lone_requests()
                 request = user.requests.get(resource) or self._create_request(user, resource, limit)
                 request.state = _State.CONNECTED
                 user.held.add(request.pool)
@@ -213,6 +230,10 @@ class PoolGate:
     def leave(self, user: PoolUser) -> None:
         with self._mutex:
             user.has_left = True
+            if self._lone_users.pop(user, None) is not None:
+                history = self._histories[self._lone_pool[0]]
+                history.unused = min(history.unused + (len(user.names) > 1), _MAX_UNUSED)
+                return
             if len(user.names) > 1 and (first := user.find_first_pool()):
                 change = 1 if len(user.requests) < len(user.names) else -_USED_WEIGHT
                 first.history.unused = min(max(first.history.unused + change, 0), _MAX_UNUSED)
@@ -223,9 +244,18 @@ class PoolGate:
             user.requests, user.held = {}, set()
             self._admit_all()
 
+    def _create_lone_requests(self) -> None:
+        while self._lone_users:
+            user, is_connected = self._lone_users.popitem()
+            request = self._create_request(user, *self._lone_pool)
+            request.state = _State.CONNECTED if is_connected else _State.ADMITTED
+            if is_connected:
+                user.held.add(request.pool)
+
     def _create_request(self, user: PoolUser, resource: str, limit: PoolLimit) -> _Request:
-        history = self._histories.setdefault(resource, _History())
-        pool = self._pools.setdefault(id(limit.pool), _Pool(resource, limit, history))
+        pool = self._pools.get(id(limit.pool))
+        if pool is None:
+            pool = self._pools[id(limit.pool)] = _Pool(resource, limit, self._histories[resource])
         request = user.requests[resource] = _Request(user, pool)
         pool.limit, pool.requests[request] = limit, None
         request.record_order()
@@ -240,6 +270,8 @@ class PoolGate:
 
     def _admit_all(self) -> None:
         """Admits the delayed requests that need not wait, and ends each proven cycle."""
+        if not self._delayed:
+            return
         # For each pool, the oldest delayed request of a user without a connection.
         firsts: dict[_Pool, _Request] = {}
         holders: list[_Request] = []

@@ -102,11 +102,14 @@ class AsyncpgDriver(Driver):
 
         self._connection.add_log_listener(collect)
         try:
-            await self.execute([*statements, "COMMIT"])
+            await self._send_commit(statements)
         finally:
             self._connection.remove_log_listener(collect)
         if warnings:
             raise NotReplicatedError(warnings[0])
+
+    async def _send_commit(self, statements: Sequence[str]) -> None:
+        await self.execute([*statements, "COMMIT"])
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         warnings: list[str] = []

@@ -7,6 +7,14 @@ import inspect
 import re
 import sys
 from collections.abc import Callable, Sequence
+from types import FrameType
+
+_LIBRARIES = ("psycopg.", "sqlalchemy.", "gavel.", "django.db.", "psycopg_pool.")
+
+
+def is_called_by_program(caller: FrameType | None) -> bool:
+    """Reports whether a frame is outside the libraries whose use of a connection gavel knows."""
+    return caller is None or not caller.f_globals.get("__name__", "").startswith(_LIBRARIES)
 
 
 @functools.cache
@@ -27,6 +35,13 @@ class PrivateNames:
         self.library = library
         self.required = {name: tuple(parameters) for name, *parameters in (re.findall(r"\w+", n) for n in names)}
         self.optional = optional
+        self._is_checked = False
+
+    def require_once(self, target: object) -> None:
+        """Is `require` for a kind of object that each transaction creates."""
+        if not self._is_checked:
+            self.require(target)
+            self._is_checked = True
 
     def require(self, target: object) -> None:
         """Raises TypeError, with the library's name and version, if the target lacks a required name."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import re
 import sys
-import threading
 import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -26,12 +25,13 @@ from .._core.adapter import Adapter, DriverAdapter
 from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
 from .._errors import Aborted, sqlstate
+from .._fork import ProcessMutex
 from .._legacy import Takeover
 from .._policy import Policy
 from .._postgres.branch import Branch
-from .._postgres.driver import ENDED, Status
+from .._postgres.driver import ENDED, Driver, Status
 from .._postgres.writes import WriteDetector
-from .._scope import Scope, current_scope, detached, is_claimed
+from .._scope import Scope, current_scope, detached, is_claimed, list_entered
 from .._tasks import run_blocking
 from .compatibility import PrivateNames, require_version
 from .find_driver import MYSQL, find_driver, unwrap
@@ -54,13 +54,13 @@ exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDict
 _registered_aliases: set[str] = set()
 # The connections of all threads to other databases. Their aliases may be registered later.
 _unwatched: weakref.WeakSet[Any] = weakref.WeakSet()
-_registration_mutex = threading.Lock()
+_registration_mutex = ProcessMutex()
 
 
 class DatabaseSource(Source):
     def __init__(self, alias: str) -> None:
         self.alias = alias
-        with _registration_mutex:
+        with _registration_mutex.get():
             _registered_aliases.add(alias)
             for connection in _unwatched:
                 if connection.alias == alias:
@@ -79,6 +79,9 @@ def list_adapters(scope: Scope) -> list[DatabaseAdapter]:
 
 
 def get_adapter(database: Any) -> DatabaseAdapter | None:
+    """Adopts an ordinary transaction of the database."""
+    if ordinary := getattr(database, "gavel_ordinary", None):
+        ordinary.adopt()
     return getattr(database, "gavel_adapter", None)
 
 
@@ -213,7 +216,7 @@ def pass_pool_gate(database: Any, scope: Scope) -> Iterator[None]:
 
 def watch_if_registered(connection: Any, **_: object) -> None:
     """Receives connection_created."""
-    with _registration_mutex:
+    with _registration_mutex.get():
         if connection.alias in _registered_aliases:
             watch_statements(connection)
         else:
@@ -229,17 +232,27 @@ def watch_statements(connection: Any) -> None:
     create = connection.create_cursor
 
     def create_cursor(*args: Any, **kwargs: Any) -> Any:
-        _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
+        if not _is_ordinary_statement(connection):
+            _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
         return create(*args, **kwargs)
 
     connection.create_cursor = create_cursor
 
 
 def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
-    _admit_statement(context["connection"])  # The cursor may be older than the transaction.
-    if adapter := get_adapter(context["connection"]):
-        adapter.record_statement(sql)
+    database = context["connection"]
+    if not _is_ordinary_statement(database):
+        _admit_statement(database)  # The cursor may be older than the transaction.
+        if adapter := get_adapter(database):
+            adapter.record_statement(sql)
     return execute(sql, params, many, context)
+
+
+def _is_ordinary_statement(database: Any) -> bool:
+    """Reports whether a statement is outside all transactions of gavel, or admitted to an ordinary transaction."""
+    if ordinary := getattr(database, "gavel_ordinary", None):
+        return list_entered() == (ordinary.scope,) and ordinary.admit_statement()
+    return not list_entered() and getattr(database, "gavel_adapter", None) is None
 
 
 def _admit_statement(database: Any) -> None:
@@ -270,6 +283,22 @@ def _may_have_joined_directly(database: Any, scope: Scope) -> bool:
     return is_claimed(unwrap(database.connection)) or bool(scope.owner.has_manual_branches)
 
 
+def fail_as_unjoined(scope: Scope, resource: str) -> Exception:
+    return scope.fail(
+        f"the driver's connection was used before it joined: call connection.cursor() or client.join({resource!r}) "
+        "first",
+        resource=resource,
+    )
+
+
+def wrap_native_error(driver: Driver | None, aborted: Aborted) -> Exception:
+    """Django and the drivers use the class names of PEP 249."""
+    classes = type(driver.native_error(aborted)).__mro__ if driver else ()
+    name = next((kind.__name__ for kind in classes if hasattr(db, kind.__name__)), "OperationalError")
+    error: Exception = getattr(db, name)(str(aborted))
+    return error
+
+
 class DatabaseAdapter(Adapter):
     """Keeps a database in an atomic block, and ends that block with the outcome of the transaction."""
 
@@ -284,6 +313,7 @@ class DatabaseAdapter(Adapter):
         self._depth = len(database.savepoint_ids) + self._is_enclosed
         self._block: Any = None
         self._has_joined = False
+        self._adopted_driver: Driver | None = None
         self._deferred_savepoints: dict[str, Callable[[], None]] = {}
         #: The open savepoints that no inner block of gavel owns. They undo work only at this database.
         self.local_savepoints: dict[str, None] = {}
@@ -301,13 +331,27 @@ class DatabaseAdapter(Adapter):
             check_can_enter(self.database, self.scope.owner.options.registry)
 
     def enter(self) -> None:
-        database, block = self.database, _LocalBlock(self.database)
+        block = _LocalBlock(self.database)
         with detached():
             block.__enter__()
-            self._block, database.gavel_adapter = block, self
+            self._own_block(block)
+
+    def adopt_block(self, driver: Driver | None) -> None:
+        """Replaces `connect` and `enter` for an ordinary transaction. With a driver, the database has been used."""
+        database, committer = self.database, self.scope.owner
+        self._is_enclosed, self._depth, self._adopted_driver = False, 0, driver
+        committer.add_adapter(self)
+        committer.pool_user.enter(())
+        with pass_pool_gate(database, self.scope):
+            self._own_block(_LocalBlock(database))
+        if driver:
+            run_blocking(committer.adopt(self._resource, database, self))
+
+    def _own_block(self, block: _LocalBlock) -> None:
+        self._block, self.database.gavel_adapter = block, self
         if self.scope.policy.manages_django:
-            watch_statements(database)
-            vars(database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
+            watch_statements(self.database)
+            vars(self.database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
 
     def join(self) -> None:
         """Begins the branch, unless it has begun."""
@@ -349,8 +393,9 @@ class DatabaseAdapter(Adapter):
             raise self.scope.refuse("Django's connections belong to one thread: use gavel.detached() in other threads")
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        self._check_unused()
-        self._driver = find_driver(self.database.connection)
+        if self._adopted_driver is None:
+            self._check_unused()
+        self._driver = self._adopted_driver or find_driver(self.database.connection)
         branch = Branch(scope, resource, self._driver)
         branch.is_enclosed, self._has_joined = self._is_enclosed, True
         self._writes = WriteDetector(branch)
@@ -394,11 +439,7 @@ class DatabaseAdapter(Adapter):
         """Raises if the driver's connection has run a statement that neither Django nor the branch has seen."""
         connection = None if self._has_joined or self._is_enclosed else self.database.connection
         if connection is not None and find_driver(connection).status() not in ENDED:
-            raise self.scope.fail(
-                f"the driver's connection was used before it joined: call connection.cursor() or "
-                f"client.join({self._resource!r}) first",
-                resource=self._resource,
-            )
+            raise fail_as_unjoined(self.scope, self._resource)
 
     async def release(self, committed: bool) -> None:
         self.leave()
@@ -452,11 +493,7 @@ class DatabaseAdapter(Adapter):
             database.run_and_clear_commit_hooks()
 
     def native_error(self, aborted: Aborted) -> Exception | None:
-        # Django and the drivers use the class names of PEP 249.
-        classes = type(self._driver.native_error(aborted)).__mro__ if self._has_joined else ()
-        name = next((kind.__name__ for kind in classes if hasattr(db, kind.__name__)), "OperationalError")
-        error: Exception = getattr(db, name)(str(aborted))
-        return error
+        return wrap_native_error(self._driver if self._has_joined else None, aborted)
 
     # These replace the methods of the database. A savepoint alone does not make the database join. In a failed
     # transaction, the end of a savepoint is skipped, because its error would hide the application's exception.
@@ -515,6 +552,17 @@ class Savepoints:
                         adapter.record_writes()
                     adapter.poll_writes()
             entered.pop_all()
+        self._scope.inner_blocks.append(self)
+
+    def adopt(self, first: DatabaseAdapter, savepoint: str | None) -> None:
+        """Replaces `__enter__` for a block that Django has opened at the database of an ordinary transaction."""
+        self._blocks[first] = _LocalBlock(first.database)
+        if savepoint and not first._has_joined:
+            first._savepoint(savepoint)
+            del first.local_savepoints[savepoint]
+        for adapter in list_adapters(self._scope):
+            if adapter is not first:
+                self.add(adapter)
         self._scope.inner_blocks.append(self)
 
     def add(self, adapter: DatabaseAdapter) -> None:

@@ -36,9 +36,23 @@ from .django import (
 )
 
 BACKEND = PrivateNames(
-    "Django", "atomic_blocks", "closed_in_transaction", "commit_on_exit", "health_check_done", "queries_log"
+    "Django",
+    "atomic_blocks",
+    "closed_in_transaction",
+    "commit_on_exit",
+    "health_check_done",
+    "queries_log",
+    "queries_logged",
+    optional=["_commit", "_set_autocommit"],
 )
-BACKEND_CLASS = PrivateNames("Django", "close_if_health_check_failed", "validate_no_broken_transaction")
+BACKEND_CLASS = PrivateNames(
+    "Django",
+    "close_if_health_check_failed",
+    "validate_no_broken_transaction",
+    "_savepoint",
+    "_savepoint_commit",
+    "_savepoint_rollback",
+)
 TRANSACTION_MODULE = PrivateNames("Django", "Atomic")
 
 _callback_numbers = itertools.count()
@@ -126,8 +140,9 @@ class EngineAdapter(DatabaseAdapter):
                 super().connect()
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        self.database.close_if_health_check_failed()
-        self.database.ensure_connection()
+        if self._adopted_driver is None:
+            self.database.close_if_health_check_failed()
+            self.database.ensure_connection()
         self._branch = await super().attach(scope, resource, bind)
         return self._branch
 

@@ -32,6 +32,7 @@ from .._postgres.opening import Lead, read_lead
 from .._postgres.plans import PlanCache
 from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._tasks import pause, run_blocking, run_in_thread
+from .._threads import has_greenlets
 from .compatibility import require_version
 
 _LEVELS = {
@@ -80,13 +81,20 @@ class Psycopg2Driver(Driver):
         self._connection = connection
         self._plans = _plans.get(connection) or _plans.setdefault(connection, PlanCache())
         self.allows_hidden_calls = not isinstance(connection, GuardedConnection)
-        self._read_only: bool | None = connection.readonly
         # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
         self._sealed = False
+        self.renew()
+
+    def renew(self) -> None:
+        connection = self._connection
+        self._read_only: bool | None = connection.readonly
         with connection.cursor() as cursor:
             # The class of the connection may have a default other than its cursor_factory.
             base: type = type(cursor)
         connection.cursor_factory = guard_cursors(base)
+
+    def blocks_greenlets(self) -> bool:
+        return has_greenlets() and extensions.get_wait_callback() is None
 
     def status(self) -> Status:
         return Status.CLOSED if self._connection.closed else Status(self._connection.get_transaction_status())
@@ -170,7 +178,7 @@ class Psycopg2Driver(Driver):
                 del before[:-_MAX_NOTICES]
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
-        if not should_pause:
+        if not should_pause or self.blocks_greenlets():
             return await self._send_prepare(request)
         # The library cannot send a statement without waiting for its result.
         future: Future[PrepareResult] | None = None

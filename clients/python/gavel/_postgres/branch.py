@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import functools
 import threading
 import weakref
@@ -16,8 +17,9 @@ from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
 from .driver import ENDED, Driver, PrepareResult, Row, Status
 from .guard import Guard
 from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
+from .ordinary import OrdinaryBranch
 from .quoting import fill
-from .statements import History, Statements, encode_evidence
+from .statements import RESTORE_IDLE_LIMIT, SAVE_IDLE_LIMIT, History, Statements, encode_evidence
 from .watchdog import watchdog
 
 # The error of a SET TRANSACTION that comes too late.
@@ -34,6 +36,8 @@ _PREPARE_CURES = (
     "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
     "tables, exported snapshots and postgres_fdw need a transaction at one database, with plain_commit=True"
 )
+
+_READ_MARKER_AND_START = f"{sql.READ_MARKER}, EXTRACT(epoch FROM pg_catalog.now())::text"
 
 # For each connection: whether SQL in its database can write elsewhere.
 _can_write_elsewhere: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
@@ -60,7 +64,10 @@ class Branch(Guard):
                 if driver.asynchronous
                 else "a blocking connection would block the event loop: use one for asyncio, or `with` in a thread"
             )
-        if driver.status() is Status.ACTIVE:
+        self._ordinary = scope.claims.get(id(driver.key))
+        if isinstance(self._ordinary, OrdinaryBranch):
+            driver = copy.copy(driver)  # The connection's later transactions use the original.
+        elif driver.status() is Status.ACTIVE:
             raise ValueError("the connection is running a statement: join it when that has ended")
         self._ending_thread: int | None = None
         # The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others.
@@ -70,7 +77,12 @@ class Branch(Guard):
         self._application: str | None = None
         # If hidden calls are possible: the row of COUNT_LOCKS after the last statement that the guard has seen.
         self._known_locks: Row = ["0", "0"]
+        # The branch is adopted, and could not set its guard. A missing marker then proves nothing.
+        self._lacks_marker = False
+        self._start_time = ""
+        self._is_suspended = False
         super().__init__(scope, resource, driver)
+        scope.blocks_greenlets |= driver.blocks_greenlets()
         watchdog.add(self)
 
     async def begin(self, statements: Statements, barriers: list[Barrier]) -> None:
@@ -108,6 +120,48 @@ class Branch(Guard):
         driver.watch_hidden_calls()
         self.opening = Opening(can_restart=fresh, has_only_leads=fresh)
         self.is_open = True
+
+    async def adopt(self, statements: Statements) -> None:
+        """Replaces `begin` for an ordinary transaction. A database's error makes the transaction fail."""
+        ordinary, driver = self._ordinary, self.driver
+        assert isinstance(ordinary, OrdinaryBranch)
+        self.statements, self.has_written = statements, ordinary.has_written
+        try:
+            if not ordinary.has_begun and driver.status() is Status.IDLE:
+                driver.renew()
+                await self.begin(statements, [])
+                return
+            self.is_open = self.has_cursor = self._lacks_marker = True
+            self.is_nested = self.may_lose_marker = ordinary.may_have_savepoint
+            if not ordinary.has_queried:
+                self.opening = ordinary.opening or Opening(can_restart=True, has_only_leads=True)
+            self.check_finished()
+            await driver.begin()  # It sends nothing within a transaction.
+            # A failed transaction cannot commit. It gets its guard after a rollback to a savepoint.
+            if not self.scope.database_errors.is_unrecovered(self.resource):
+                await self.run_internal(
+                    self._restore_marker if self.may_lose_marker else lambda: self._declare_cursor([])
+                )
+                driver.watch_hidden_calls()
+        except BaseException as error:
+            self.scope.fail(f"its guard could not be set: {error!r}", resource=self.resource, cause=error)
+            if not isinstance(error, Exception):
+                raise
+
+    async def has_only_read(self) -> bool:
+        """Asks the server, because a query can write or lock rows."""
+        self.scope.check()
+        self.has_written = self.has_written or await self.run_internal(lambda: self.driver.fetch([sql.READ_XID])) != [
+            ""
+        ]
+        return not self.has_written
+
+    async def suspend(self) -> None:
+        """Lifts the idle timeout, and forgets the coordinator's branch. `promote` reverses that."""
+        self.scope.check()
+        await self.run_internal(lambda: self.driver.execute([RESTORE_IDLE_LIMIT]))
+        self._is_suspended = True
+        self.statements.assign({})
 
     async def before_snapshot(self, statements: Statements) -> None:
         """Together with `import_snapshot`, it replaces `begin`."""
@@ -207,15 +261,29 @@ class Branch(Guard):
             async with self._interposing():
                 query = fill(sql.FIND_LOST_GUARD, self.statements.marker)
                 is_open = self.driver.status() is Status.OPEN
-                if is_open and await self.driver.execute([query]) == "SELECT 1":
+                if is_open and self.may_lose_marker:
+                    await self._restore_marker()
+                elif is_open and await self.driver.execute([query]) == "SELECT 1":
                     await self._set_guard([])
+
+    async def _restore_marker(self) -> None:
+        """Without its marker, only the start time distinguishes the branch from a transaction that has replaced it."""
+        self._lacks_marker = True
+        marker, start_time = await self.driver.fetch([_READ_MARKER_AND_START])
+        if self._start_time not in ("", start_time):
+            self.note_end(proven=False)
+            raise self.scope.error()
+        if marker != self.statements.marker:
+            await self._declare_cursor([])
+        self._lacks_marker, self._start_time = False, start_time
 
     async def set_tag(self) -> None:
         had_hidden_calls = self.driver.has_hidden_calls()
         try:
             async with self.driver.interpose():
-                await (self.driver.execute([self.statements.set_tag()]) if self.has_cursor else self._tag_session())
-            self.needs_tag = False
+                tag = [SAVE_IDLE_LIMIT, self.statements.reopen()] if self._is_suspended else [self.statements.set_tag()]
+                await (self.driver.execute(tag) if self.has_cursor else self._tag_session())
+            self.needs_tag = self._is_suspended = False
         except Exception as error:
             # asyncpg does not show that a transaction has failed. The program may still return to a savepoint.
             if sqlstate(error) != _IN_FAILED_TRANSACTION:
@@ -241,7 +309,7 @@ class Branch(Guard):
 
     async def _restart(self, opening: Opening) -> None:
         """Begins the branch again, without the cursor."""
-        self.has_cursor = False
+        self.has_cursor = self.may_lose_marker = False
         # SHOW fails after an error that the opening has not seen, such as that of a statement's preparation.
         chain = [sql.SHOW_MARKER, "ROLLBACK AND CHAIN"]
         await self.driver.execute([*chain, self.statements.set_marker(), *opening.statements])
@@ -260,9 +328,11 @@ class Branch(Guard):
 
     async def _declare_cursor(self, first: list[str], *, begins: bool = False) -> None:
         guard = self.statements.set_guard(self._application, self._find_history())
+        if self._lacks_marker and not self.scope.id:  # An adopted transaction has no timeout yet.
+            guard = [sql.DECLARE_GUARD, self.statements.set_marker(), "SHOW transaction_isolation"]
         begin = await self.driver.begin() if begins else []
         self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
-        self.has_cursor = True
+        self.has_cursor, self._lacks_marker = True, False
         if self._may_have_outer_work:  # An earlier check would have taken the snapshot.
             self._may_have_outer_work = False
             self.has_outer_work = await self.driver.fetch([sql.READ_XID]) != [""]
@@ -277,7 +347,8 @@ class Branch(Guard):
     async def _postpone_cursor(self) -> None:
         """Limits the wait for a paused process, and shows the branch to the search for deadlocks."""
         (idle_limit,) = await self.driver.fetch(["SHOW idle_in_transaction_session_timeout"])
-        await self.driver.execute([self.statements.limit_idle_time(idle_limit)])
+        saved = [fill("SET LOCAL gavel.idle_limit = $1", idle_limit)] if self.scope.can_suspend else []
+        await self.driver.execute([*saved, self.statements.limit_idle_time(idle_limit)])
         await self._tag_session()
 
     async def _tag_session(self) -> None:
@@ -346,7 +417,7 @@ class Branch(Guard):
                 raise self.scope.fail(why, resource=self.resource, sqlstate="25006")
         elif not self.has_cursor:
             await self.run_internal(lambda: self._set_guard([]))
-        elif self.is_nested:
+        elif self.is_nested and not self.may_lose_marker:  # A new marker would hide an end of the branch.
             await self.run_internal(self.restore_cursor)
 
     async def check_constraints(self) -> None:
@@ -470,7 +541,7 @@ class Branch(Guard):
             # A COPY, stream or pipeline that the program has left unfinished would take no ROLLBACK.
             self.driver.close()
             return
-        if self.is_open and status is Status.OPEN:
+        if self.is_open and status is Status.OPEN and not self._lacks_marker:
             try:
                 await self._check_marker()
             except Exception as error:

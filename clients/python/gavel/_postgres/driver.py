@@ -140,6 +140,16 @@ class Driver(abc.ABC):
     def native_error(self, aborted: Aborted) -> Exception:
         """Returns the error that the library would raise for the same cause."""
 
+    def blocks_greenlets(self) -> bool:
+        """Reports whether the process uses gevent, and no other greenlet can run during a statement."""
+        return False
+
+    def renew(self) -> None:
+        """Must come before the object serves another transaction, because the program may change its connection."""
+
+    def watch_raw_access(self, is_watched: bool) -> None:
+        """While watched, adopts an ordinary transaction before the program gets a handle below the guard."""
+
     def is_clean(self) -> bool:
         """Reports whether `drain` and `reset` certainly have nothing to do."""
         return False

@@ -5,9 +5,7 @@ one ends the branch, and lets the watchdog cancel one that waits.
 from __future__ import annotations
 
 import abc
-import asyncio
 import enum
-import re
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
@@ -23,12 +21,11 @@ from .barrier import Barrier
 from .branch_sql import STATE_STRAY_COMMIT
 from .driver import ENDED, Driver, Status
 from .opening import Lead, Opening
+from .ordinary import INTERRUPTED, WRITE_TAG, OrdinaryBranch, is_interruption, record_database_error
 
 T = TypeVar("T")
 Send = Callable[[], Awaitable[T]]
 
-# The command tag of a statement that has changed rows.
-_WRITE_TAG = re.compile(r"(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]")
 # How long a cancel request may take, in seconds.
 _CANCEL_LIMIT = 5.0
 
@@ -74,6 +71,21 @@ async def intercept(
     if sender is not None and sender.target is connection and sender.is_held():
         return await send()
     guard = find_claim(connection)
+    if isinstance(guard, OrdinaryBranch):
+        with guard.mutex:
+            text = lead() if lead else None
+            if kind is Kind.STATEMENT and guard.admit(text):
+                try:
+                    result = await send()
+                except BaseException as error:
+                    guard.record_failure(text, error)
+                    raise
+                guard.record_success(text, read_tag(result))
+                return result
+            await guard.adopt()
+        scope, guard = guard.scope, find_claim(connection)
+        if not isinstance(guard, Guard):
+            raise scope.late_error()
     if not isinstance(guard, Guard):
         if is_work and kind is Kind.STATEMENT and connection in unjoined_checks:
             unjoined_checks[connection](connection)
@@ -104,6 +116,8 @@ class Guard(Claim, abc.ABC):
         self.keeps_snapshot = False
         #: The cursor may be within a savepoint of the program, and a rollback to that would remove it.
         self.is_nested = False
+        #: The branch was adopted within a savepoint, so a rollback to that removes its marker too.
+        self.may_lose_marker = False
         #: It is set until a call would have taken the snapshot.
         self.opening: Opening | None = None
         #: It is set if the transaction is read committed over databases.
@@ -161,6 +175,8 @@ class Guard(Claim, abc.ABC):
             thread = self._count_start()
         try:
             try:
+                if resume := self.scope.resume:
+                    await resume()
                 if self.barrier and kind is Kind.STATEMENT:
                     await self.barrier.wait()
                 if self.needs_tag and kind is Kind.STATEMENT:
@@ -180,7 +196,7 @@ class Guard(Claim, abc.ABC):
             if self.driver.status() is Status.OPEN:
                 self.scope.database_errors.record_success(self.resource)
             tag = read_tag(result) or ""
-            self.has_written = self.has_written or _WRITE_TAG.match(tag) is not None
+            self.has_written = self.has_written or WRITE_TAG.match(tag) is not None
             self.check_open(proven=kind is Kind.ROLLBACK or (tag == "ROLLBACK" and self.driver.trusts_rollback_tag))
             return result
         finally:
@@ -203,9 +219,7 @@ class Guard(Claim, abc.ABC):
 
     def record_error(self, error: BaseException) -> None:
         """Records an error for the failure report, if the database has caused it."""
-        is_from_database = sqlstate(error) or self.driver.status() is Status.CLOSED
-        if is_from_database and not isinstance(error, Error) and not self.scope.has_failed():
-            self.scope.database_errors.record(self.resource, sqlstate(error))
+        record_database_error(self.scope, self.resource, self.driver, error)
 
     def record_hidden_error(self, error: BaseException | None) -> None:
         """Records the block's error if a call that the guard did not see has failed the branch."""
@@ -244,6 +258,12 @@ class Guard(Claim, abc.ABC):
                 self.check_open(proven=self.driver.proves_rollback())
         if self.scope.has_failed():
             raise self.scope.error()
+
+    def is_idle(self) -> bool:
+        """Reports whether the branch has its guard, and could run a statement now."""
+        with self._mutex:
+            has_failed = self.scope.database_errors.is_unrecovered(self.resource)
+            return self.has_cursor and not (self._running or has_failed) and self.driver.status() is Status.OPEN
 
     def running_statement(self) -> int | None:
         """Returns a number that tells the running statement from later ones, or None if none runs."""
@@ -312,6 +332,8 @@ class Guard(Claim, abc.ABC):
         return result
 
     async def _run_text(self, send: Send[T], lead: Lead) -> T:
+        if self.may_lose_marker and lead.ends_transaction:  # The text could remove the guard first.
+            raise self.scope.fail(STRAY_ROLLBACK if lead.may_roll_back else STRAY_COMMIT, resource=self.resource)
         await self._lock_setup()
         try:
             if lead.has_query and self.has_cursor and not (lead.statements or self.keeps_snapshot):
@@ -357,8 +379,8 @@ class Guard(Claim, abc.ABC):
 
     def _check_failure(self, error: BaseException) -> None:
         """Draws the conclusions from the error of a call. Raises the transaction's error if that says more."""
-        if not isinstance(error, Exception) or isinstance(error, asyncio.TimeoutError):
-            self.scope.fail("a statement was interrupted, so its effect is unknown", resource=self.resource)
+        if is_interruption(error):
+            self.scope.fail(INTERRUPTED, resource=self.resource)
             return
         self.scope.last_sqlstate = sqlstate(error)
         self.record_error(error)

@@ -30,6 +30,9 @@ _SAVEPOINT = re.compile(r"SAVEPOINT\b", re.I)
 _SHOW = re.compile(r"SHOW\b", re.I)
 _ROLLBACK = re.compile(r"\bROLLBACK\b", re.I)
 
+#: The usual texts of an ORM.
+QUERY_STARTS = ("SELECT ", "INSERT ", "UPDATE ", "DELETE ")
+
 LATE_LOCK = "LOCK TABLE at %s follows the snapshot, so the transaction may read stale rows of the locked table; %s"
 TOO_LATE = (
     "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that `join` takes: send them "
@@ -117,6 +120,16 @@ class Lead:
     def may_roll_back(self) -> bool:
         return _ROLLBACK.search(self.text) is not None
 
+    @property
+    def ends_transaction(self) -> bool:
+        if ";" not in self.text and self.text.startswith(QUERY_STARTS):
+            return False
+        return any(map(_END.match, _split(self.text)))
+
+    @property
+    def is_begin(self) -> bool:
+        return not self.has_query and len(self.statements) == 1 and self.text.startswith("BEGIN")
+
     def before_cursor(self, *, is_nested: bool) -> list[str] | None:
         """Returns what must run before the cursor is declared for the text, or None if the text goes without it.
 
@@ -128,7 +141,7 @@ class Lead:
         early = self.statements[: max(ends, default=0)]
         if not early or (self.is_literal and not is_nested and not any(map(_ONCE.match, early))):
             return early
-        return [] if any(map(_END.match, _split(self.text))) else None
+        return [] if self.ends_transaction else None
 
 
 def read_lead(text: str, *, has_placeholders: bool = False) -> Lead:

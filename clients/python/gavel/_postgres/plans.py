@@ -6,13 +6,18 @@ so only a direct connection uses it. If a plan is missing, the connection uses t
 
 from __future__ import annotations
 
+import functools
 import secrets
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TypeVar
 
 from .._errors import is_from_function, sqlstate
+from .branch_sql import CHECK, RECHECK
 from .driver import Driver, PrepareRequest, Status
-from .quoting import Filled, literal
+from .quoting import Filled, fill, literal
+
+T = TypeVar("T")
 
 # A connection that lives for only a few transactions would not gain from preparing.
 _MIN_USES = 5
@@ -21,6 +26,11 @@ _UNKNOWN_STATEMENT = "26000"
 
 def is_missing_plan(error: Exception) -> bool:
     return sqlstate(error) == _UNKNOWN_STATEMENT and not is_from_function(error)
+
+
+@functools.cache
+def _wrap_check(wrapper: str, check: str) -> str:
+    return wrapper.format(check)
 
 
 class PlanCache:
@@ -63,15 +73,38 @@ class PlanCache:
         """Returns an EXECUTE if a statement without parameters is prepared, or else the statement."""
         return self._build_execute(template, ()) or template
 
-    def build_check(self, template: str, request: PrepareRequest) -> str | None:
-        """Returns an EXECUTE of a template with the parameters of CHECK, or None if the template is not prepared."""
-        arguments = request.check_arguments
-        verified = self._pid if self._verified == arguments[1] else ""
-        return self._build_execute(template, map(literal, (*arguments, verified)))
+    async def send_with_check(
+        self,
+        request: PrepareRequest,
+        send: Callable[[list[str]], Awaitable[T]],
+        wrapper: str = "{}",
+        *,
+        has_plans: bool = False,
+    ) -> T:
+        """Calls `send` with the statements up to the check, which is within `wrapper`. `send` appends the rest.
 
-    def record_check(self, request: PrepareRequest) -> None:
-        """Records that the statement of `build_check` has succeeded."""
-        self._verified = request.check_arguments[1]
+        `has_plans` promises that the program has not deallocated the plans.
+        """
+        first, arguments = request.setup, request.check_arguments
+        is_verified, self._verified = self._verified == arguments[1], None
+        template = _wrap_check(wrapper, RECHECK if arguments[1] else CHECK)
+        if (check := self._build_execute(template, map(literal, (*arguments, self._pid)))) and is_verified:
+            try:
+                result = await send([*first, check] if has_plans else [*first, "SAVEPOINT gavel_plans", check])
+                self._verified = arguments[1]
+                return result
+            except Exception as error:
+                if has_plans or not is_missing_plan(error):
+                    raise
+                self.disable()
+                first = ["ROLLBACK TO gavel_plans"]
+        result = await send([*first, fill(_wrap_check(wrapper, CHECK), *request.check_arguments, "")])
+        self._verified = arguments[1]
+        return result
+
+    def forget_identity(self) -> None:
+        """Makes the next check run in full, without a plan."""
+        self._verified = None
 
     def disable(self) -> None:
         self.is_enabled = False

@@ -9,18 +9,17 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from .branch_sql import CHECK, INSERT_MARK, POSITION
+from .branch_sql import INSERT_MARK, POSITION
 from .driver import PrepareRequest, PrepareResult, Row
-from .plans import PlanCache, is_missing_plan
-from .quoting import fill
+from .plans import PlanCache
 
 T = TypeVar("T")
 
 # The reference to the whole row makes the server evaluate all columns, including the checks.
-_SAVE_CHECK = f"SELECT pg_catalog.set_config('gavel.check', checked::text, false) FROM ({CHECK}) AS checked"
+_SAVE_CHECK = "SELECT pg_catalog.set_config('gavel.check', checked::text, false) FROM ({}) AS checked"
 _SAVE_CHECK_AND_MARK = (
     "SELECT pg_catalog.set_config('gavel.check', checked::text || ' ' || pg_catalog.current_setting('gavel.mark'), "
-    f"false) FROM ({CHECK}) AS checked"
+    "false) FROM ({}) AS checked"
 )
 
 #: Is INSERT_MARK, and also keeps the result for `save_check`.
@@ -35,19 +34,9 @@ READ_RESULT = (
 
 async def send_with_check(request: PrepareRequest, plans: PlanCache, send: Callable[[list[str]], Awaitable[T]]) -> T:
     """Calls `send` with the statements up to the check. `send` appends the rest of the message."""
-    template, first = _SAVE_CHECK if request.mark_index is None else _SAVE_CHECK_AND_MARK, request.setup
-    if check := plans.build_check(template, request):
-        try:
-            # The program may have sent DEALLOCATE ALL within the branch.
-            result = await send([*first, "SAVEPOINT gavel_plans", check])
-            plans.record_check(request)
-            return result
-        except Exception as error:
-            if not is_missing_plan(error):
-                raise
-            plans.disable()
-            first = ["ROLLBACK TO gavel_plans"]
-    return await send([*first, fill(template, *request.check_arguments, "")])
+    return await plans.send_with_check(
+        request, send, _SAVE_CHECK if request.mark_index is None else _SAVE_CHECK_AND_MARK
+    )
 
 
 def parse_result(row: Row, warnings: list[str]) -> PrepareResult:

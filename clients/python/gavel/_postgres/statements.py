@@ -24,6 +24,14 @@ _MILLISECONDS = {"": 1, "ms": 1, "s": 1000, "min": 60_000, "h": 3_600_000, "d": 
 _MAX_LIMIT = 2**31 - 1
 _HISTORY_CHECKS = {"leads": sql.AFTER_LEADS_BLOCK, "queries": sql.AFTER_QUERIES_BLOCK}
 
+_IDLE_LIMIT = "'idle_in_transaction_session_timeout'"
+#: Keeps the session's own idle timeout for a suspension. RESET would ignore a value that the session has set.
+SAVE_IDLE_LIMIT = f"SELECT pg_catalog.set_config('gavel.idle_limit', pg_catalog.current_setting({_IDLE_LIMIT}), true)"
+RESTORE_IDLE_LIMIT = (
+    f"SELECT pg_catalog.set_config({_IDLE_LIMIT}, own, true) "
+    "FROM pg_catalog.current_setting('gavel.idle_limit', true) AS own WHERE own <> ''"
+)
+
 _local_markers = itertools.count(1)
 
 
@@ -114,13 +122,23 @@ class Statements:
             statements.insert(0, f"DO $${_HISTORY_CHECKS[history]}$$")
         if application is not None:
             statements.append(fill(sql.RESTORE_APPLICATION, self.tag, application))
-        limit = f"{server_limit(self._milliseconds_left())}ms"
-        if not self._scope.id:
-            return [*statements, fill(sql.OPEN_UNTAGGED, self.marker, limit)]
-        statements.append(fill(sql.OPEN, self.marker, limit, *tag_keys(self._scope.id)))
+        if self._scope.can_suspend and self._scope.id and application is None:
+            statements.append(SAVE_IDLE_LIMIT)
+        statements.append(self.open())
         if self._scope.locks:  # The tag and the time limit must cover a wait for a fence.
             statements += [*self._for_each_lock(sql.CHECK_FENCE), "SHOW transaction_isolation"]
         return statements
+
+    def open(self) -> str:
+        """Returns the statement that sets the marker, the time limits and, with an id, the tag."""
+        limit = f"{server_limit(self._milliseconds_left())}ms"
+        if not self._scope.id:
+            return fill(sql.OPEN_UNTAGGED, self.marker, limit)
+        return fill(sql.OPEN, self.marker, limit, *tag_keys(self._scope.id))
+
+    def reopen(self) -> str:
+        """Is `open` after a suspension. It must not mark another transaction that has replaced the branch."""
+        return f"DO $${fill(sql.CHECK_MARKER_BLOCK, self.marker)}$$; {self.open()}"
 
     def set_tag(self) -> str:
         return fill(sql.TAG, *tag_keys(self._scope.id))

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
 from .._tasks import bind_context, run_in_thread
+from .._threads import start_thread
 from .._transport.coordinators import HAS_WORK, Timeouts
 from .._transport.http import Cancellation
 from .._transport.responses import CallError
@@ -102,7 +103,7 @@ class _Watchdog:
 
     def _ensure_thread(self) -> None:
         if not self._running:
-            threading.Thread(target=self._watch_guards, name="gavel-watchdog", daemon=True).start()
+            start_thread("gavel-watchdog", self._watch_guards)
             self._running = True
 
     def _start_due_calls(self) -> None:

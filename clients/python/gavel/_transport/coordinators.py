@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import random
-import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from .._fork import ProcessMutex
 from .credentials import TLS, TokenSource
 from .http import Attempt, Cancellation, Endpoint
 from .keepalive import KeepAlive
@@ -44,7 +44,7 @@ class Coordinators:
             raise ValueError("url must name a coordinator")
         self.endpoints = [Endpoint(url, tls) for url in urls]
         self._tokens = TokenSource(token)
-        self._mutex = threading.Lock()
+        self._mutex = ProcessMutex()
         # How often the client has moved on to the next endpoint.
         self._failovers = 0
         self._keep_alive = KeepAlive(self.endpoints, self._tokens.get_header)
@@ -135,7 +135,7 @@ class Coordinators:
 
     def _fail_over(self, failovers: int) -> None:
         """Moves on to the next endpoint, unless another thread has done so."""
-        with self._mutex:
+        with self._mutex.get():
             if self._failovers == failovers:
                 self._failovers += 1
 

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from .._errors import LOCK_LOST_STATES, Error, log, sqlstate
 from .._fork import register_reset, reset_if_forked
+from .._threads import start_thread
 from .coordinators import Coordinators
 from .responses import CallError
 
@@ -61,9 +62,12 @@ class DatabaseErrors:
         try:
             yield
         except Exception as error:
-            if not isinstance(error, (Error, TypeError, ValueError)):
-                self.record(resource, sqlstate(error))
+            self.record_connect_error(resource, error)
             raise
+
+    def record_connect_error(self, resource: str, error: BaseException) -> None:
+        if isinstance(error, Exception) and not isinstance(error, (Error, TypeError, ValueError)):
+            self.record(resource, sqlstate(error))
 
     def find_cause(self, error: BaseException | None) -> Failure | None:
         """Returns the failure that has ended the transaction. An error can leave the block through a savepoint."""
@@ -91,12 +95,13 @@ class FailureReporter:
         self._last_failure = float("-inf")
         # The context of the last transaction, for the token function.
         self._context = Context()
-        self._thread: threading.Thread | None = None
+        # While the thread runs: the event of its end.
+        self._thread_end: threading.Event | None = None
         self._closing = threading.Event()
 
     def count_local_commit(self) -> None:
-        reset_if_forked()
         if time.monotonic() - self._last_failure < _RECOVERY_PERIOD:
+            reset_if_forked()
             with self._mutex:
                 self._local_commits += 1
                 self._schedule_report()
@@ -114,29 +119,35 @@ class FailureReporter:
     def close(self) -> None:
         reset_if_forked()
         with self._mutex:
-            thread = self._thread
+            thread_end = self._thread_end
             self._closing.set()
-        if thread:
-            thread.join(_CLOSE_TIMEOUT)
+        if thread_end:
+            thread_end.wait(_CLOSE_TIMEOUT)
         self._closing.clear()  # A closed client can be used again.
 
     def _schedule_report(self) -> None:
         self._context = copy_context()
-        if self._thread and self._thread.is_alive():
+        if self._thread_end and not self._thread_end.is_set():
             return
-        thread = threading.Thread(target=self._send_batches, name="gavel-failures", daemon=True)
         try:
-            thread.start()
-            self._thread = thread
+            thread_end = threading.Event()
+            start_thread("gavel-failures", self._run_thread, thread_end)
+            self._thread_end = thread_end
         except RuntimeError as error:  # It must not replace the transaction's outcome.
             log.debug("failures are not reported until a thread can start: %s", error)
+
+    def _run_thread(self, end: threading.Event) -> None:
+        try:
+            self._send_batches()
+        finally:
+            end.set()
 
     def _send_batches(self) -> None:
         while True:
             self._closing.wait(_BATCH_DELAY)
             with self._mutex:
                 if not (self._batch or self._local_commits):
-                    self._thread = None
+                    self._thread_end = None
                     return
                 request = {"failures": list(self._batch.values()), "localCommits": self._local_commits}
                 context = self._context

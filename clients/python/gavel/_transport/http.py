@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import copy
 import http.client
@@ -11,17 +12,21 @@ import re
 import select
 import socket
 import ssl
+import struct
 import threading
 import time
 from collections.abc import Iterator
 from typing import Any, cast
 from urllib.parse import SplitResult, quote, urlsplit
 
+from .._threads import get_unpatched, must_keep_thread
 from .credentials import TLS, Certificates
 from .responses import CallError
 
 # In seconds. A machine that is down does not refuse connections.
 _CONNECT_TIMEOUT = 3.0
+# How long a wait for the coordinator may block other greenlets, in seconds. KeepAlive needs them.
+_MAX_HOLD = 2
 # The alerts of a server that does not accept the client's certificate. The server has not read the request.
 _CERTIFICATE_ALERTS = ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")
 
@@ -133,7 +138,7 @@ class Endpoint:
             attempt.set_socket(sock)
             if sock.gettimeout() != timeout:
                 sock.settimeout(timeout)
-            with cancellation.watch(sock) if cancellation else contextlib.nullcontext():
+            with cancellation.watch(sock) if cancellation else _hold_thread(sock):
                 sock.sendall(request)
                 status, content, is_reusable = _read_response(sock, attempt)
             return status, content
@@ -156,11 +161,19 @@ class Endpoint:
 
     def _open_socket(self) -> socket.socket:
         try:
-            sock = socket.create_connection(self._address, _CONNECT_TIMEOUT)
+            sock = (_connect_blocking if must_keep_thread() else socket.create_connection)(
+                self._address, _CONNECT_TIMEOUT
+            )
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._certificates is None:
                 return sock
-            return self._certificates.get_context().wrap_socket(sock, server_hostname=self._address[0])
+            context = self._certificates.get_context()
+            secured = context.wrap_socket(sock, server_hostname=self._address[0], do_handshake_on_connect=False)
+            with contextlib.ExitStack() as on_error, _hold_thread(secured):
+                on_error.callback(secured.close)
+                secured.do_handshake()
+                on_error.pop_all()
+            return secured
         except OSError as error:
             code = "unauthenticated" if isinstance(error, ssl.SSLCertVerificationError) else ""
             raise CallError(f"no connection to {self.url}: {error}", code=code, unsent=True) from error
@@ -178,6 +191,38 @@ class Endpoint:
             if not is_outdated and not _is_readable(sock):
                 return sock
             sock.close()
+
+
+def _connect_blocking(address: tuple[str | None, int], timeout: float) -> socket.socket:
+    """Is socket.create_connection, with the functions that gevent does not patch."""
+    failure = OSError("the host has no address")
+    for family, kind, protocol, _, target in _socket.getaddrinfo(*address, 0, socket.SOCK_STREAM):
+        try:
+            with contextlib.closing(_socket.socket(family, kind, protocol)) as raw:
+                raw.settimeout(timeout)
+                raw.connect(target)
+                sock = socket.socket(family, kind, protocol, raw.detach())
+            sock.settimeout(timeout)
+            return sock
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+def _hold_thread(sock: socket.socket) -> contextlib.AbstractContextManager[None]:
+    return _block_in_kernel(sock) if must_keep_thread() and os.name == "posix" else contextlib.nullcontext()
+
+
+@contextlib.contextmanager
+def _block_in_kernel(sock: socket.socket) -> Iterator[None]:
+    """gevent switches greenlets only when a socket reports that it would block. That now takes _MAX_HOLD."""
+    for option in socket.SO_RCVTIMEO, socket.SO_SNDTIMEO:
+        sock.setsockopt(socket.SOL_SOCKET, option, struct.pack("ll", _MAX_HOLD, 0))
+    os.set_blocking(sock.fileno(), True)
+    try:
+        yield
+    finally:
+        os.set_blocking(sock.fileno(), False)
 
 
 def _parse_url(url: str) -> SplitResult:
@@ -234,6 +279,6 @@ def _is_readable(sock: socket.socket) -> bool:
     """Reports whether a read would return at once. select() is for Windows: elsewhere it takes no file above 1023."""
     if not hasattr(select, "poll"):
         return bool(select.select([sock], [], [], 0)[0])
-    poll = select.poll()
+    poll = get_unpatched("select", "poll")()
     poll.register(sock, select.POLLIN)
     return bool(poll.poll(0))

@@ -15,6 +15,7 @@ from typing import Any
 
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
+from .._threads import start_thread
 from .http import Attempt, Endpoint
 from .responses import CallError, decode_response, is_valid, parse_seconds
 
@@ -96,7 +97,7 @@ class KeepAlive:
     def _ensure_thread(self) -> None:
         if not self._has_thread:
             try:
-                threading.Thread(target=self._run, args=[copy_context()], name="gavel-keepalive", daemon=True).start()
+                start_thread("gavel-keepalive", self._run, copy_context())
                 self._has_thread = True
             except RuntimeError as error:  # The transaction works without the thread.
                 log.debug("no KeepAlive calls until a thread can start: %s", error)
@@ -141,17 +142,18 @@ class KeepAlive:
     def _call(self, owner: Endpoint, overdue: list[Attempt], context: Context) -> list[str]:
         endpoint = self._endpoints.setdefault(owner.url, owner.with_new_pool())
         headers = self._authorization = self._authorization or context.run(self._get_authorization)
-        overlap = threading.Timer(_OVERLAP_AFTER, self._post_overlap, [endpoint, headers])
-        overlap.name = "gavel-keepalive"
+        has_ended = threading.Event()
         with contextlib.suppress(RuntimeError):  # No thread can start. The first call still works.
-            overlap.start()
+            start_thread("gavel-keepalive", self._post_overlap, endpoint, headers, has_ended)
         try:
             return self._post(endpoint, headers, overdue)
         finally:
-            overlap.cancel()
+            has_ended.set()
 
-    def _post_overlap(self, endpoint: Endpoint, headers: str) -> None:
+    def _post_overlap(self, endpoint: Endpoint, headers: str, has_ended: threading.Event) -> None:
         """Without this second call, a kill between two calls would break no call."""
+        if has_ended.wait(_OVERLAP_AFTER):
+            return
         with contextlib.suppress(CallError):  # The first call has the same faults.
             self._post(endpoint, headers, [])
         with self._mutex:

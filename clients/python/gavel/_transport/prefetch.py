@@ -12,7 +12,8 @@ from contextvars import Context
 from typing import Any, NamedTuple
 
 from .._errors import log
-from .._fork import register_reset, reset_if_forked
+from .._fork import ProcessMutex, register_reset, reset_if_forked
+from .._threads import start_thread
 from .coordinators import Coordinators, Timeouts
 from .idempotency import IdempotencyKey
 from .responses import CallError, seconds
@@ -64,7 +65,7 @@ class PrefetchCache:
     def reset(self) -> None:
         self._mutex = threading.Lock()
         # It makes `close` wait for the thread's calls.
-        self._return_mutex = threading.Lock()
+        self._return_mutex = ProcessMutex()
         self._entries: list[Prefetched] = []
         self._last_begun: dict[BeginRequest, float] = {}
         self._has_thread = False
@@ -98,7 +99,7 @@ class PrefetchCache:
             self._entries.append(entry)
             if not self._has_thread:
                 try:
-                    threading.Thread(target=self._expire_periodically, name="gavel-prefetch", daemon=True).start()
+                    start_thread("gavel-prefetch", self._expire_periodically)
                     self._has_thread = True
                 except RuntimeError as error:  # The caller has committed, so it must not get an error.
                     log.debug("unused transactions are not returned until the client is closed: %s", error)
@@ -117,7 +118,7 @@ class PrefetchCache:
                     return
 
     def _return_older_than(self, age: float) -> None:
-        with self._return_mutex:
+        with self._return_mutex.get():
             with self._mutex:
                 limit = time.monotonic() - age
                 expired = [entry for entry in self._entries if entry.sent_at <= limit]

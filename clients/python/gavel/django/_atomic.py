@@ -235,7 +235,7 @@ def run_outermost(tx: Transaction) -> Iterator[Scope]:
                 tx.rollback("Django has marked the block for rollback")
     except Committed as error:
         if tx._options.registry.policy.adds_native_classes:
-            raise _add_hook_class(error) from error.__cause__
+            raise add_hook_class(error) from error.__cause__
         raise
     finally:
         _finish_interrupted(tx)
@@ -251,7 +251,7 @@ def _finish_interrupted(tx: Transaction) -> None:
             adapter.leave()
 
 
-def _add_hook_class(error: Committed) -> Committed:
+def add_hook_class(error: Committed) -> Committed:
     """Django raises a callback's own error. The class of a database error is left out, because it means a rollback."""
     cause = error.__cause__
     if not isinstance(cause, Exception) or isinstance(cause, (Error, db.Error)) or sqlstate(cause):

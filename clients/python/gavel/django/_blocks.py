@@ -16,9 +16,11 @@ from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
 from django.db import connections, transaction
 
 from .._core.commit import MAX_TIMEOUT
+from .._core.ordinary import can_be_ordinary
 from .._libraries.django import (
     Savepoints,
     acting_locally,
@@ -30,22 +32,31 @@ from .._libraries.django import (
     is_in_test_case,
     list_adapters,
 )
-from .._libraries.django_engine import TRANSACTION_MODULE, cover_databases, find_uncovered, is_free
+from .._libraries.django_engine import TRANSACTION_MODULE, cover_databases, find_uncovered, is_free, list_engine_aliases
 from .._scope import Scope, current_scope
 from ._atomic import NESTED_DURABLE, adapt_to_test_case, connect_in_order, run_outermost
+from ._ordinary import AtomicMethods, OrdinaryBlock, is_ready
 from ._registration import get_client
+
+# Django's own methods, by the engine's wrappers. A query cache wraps them too, and must see each block at all databases
+# from its start. The lookup then fails, and no transaction is ordinary.
+_unwrapped_methods: dict[tuple[object, object], AtomicMethods] = {}
 
 
 @functools.cache
 def patch_atomic() -> None:
     TRANSACTION_MODULE.require(transaction)
     enter_original, exit_original = transaction.Atomic.__enter__, transaction.Atomic.__exit__
+    setting_changed.connect(lambda **_: _read_timeout.cache_clear(), weak=False)
+    originals = AtomicMethods(enter_original, exit_original)
 
     @functools.wraps(enter_original)
     def enter(block: Any) -> None:
         database = transaction.get_connection(block.using)
         if not has_engine(database) or database.gavel_is_local:
             enter_original(block)
+        elif blocks := _enter_ordinary(block, database):
+            database.gavel_blocks.append(blocks)
         elif can_manage(database) and (get_adapter(database) or not block._from_testcase):
             _check_durable(block, database)
             exempt = find_view_exemptions(database, sys._getframe(1))
@@ -73,6 +84,42 @@ def patch_atomic() -> None:
             exit_original(block, exc_type, exc_value, traceback)
 
     transaction.Atomic.__enter__, transaction.Atomic.__exit__ = enter, exit
+    if all(getattr(method, "__globals__", None) is vars(transaction) for method in originals):
+        _unwrapped_methods[enter, exit] = originals
+
+
+def _enter_ordinary(block: Any, database: Any) -> list[Any] | None:
+    """Enters a block of an ordinary transaction if possible, and returns that transaction's blocks."""
+    ordinary: OrdinaryBlock | None = database.gavel_ordinary
+    if block._from_testcase:
+        return None
+    if ordinary:
+        return ordinary.blocks if ordinary.enter_inner(block) else None
+    if ordinary := _create_ordinary([database], find_view_exemptions(database, sys._getframe(2))):
+        ordinary.__enter__()
+        ordinary.blocks.append(ordinary)
+        return ordinary.blocks
+    return None
+
+
+def _create_ordinary(named: list[Any], exempt: set[str]) -> OrdinaryBlock | None:
+    first, methods = named[0], _unwrapped_methods.get((transaction.Atomic.__enter__, transaction.Atomic.__exit__))
+    if methods is None or first.in_atomic_block or current_scope():
+        return None
+    aliases = list_engine_aliases()
+    client = get_client(aliases)
+    if not (can_be_ordinary(client) and all(map(is_free, named))):
+        return None
+    timeout = _read_timeout()
+    first.close_if_health_check_failed()
+    if first.connection is None or len(named) > 1:
+        connect_in_order(client, named)
+    databases = [first, *[connections[alias] for alias in aliases if alias != first.alias]]
+    return OrdinaryBlock(client, databases, exempt, timeout, methods) if all(map(is_ready, databases)) else None
+
+
+def open_request_block(aliases: list[str], exempt: set[str]) -> contextlib.AbstractContextManager[None]:
+    return _create_ordinary([connections[alias] for alias in aliases], exempt) or open_block(aliases, exempt)
 
 
 def can_manage(database: Any) -> bool:
@@ -91,7 +138,7 @@ def find_view_exemptions(database: Any, caller: FrameType | None) -> set[str]:
     Django wraps the views of the first requests itself if it has not loaded the engine yet. Its blocks do not know
     their view, so only the decorator's frame has it.
     """
-    if get_adapter(database) or not database.settings_dict["ATOMIC_REQUESTS"]:
+    if not database.settings_dict["ATOMIC_REQUESTS"] or get_adapter(database):
         return set()
     while caller and caller.f_code.co_name in ("__enter__", "set_autocommit"):
         caller = caller.f_back
@@ -150,6 +197,7 @@ def _open_inner(scope: Scope, databases: list[Any], savepoint: bool) -> Iterator
         yield
 
 
+@functools.cache
 def _read_timeout() -> float:
     timeout = getattr(settings, "GAVEL_TIMEOUT", 30.0)
     if not (isinstance(timeout, (int, float)) and timeout > 0):

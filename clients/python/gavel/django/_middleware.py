@@ -19,7 +19,7 @@ from .._libraries.django_engine import cover_databases, list_engine_aliases
 from .._tasks import run_blocking
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 from ._atomic import Atomic
-from ._blocks import open_block
+from ._blocks import open_request_block
 from ._registration import require_client
 
 _View = Callable[..., Any]
@@ -85,7 +85,7 @@ def patch_handler() -> None:
     def make_view_atomic(handler: Any, view: _View, *args: Any, **kwargs: Any) -> Any:
         middleware = _running.get()
         aliases = [alias for alias in list_engine_aliases() if connections.settings[alias]["AUTOCOMMIT"]]
-        view = middleware._wrap_view(view) if middleware else _make_atomic(view, aliases, open_block)
+        view = middleware._wrap_view(view) if middleware else _make_atomic(view, aliases, open_request_block)
         return original(handler, view, *args, **kwargs)
 
     base.BaseHandler.make_view_atomic = make_view_atomic

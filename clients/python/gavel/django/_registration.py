@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import threading
-
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.backends.signals import connection_created
 
 from .._client import Client, default_client
+from .._fork import ProcessMutex
 from .._libraries.django import (
     DatabaseSource,
     check_supported,
@@ -22,7 +21,8 @@ from .._libraries.django_engine import list_engine_aliases
 from .._policy import Policy
 
 _client: Client | None = None
-_mutex = threading.RLock()
+_last_checked: tuple[Client | None, list[str]] = None, []
+_mutex = ProcessMutex()
 
 
 def register(client: Client, *aliases: str) -> None:
@@ -34,7 +34,7 @@ def register(client: Client, *aliases: str) -> None:
     global _client  # noqa: PLW0603
     if not aliases:
         raise TypeError('register needs the aliases of the databases: write register(client, "default", "billing")')
-    with _mutex:
+    with _mutex.get():
         _add_databases(client, *aliases)
         _client = client
 
@@ -53,21 +53,24 @@ def _add_databases(client: Client, *aliases: str) -> None:
         watch_late_commits()
 
 
-def _find_client() -> Client | None:
+def _find_client(aliases: list[str]) -> Client | None:
     """Registers the databases with gavel's ENGINE. A project may add such a database at any time."""
-    aliases = list_engine_aliases()
+    global _last_checked  # noqa: PLW0603
+    if _last_checked == (_client, aliases):
+        return _client
     if set(aliases).difference(list_aliases(_client._registry) if _client else ()):
-        with _mutex:
+        with _mutex.get():
             register(_client or Client(plain_commit=True), *aliases)
+    _last_checked = _client, aliases
     return _client
 
 
-def get_client() -> Client:
-    return _find_client() or default_client()
+def get_client(engine_aliases: list[str] | None = None) -> Client:
+    return _find_client(engine_aliases or list_engine_aliases()) or default_client()
 
 
 def require_client() -> Client:
-    client = _find_client()
+    client = _find_client(list_engine_aliases())
     if client is None:
         raise ImproperlyConfigured('call gavel.django.register(client, "default", …) in AppConfig.ready')
     return client

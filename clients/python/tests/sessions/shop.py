@@ -58,10 +58,10 @@ class Shop(unittest.TestCase):
         warnings.simplefilter("error", exc.SAWarning)
         clear_tables()
 
-    def connect(self, driver: str = "psycopg", *, plain_commit: bool = True, **options: Any) -> None:
+    def connect(self, driver: str = "psycopg", *, plain_commit: bool = True, first: str = A, **options: Any) -> None:
         create: Any = create_async_engine if "async" in driver else create_engine
         self.client = self.enterContext(gavel.Client(plain_commit=plain_commit))
-        self.engines = [create(url(dsn, driver), **options) for dsn in (A, B)]
+        self.engines = [create(url(dsn, driver), **options) for dsn in (first, B)]
         for name, engine in zip(NAMES, self.engines):
             self.client.register(name, engine)
             if create is create_engine:

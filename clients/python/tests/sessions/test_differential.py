@@ -23,7 +23,7 @@ EVENTS = (
     "before_commit", "after_commit", "after_rollback", "after_soft_rollback", "before_flush", "after_flush",
     "after_transaction_create", "after_transaction_end",
 )  # fmt: skip
-WORK = ("add", "add", "add", "add", "insert", "change", "update", "delete", "read", "flush", "hook")
+WORK = ("add", "add", "add", "add", "insert", "change", "update", "delete", "read", "flush", "hook", "expose")
 ALL = (*WORK, *["commit"] * 3, "rollback", "close", "raise", "veto", "savepoint", "savepoint", "begin", "try", "open")
 
 
@@ -89,6 +89,8 @@ class Run:
             session.execute(insert(model).values(id=id % 3))
         elif action == "update":
             session.execute(update(model).where(model.code == code).values(code=id))
+        elif action == "expose":  # gavel adopts the transaction before the program gets the driver.
+            self.trace.append(session.connection({"mapper": model}).connection.is_valid)
         elif action == "flush":
             session.flush()
         elif action == "hook":

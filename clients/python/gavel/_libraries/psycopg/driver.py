@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Generator, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 import psycopg
-from psycopg import AsyncConnection, Error, errors, generators, pq, sql
+from psycopg import AsyncConnection, Error, errors, generators, pq, sql, waiting
 
 from ..._errors import Aborted
 from ..._legacy import Takeover, find_takeover
-from ..._postgres.branch_sql import CHECK, CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
+from ..._postgres.branch_sql import CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
 from ..._postgres.driver import (
     ENDED,
     Driver,
@@ -26,11 +27,13 @@ from ..._postgres.driver import (
     Status,
     shut_down,
 )
-from ..._postgres.guard import Kind, intercept
+from ..._postgres.guard import Kind, intercept, unjoined_checks
 from ..._postgres.opening import Lead, read_lead
-from ..._postgres.quoting import fill
+from ..._postgres.ordinary import OrdinaryBranch
+from ..._scope import get_claim_by_id, list_entered
 from ..._tasks import pause, run_blocking
-from ..compatibility import PrivateNames, require_version
+from ..._threads import has_greenlets
+from ..compatibility import PrivateNames, is_called_by_program, require_version
 from .plans import PsycopgPlans
 
 # Indexing is much faster than calling the enum.
@@ -40,7 +43,13 @@ _ACCESS_MODES = {None: [], True: ["READ ONLY"], False: ["READ WRITE"]}
 _DEFERRABLE_MODES = {None: [], True: ["DEFERRABLE"], False: ["NOT DEFERRABLE"]}
 
 _CONNECTION = PrivateNames(
-    "psycopg", "wait", "_commit_gen", "_rollback_gen", "_num_transactions", "_pipeline", optional=["_set_"]
+    "psycopg",
+    "wait",
+    "_commit_gen",
+    "_rollback_gen",
+    "_num_transactions",
+    "_pipeline",
+    optional=["_set_", "_set_autocommit_gen", "_executemany"],
 )
 # The guard recognizes these generators by their names, and reads their arguments.
 _CURSOR = PrivateNames(
@@ -52,6 +61,7 @@ _BLOCK = PrivateNames("psycopg", "_outer_transaction")
 _PIPELINE = PrivateNames("psycopg", "_sync_gen")
 
 _OPERATIONS_WITH_TEXT = {*_CURSOR.required, *_BLOCK_CLASS.required}
+_MODE_OPERATIONS = ("_commit_gen", "_rollback_gen", "_set_autocommit_gen")
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
 
 
@@ -65,7 +75,7 @@ class PsycopgDriver(Driver):
             _require_private_names(connection)
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
-        self._connection = connection
+        self._connection, self._pgconn, self._class = connection, connection.pgconn, connection.__class__
         self.asynchronous = isinstance(connection, AsyncConnection)
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
@@ -78,9 +88,15 @@ class PsycopgDriver(Driver):
         self._plans: PsycopgPlans = connection.wait.plans
 
     def status(self) -> Status:
-        pgconn = self._connection.pgconn
-        status = _STATUSES[pgconn.transaction_status]
-        return Status.ACTIVE if status not in ENDED and pgconn.pipeline_status else status
+        status = _STATUSES[self._pgconn.transaction_status]
+        return Status.ACTIVE if status not in ENDED and self._pgconn.pipeline_status else status
+
+    def blocks_greenlets(self) -> bool:
+        """The library chooses its wait function at its import, which may precede the patch."""
+        return has_greenlets() and not self.asynchronous and waiting.wait is getattr(waiting, "wait_c", None)
+
+    def watch_raw_access(self, is_watched: bool) -> None:
+        self._connection.__class__ = _derive_watched_class(self._class) if is_watched else self._class
 
     async def begin(self) -> list[str]:
         if self.asynchronous:
@@ -143,21 +159,24 @@ class PsycopgDriver(Driver):
             if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
                 warnings.append(notice.message_primary or "")
 
-        # The library notices a DEALLOCATE ALL within the branch, and the opening notices an earlier loss.
         plans = self._plans
-        planned = plans.build_check(CHECK, request) if plans.was_used else None
-        check = planned or fill(CHECK, *request.check_arguments, "")
-        position = plans.rewrite(POSITION) if plans.was_used else POSITION
-        statements = [*request.setup, check, CLOSE_GUARD, request.statement, position]
+
+        async def send(first: list[str]) -> Any:
+            position = plans.rewrite(POSITION)
+            if not (plans.was_used or first[-1].startswith("EXECUTE")):  # A missing plan must fail before the PREPARE.
+                position = POSITION
+            return await self._send_query([*first, CLOSE_GUARD, request.statement, position], should_pause=should_pause)
+
+        if request.mark_index is not None and not plans.was_used:  # A second message would lack the mark's result.
+            plans.forget_identity()
         self._connection.add_notice_handler(collect)
         try:
-            results = await self._send_query(statements, should_pause=should_pause)
+            # The library notices a DEALLOCATE ALL within the branch, and the opening notices an earlier loss.
+            results = await plans.send_with_check(request, send, has_plans=plans.was_used)
         finally:
             self._connection.remove_notice_handler(collect)
-        if planned:
-            plans.record_check(request)
         mark = "" if request.mark_index is None else _read_row(results[request.mark_index])[0]
-        return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings, mark)
+        return PrepareResult(_read_row(results[-4]), _read_row(results[-1])[0], warnings, mark)
 
     def is_clean(self) -> bool:
         return self.status() is Status.IDLE and not (self._connection._num_transactions or self._connection._pipeline)
@@ -213,7 +232,7 @@ class PsycopgDriver(Driver):
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
-        pgconn, text = self._connection.pgconn, "; ".join(statements)
+        pgconn, text = self._pgconn, "; ".join(statements)
         pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
         if should_pause:
             await pause()
@@ -232,6 +251,20 @@ def _require_private_names(connection: Any) -> None:
     _PIPELINE.require(psycopg.AsyncPipeline if is_async else psycopg.Pipeline)
     _BLOCK_CLASS.require(block)
     _BLOCK.require(block(connection))
+
+
+@cache
+def _derive_watched_class(base: Any) -> Any:
+    def get_pgconn(connection: Any) -> Any:
+        caller = sys._getframe(1)
+        if caller.f_globals.get("__package__") != "psycopg" and is_called_by_program(caller):
+            claim = get_claim_by_id(id(connection))
+            if isinstance(claim, OrdinaryBranch):
+                run_blocking(claim.adopt())
+        return connection.__dict__["pgconn"]
+
+    pgconn = property(get_pgconn, lambda connection, value: vars(connection).update(pgconn=value))
+    return type(base.__name__, (base,), {"__module__": base.__module__, "pgconn": pgconn})
 
 
 def _read_row(result: Any) -> Row:
@@ -257,9 +290,17 @@ class _Wait:
         kind = _KINDS.get(name, Kind.STATEMENT)
         if kind is Kind.ROLLBACK and pgconn.transaction_status == Status.IDLE:
             return await send()  # It does nothing.
-        if kind is Kind.STATEMENT and pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status:
+        is_busy = pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status
+        if kind is Kind.STATEMENT and is_busy and name not in _OPERATIONS_WITH_TEXT:
             return await intercept(connection, send, Kind.CLEANUP, lead=None)  # It is the rest of a COPY or stream.
-        if "Pipeline." in getattr(operation, "__qualname__", ""):
+        is_pipeline = "Pipeline." in getattr(operation, "__qualname__", "")
+        if name != "_execute_gen" and isinstance(claim := get_claim_by_id(id(connection)), OrdinaryBranch):
+            is_batch = claim.allows_pipelines and (is_pipeline or name.startswith("_executemany"))
+            if is_batch:
+                kind = Kind.STATEMENT
+            else:  # The connection could be busy when the transaction needs its guard.
+                await claim.adopt()
+        if is_pipeline:
             return await intercept(connection, send, kind, lead=None)  # It sends what the guard has seen.
         # Until a generator starts, its variables are its arguments.
         arguments = dict(operation.gi_frame.f_locals) if name in _OPERATIONS_WITH_TEXT else {}
@@ -310,8 +351,26 @@ def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
 
 
 class _BlockingWait(_Wait):
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        return run_blocking(self._intercept_operation(*args, **kwargs))
+    def __call__(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
+        """Most calls need no guard, and skip the coroutines of `intercept`."""
+        connection: Any = self._connection()
+        claim, entered, name = get_claim_by_id(id(connection)), list_entered(), getattr(operation, "__name__", "")
+        if claim is None and not entered:
+            if name in _MODE_OPERATIONS or (name == "_execute_gen" and connection not in unjoined_checks):
+                return type(connection).wait(connection, operation, *args, **kwargs)
+        elif name == "_execute_gen" and type(claim) is OrdinaryBranch and (not entered or entered == (claim.scope,)):
+            arguments = operation.gi_frame.f_locals
+            cursor, text = arguments["self"], arguments["query"]
+            with claim.mutex:
+                if claim.admit_query(text):
+                    try:
+                        result = type(connection).wait(connection, operation, *args, **kwargs)
+                    except BaseException as error:
+                        claim.record_failure(None, error)
+                        raise
+                    claim.record_success(None, None if claim.has_written or text[0] == "S" else cursor.statusmessage)
+                    return result
+        return run_blocking(self._intercept_operation(operation, *args, **kwargs))
 
 
 class _AsyncWait(_Wait):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import abc
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, NoReturn, TypeVar
@@ -104,8 +104,7 @@ class _Adapter(Adapter):
         links = [link for link in self._links if link.branch.resource == aborted.resource] or self._links
         if not links:
             return None
-        original, dialect = links[0].branch.driver.native_error(aborted), links[0].connection.dialect
-        return exc.DBAPIError.instance(None, None, original, dialect.dbapi.Error, dialect=dialect)
+        return wrap_native_error(links[0].branch.driver, links[0].connection.dialect, aborted)
 
     async def before_prepare(self) -> None:
         for link in self._links:
@@ -178,7 +177,8 @@ class _Adapter(Adapter):
     def _link_connection(
         self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None
     ) -> Branch:
-        link = _Link(connection, self._scope, resource)
+        check_not_autocommit(connection.connection)
+        link = _Link(connection, self._scope, resource, create_pooled_driver(connection.connection))
         link.branch.is_enclosed, link.outer_transaction = is_enclosed, outer_transaction
         has_outer_block = self._outer_block is not None or outer_transaction is not None
         link.branch.driver.is_enclosed = not is_enclosed and (has_outer_block or link.branch.driver.is_enclosed)
@@ -239,6 +239,18 @@ class ConnectionAdapter(_Adapter):
     def _roll_back(self) -> None:
         if transaction := self._get_transaction():
             transaction.rollback()
+
+
+class AdoptingAdapter(ConnectionAdapter):
+    """The connection of a session's ordinary transaction. The library may have invalidated it."""
+
+    def __init__(self, connection: Any, scope: Scope, driver: Driver) -> None:
+        super().__init__(connection, scope)
+        self._driver = driver
+
+    def _create_branch(self, resource: str, bind: Any) -> Branch:
+        self._links.append(_Link(self._target, self._scope, resource, self._driver))
+        return self._links[0].branch
 
 
 class _SessionAdapter(_Adapter):
@@ -448,18 +460,7 @@ class _Claim(Claim):
 class _Link:
     """Ties a connection of the library to the branch on the driver's connection below it."""
 
-    def __init__(self, connection: Any, scope: Scope, resource: str) -> None:
-        pooled = connection.connection
-        if pooled.dbapi_connection.autocommit:
-            raise ValueError(
-                "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or "
-                'engine.execution_options(isolation_level="READ COMMITTED")'
-            )
-        driver: Driver
-        if is_instance(unwrapped := unwrap(pooled.driver_connection), "asyncpg", "Connection"):
-            driver = _AdaptedAsyncpg(unwrapped, pooled.dbapi_connection)
-        else:
-            driver = find_driver(unwrapped)
+    def __init__(self, connection: Any, scope: Scope, resource: str, driver: Driver) -> None:
         self.connection = connection
         #: The connection's transaction, if a session has joined that does not own it.
         self.outer_transaction: Any = None
@@ -520,6 +521,15 @@ class _AdaptedAsyncpg(AsyncpgDriver):
             await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
         return []
 
+    async def _send_commit(self, statements: Sequence[str]) -> None:
+        if statements:
+            await super()._send_commit(statements)
+            return
+        try:
+            await util.greenlet_spawn(self._adapted.commit)
+        except Exception as error:  # Only the driver's own error shows whether the server has rejected the commit.
+            raise error.__cause__ or error from None
+
     def native_error(self, aborted: Aborted) -> Exception:
         error = super().native_error(aborted)
         try:
@@ -534,6 +544,25 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         await util.greenlet_spawn(self._adapted.rollback)
         self._connection._top_xact = None  # A BEGIN that was cancelled leaves it.
         await super().reset()
+
+
+def create_pooled_driver(pooled: Any) -> Driver:
+    """Takes a pool's proxy or record of a connection."""
+    if is_instance(unwrapped := unwrap(pooled.driver_connection), "asyncpg", "Connection"):
+        return _AdaptedAsyncpg(unwrapped, pooled.dbapi_connection)
+    return find_driver(unwrapped)
+
+
+def check_not_autocommit(pooled: Any) -> None:
+    if pooled.dbapi_connection.autocommit:
+        raise ValueError(
+            "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or "
+            'engine.execution_options(isolation_level="READ COMMITTED")'
+        )
+
+
+def wrap_native_error(driver: Driver, dialect: Any, aborted: Aborted) -> Exception:
+    return exc.DBAPIError.instance(None, None, driver.native_error(aborted), dialect.dbapi.Error, dialect=dialect)
 
 
 def _check_version() -> None:

@@ -25,6 +25,7 @@ SESSION_TRANSACTION = PrivateNames(
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
+ENGINE = PrivateNames("SQLAlchemy", "_has_events", optional=["_connection_cls"])
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")
 ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
 

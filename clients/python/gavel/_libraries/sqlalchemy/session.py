@@ -7,8 +7,8 @@ and events stay the library's. No public event can supply the connection, so Ses
 
 from __future__ import annotations
 
+import functools
 import sys
-import weakref
 from typing import Any, cast
 
 import sqlalchemy
@@ -17,13 +17,17 @@ from sqlalchemy.engine import Connection
 
 from ..._core.commit import Committer
 from ..._core.implicit import ImplicitCommitter
+from ..._core.lock import held_locks
+from ..._core.ordinary import can_be_ordinary
+from ..._core.source import Registry
 from ..._errors import Refused
-from ..._scope import current_scope
+from ..._scope import Scope, current_scope, list_entered
 from ..compatibility import require_version
 from . import private_names
 from .pools import run_from_library
-from .session_binds import begin_implicit, find_engine_source, join_bind
+from .session_binds import begin_implicit, find_engine_source, join_bind, list_candidates
 from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
+from .session_ordinary import OrdinarySession
 from .session_writes import StatementWatch
 from .sources import BEGUN_OUTSIDE, EngineSource
 
@@ -46,12 +50,12 @@ class Session(orm.Session):
     """
 
     _gavel_joins_itself = True
+    _gavel_has_used_block = False
     #: The running statement, within a block.
     _gavel_watch: StatementWatch | None = None
 
     def __init__(self, *args: Any, timeout: float = 30.0, **kwargs: Any) -> None:
-        require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
-        private_names.SESSION_SINCE_2_0.require(orm.Session)
+        _check_library()
         if not timeout > 0:
             raise ValueError(f"timeout must be above 0 (got {timeout})")
         if kwargs.get("twophase"):
@@ -70,11 +74,14 @@ class Session(orm.Session):
         connection = super().connection(*args, **kwargs)
         if block := _get_block(self):
             block.record_write()
+        ordinary = cast(_Transaction, self.get_transaction()).shared.ordinary
+        if ordinary and ordinary.scope.asynchronous:  # The program may reach the driver where no statement can run.
+            ordinary.adopt_from_library()
         return connection
 
     def _execute_internal(self, statement: Any, *args: Any, **kwargs: Any) -> Any:
         """In version 2.0, any listener for do_orm_execute would break yield_per with selectinload."""
-        if not (current_scope() or _get_block(self)):
+        if not (list_entered() or (self._gavel_has_used_block and _get_block(self))):
             return super()._execute_internal(statement, *args, **kwargs)
         outer = self._gavel_watch
         watch = self._gavel_watch = StatementWatch(statement)
@@ -92,25 +99,48 @@ class _SharedTransaction:
 
     #: The library calls close() of an active transaction. `_Transaction.close` does that work.
     is_active = False
+    #: Outside a block, the first join sets one of these two.
+    ordinary: OrdinarySession | None = None
+    implicit: ImplicitCommitter | None = None
+    block: BlockSession | None = None
+    #: The connections that the library would commit separately.
+    unjoined: frozenset[Connection] = frozenset()
 
-    def __init__(self, block: BlockSession | None) -> None:
-        self.block = block
-        self.own: ImplicitCommitter | None = None
-        #: The connections that the library would commit separately.
-        self.unjoined: set[Connection] = set()
+    def __del__(self) -> None:
+        # The pool takes back the connections of a dropped session, but a branch keeps its connection alive.
+        if (own := self.ordinary or self.implicit) and own.scope.open and not sys.is_finalizing():
+            own.abandon()
+
+    @property
+    def own(self) -> ImplicitCommitter | None:
+        return self.ordinary.committer if self.ordinary else self.implicit
 
     @property
     def committer(self) -> Committer | None:
         return self.block.scope.owner if self.block else self.own
 
+    @property
+    def scope(self) -> Scope | None:
+        transaction = self.block or self.ordinary or self.implicit
+        return transaction.scope if transaction else None
+
+    def get_registry(self) -> Registry | None:
+        if self.ordinary:
+            return cast(Registry, self.ordinary.client._registry)
+        return self.committer.options.registry if self.committer else None
+
     def check(self) -> None:
         """Raises if the caller's work would not be atomic."""
+        if not (list_entered() or self.block or self.unjoined or held_locks.get()):
+            return
         scope = current_scope()
         if scope and not (self.block and self.block.scope is scope):
             scope.check()
             raise scope.refuse(BEGUN_OUTSIDE)
         if self.block:
             self.block.scope.check()
+        if self.ordinary:
+            self.ordinary.adopt_from_library()
         if self.own and self.own.lacks_held_lock():
             raise self.own.scope.refuse("the session's transaction began before the named lock: call commit() first")
         if len(self.unjoined) + bool(self.committer) > 1:
@@ -122,20 +152,21 @@ class _SharedTransaction:
             raise self.committer.scope.refuse(why) if self.committer else Refused(why, reason="NOT_JOINED")
 
     def join(self, session: Any, source: EngineSource, bind: Any, options: dict[str, Any]) -> Connection:
+        if self.ordinary:
+            self.ordinary.adopt_from_library()
         if committer := self.committer:
             return join_bind(committer, source, bind, options)
-        self.own = begin_implicit(source, session, session._gavel_timeout)
-        # The pool takes back the connections of a dropped session, but a branch keeps its connection alive.
-        weakref.finalize(self, self.own.abandon).atexit = False
+        self.implicit = begin_implicit(source, list_candidates(source, session), session._gavel_timeout)
         try:
-            return join_bind(self.own, source, bind, options)
+            return join_bind(self.implicit, source, bind, options)
         except BaseException:  # No work is lost, so the session may try to connect again.
             self.end(commits=False)
-            self.own = None
+            self.implicit = None
             raise
 
     def commit(self) -> None:
-        if self.own and not (self.own.active or self.own.committed):  # The program repeats a failed commit().
+        own = self.own or self.ordinary
+        if own and not (own.scope.open or own.committed):  # The program repeats a failed commit().
             raise sqlalchemy.exc.PendingRollbackError("the commit has failed: call rollback() before further work")
         self.end(commits=True)
 
@@ -143,8 +174,10 @@ class _SharedTransaction:
         self.end(commits=False)
 
     def end(self, *, commits: bool) -> None:
-        if self.own and self.own.active:
-            run_from_library(self.own.end(commits=commits, error=sys.exc_info()[1]), self.own.scope.asynchronous)
+        if self.ordinary:
+            self.ordinary.end(commits=commits)
+        elif (own := self.implicit) and own.active:
+            run_from_library(own.end(commits=commits, error=sys.exc_info()[1]), own.scope.asynchronous)
 
 
 class _Transaction(orm.SessionTransaction):
@@ -158,8 +191,14 @@ class _Transaction(orm.SessionTransaction):
         if not self.is_active:  # The library raises its own error.
             return super()._connection_for_bind(bind, execution_options)
         self.shared.check()
-        if self.parent or bind in self._connections:
+        if bind in self._connections and not execution_options:
+            connection = self._connections[bind][0]
+        elif (parent := self.parent) and not self.nested:  # A flush uses the connections of its parent.
+            return parent._connection_for_bind(bind, execution_options)
+        elif parent or bind in self._connections:
             connection = super()._connection_for_bind(bind, execution_options)
+        elif first := self._begin_ordinary(bind, execution_options):
+            return first
         else:
             connection = self._connect(bind, execution_options)
             self.shared.check()
@@ -167,10 +206,33 @@ class _Transaction(orm.SessionTransaction):
             watch.add_connection(connection, self.shared.block)
         return connection
 
+    def _begin_ordinary(self, bind: Any, given: Any) -> Connection | None:
+        """Returns the transaction's first connection, unless that needs gavel from its start, or never joins."""
+        session: Any = self.session
+        shared, source = self.shared, getattr(bind.dialect, "_gavel_source", None)
+        if shared.ordinary or shared.implicit or shared.block or shared.unjoined:
+            return None
+        if source is None or isinstance(bind, Connection) or not can_be_ordinary(source.client):
+            return None
+        options = _merge_options(bind, session, given)
+        if options.get("isolation_level") == "AUTOCOMMIT":
+            return None
+        shared.ordinary = OrdinarySession(source, session._gavel_timeout)
+        try:
+            connection: Connection = shared.ordinary.begin(bind, options, list_candidates(source, session))
+        except BaseException:  # The session may try to connect again.
+            shared.end(commits=False)
+            shared.ordinary = None
+            raise
+        entry: Any = (connection, shared, True, False)
+        self._connections[bind] = self._connections[connection] = entry
+        session.dispatch.after_begin(session, self, connection)
+        return connection
+
     def _connect(self, bind: Any, given: Any) -> Connection:
         session, shared, key = self.session, self.shared, bind
-        source = find_engine_source(bind, shared.committer)
-        options = {**bind.get_execution_options(), **getattr(session, "execution_options", {}), **(given or {})}
+        source = find_engine_source(bind, shared.get_registry())
+        options = _merge_options(bind, session, given)
         if source and source.pinned and not isinstance(bind, Connection):  # A rollback fixture has one connection.
             bind = getattr(source.pinned, "sync_connection", source.pinned)
             options.pop("isolation_level", None)
@@ -181,7 +243,7 @@ class _Transaction(orm.SessionTransaction):
             connection = super()._connection_for_bind(bind, given)
             is_autocommit = getattr(connection.connection.dbapi_connection, "autocommit", False) is True
             if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
-                shared.unjoined.add(connection)
+                shared.unjoined |= {connection}
             return connection
         connection = shared.join(session, source, bind, options)
         is_new = connection not in self._connections
@@ -205,7 +267,12 @@ class _Transaction(orm.SessionTransaction):
             super().commit(*args, **kwargs)
         except BaseException:
             # A later rollback() must not tell listeners that the changes are gone.
-            if shared.own and shared.own.scope.may_have_committed and self.session.get_transaction() is self:
+            if (
+                not shared.block
+                and shared.scope
+                and shared.scope.may_have_committed
+                and self.session.get_transaction() is self
+            ):
                 self.close()
                 self.session.expire_all()
             raise
@@ -224,7 +291,8 @@ class _Transaction(orm.SessionTransaction):
     def close(self, invalidate: bool = False) -> None:
         if self.nested and self.is_active:
             self._record_undo()
-        self._forget_savepoints_if_failed()
+        if self.nested:
+            self._forget_savepoints_if_failed()
         try:
             if self.session.get_transaction() is self:
                 self._end_shared(invalidate)
@@ -240,20 +308,34 @@ class _Transaction(orm.SessionTransaction):
 
     def _end_shared(self, invalidate: bool) -> None:
         shared: Any = self.shared
-        for key, (connection, transaction, *_) in list(self._connections.items()):
-            if transaction is shared:
+        if (
+            shared.ordinary and len(self._connections) == 2 and not invalidate
+        ):  # The keys are one bind and its connection.
+            self._connections.clear()
+        for key, entry in list(self._connections.items()):
+            if entry[1] is shared:
                 del self._connections[key]
-                if invalidate and not connection.closed:
-                    connection.invalidate()
+                if invalidate and not entry[0].closed:
+                    entry[0].invalidate()
         if shared.block:
             shared.block.record_end()
         shared.end(commits=False)
 
     def _forget_savepoints_if_failed(self) -> None:
         """A failed transaction refuses ROLLBACK TO, and that error would keep the session from its full rollback."""
-        savepoint, committer = self.session.get_nested_transaction(), self.shared.committer
-        if savepoint and committer and committer.scope.has_failed():
+        savepoint = self.session.get_nested_transaction()
+        if savepoint and (scope := self.shared.scope) and scope.has_failed():
             savepoint._connections.clear()
+
+
+@functools.cache
+def _check_library() -> None:
+    require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
+    private_names.SESSION_SINCE_2_0.require(orm.Session)
+
+
+def _merge_options(bind: Any, session: orm.Session, given: Any) -> dict[str, Any]:
+    return {**bind.get_execution_options(), **getattr(session, "execution_options", {}), **(given or {})}
 
 
 def _get_block(session: orm.Session) -> BlockSession | None:
@@ -263,11 +345,12 @@ def _get_block(session: orm.Session) -> BlockSession | None:
 
 @event.listens_for(Session, "after_transaction_create", insert=True)
 def _adopt_transaction(session: Session, transaction: Any) -> None:
-    private_names.SESSION_TRANSACTION.require(transaction)
+    private_names.SESSION_TRANSACTION.require_once(transaction)
     transaction.__class__ = _Transaction
     if transaction.parent is None:
-        scope = current_scope()
-        transaction.shared = _SharedTransaction(BlockSession.begin(session, scope) if scope else None)
+        transaction.shared = _SharedTransaction()
+        if entered := list_entered():
+            transaction.shared.block, session._gavel_has_used_block = BlockSession.begin(session, entered[-1]), True
         return
     transaction.shared = transaction.parent.shared
     if block := transaction.shared.block:

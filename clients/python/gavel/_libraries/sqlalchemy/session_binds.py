@@ -9,9 +9,9 @@ from sqlalchemy import event, util
 from sqlalchemy.engine import Connection, Engine, ExceptionContext
 
 from ..._core.commit import Committer
-from ..._core.implicit import ImplicitCommitter, ImplicitSnapshotCommitter
+from ..._core.implicit import ImplicitCommitter, ImplicitSnapshotCommitter, await_admission
 from ..._core.pool_gate import PoolLimit
-from ..._core.source import Source, session_sources
+from ..._core.source import Registry, Source, session_sources
 from ..._errors import Aborted
 from ..._scope import Scope, detached, find_claim
 from .adapters import list_binds
@@ -19,20 +19,39 @@ from .pools import get_pool_limit, run_from_library
 from .sources import EngineSource
 
 
-def find_engine_source(bind: Any, committer: Committer | None) -> EngineSource | None:
+def find_engine_source(bind: Any, registry: Registry | None) -> EngineSource | None:
     """Returns the registration of a bind's engine with the transaction's client, or else with the latest client."""
-    sources = committer.options.registry.sources.values() if committer else [r() for r in session_sources.valuerefs()]
+    sources = registry.sources.values() if registry else [r() for r in session_sources.valuerefs()]
     return next((s for s in reversed(list(sources)) if type(s) is EngineSource and s.has_pool_of(bind)), None)
 
 
-def begin_implicit(source: EngineSource, session: Any, timeout: float) -> ImplicitCommitter:
+def list_candidates(source: EngineSource, session: Any) -> list[str]:
+    """Returns the resources that a session may use. Without binds, its get_bind chooses, as in Flask-SQLAlchemy."""
+    binds = session.binds.values() if hasattr(session, "binds") else list_binds(session)
+    sources, (last_key, candidates) = source.client._registry.sources, source.last_candidates
+    key = len(sources), session.bind, *binds
+    if key != last_key:
+        pools = {bind.engine.pool for bind in list_binds(session)}
+        engines = [other for other in list(sources.values()) if type(other) is EngineSource]
+        candidates = [other.resource for other in engines if not pools or other._engine.pool in pools]
+        if not any(isinstance(bind, Connection) for bind in key):  # A reference would keep it from its pool.
+            source.last_candidates = key, candidates
+    return candidates
+
+
+def connect_bind(bind: Any, options: Mapping[str, Any]) -> Any:
+    connection = bind if isinstance(bind, Connection) else bind.connect()
+    try:
+        changed = {key: value for key, value in options.items() if bind.get_execution_options().get(key) != value}
+        return connection.execution_options(**changed) if changed else connection
+    except BaseException:
+        if connection is not bind:
+            connection.close()
+        raise
+
+
+def begin_implicit(source: EngineSource, candidates: list[str], timeout: float) -> ImplicitCommitter:
     settings = source.client.transaction(timeout=timeout, separate=True)
-    # A session without binds chooses its engines in get_bind, as in Flask-SQLAlchemy.
-    candidates = [
-        name
-        for name, other in list(settings._options.registry.sources.items())
-        if type(other) is EngineSource and (other.is_used_by(session) or not list_binds(session))
-    ]
     create = ImplicitSnapshotCommitter if settings._options.has_snapshots else ImplicitCommitter
     committer = create(settings._name_candidates([source.resource, *candidates]), source.asynchronous)
     run_from_library(committer.start(candidates), source.asynchronous)
@@ -41,7 +60,7 @@ def begin_implicit(source: EngineSource, session: Any, timeout: float) -> Implic
 
 def join_bind(committer: Committer, source: EngineSource, bind: Any, options: Mapping[str, Any]) -> Connection:
     """Returns the transaction's only connection to the resource. `options` are its execution options."""
-    lender = _BindSource(source, bind, options)
+    lender = BindSource(source, bind, options)
     try:
         handle = run_from_library(committer.join_registered(source.resource, lender), source.asynchronous)
     except Aborted as error:
@@ -61,40 +80,35 @@ def _differs(connection: Connection, bind: Any, options: Mapping[str, Any]) -> b
     return is_other or connection.get_execution_options() != options
 
 
-class _BindSource(Source):
+class BindSource(Source):
     """Lends a connection of the session's own bind, which may be a variant of the registered engine."""
 
     def __init__(self, registered: EngineSource, bind: Any, options: Mapping[str, Any]) -> None:
         self.resource, self.asynchronous = registered.resource, registered.asynchronous
         self.factory = registered  # The mutex of the join is shared with `Client.join`.
         self.has_lent = False
-        self._bind = bind
-        self._options = {key: value for key, value in options.items() if bind.get_execution_options().get(key) != value}
+        self._bind, self._options = bind, options
 
     def get_limit(self) -> PoolLimit | None:
         return None if isinstance(self._bind, Connection) else get_pool_limit(self._bind)
 
     async def acquire_for(self, scope: Scope) -> Any:
         if isinstance(scope.owner, ImplicitCommitter) and (limit := self.get_limit()):
-            await scope.owner.await_admission(self.resource, limit)
+            await await_admission(scope.owner.pool_user, scope, self.resource, limit, scope.owner.request.timeout)
         return await super().acquire_for(scope)
 
     async def acquire(self, timeout: float) -> Any:
         self.has_lent = True
         if not self.asynchronous:
-            return self._connect()
+            return connect_bind(self._bind, self._options)
+        return self.wrap_connection(await util.greenlet_spawn(connect_bind, self._bind, self._options))
+
+    def wrap_connection(self, connection: Connection) -> Any:
+        if not self.asynchronous:
+            return connection
         from sqlalchemy.ext.asyncio import AsyncConnection  # It needs greenlet.
 
-        return AsyncConnection(self.factory._engine, await util.greenlet_spawn(self._connect))
-
-    def _connect(self) -> Any:
-        connection = self._bind if isinstance(self._bind, Connection) else self._bind.connect()
-        try:
-            return connection.execution_options(**self._options) if self._options else connection
-        except BaseException:
-            if connection is not self._bind:
-                connection.close()
-            raise
+        return AsyncConnection(self.factory._engine, connection)
 
     async def release(self, handle: Any) -> None:
         if not isinstance(self._bind, Connection):

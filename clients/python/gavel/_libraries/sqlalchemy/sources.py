@@ -14,12 +14,23 @@ from sqlalchemy.orm.state import InstanceState
 
 from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
+from ..._postgres.driver import Driver
 from ..._postgres.guard import unjoined_checks
-from ..._scope import Scope, current_scope, is_claimed
+from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..compatibility import require_version
-from ..find_driver import find_driver, unwrap
-from .adapters import check_bind_type, defer_begin_listeners, has_changes, joins_itself, list_binds
+from ..find_driver import unwrap
+from . import private_names
+from .adapters import (
+    check_bind_type,
+    create_pooled_driver,
+    defer_begin_listeners,
+    has_changes,
+    joins_itself,
+    list_binds,
+)
 from .pools import get_pool_limit
+
+_DRIVER_KEY = "gavel_driver"
 
 BEGUN_OUTSIDE = (
     "the session's transaction began outside the block: call the session's commit() before the block, or use the "
@@ -30,16 +41,26 @@ BEGUN_OUTSIDE = (
 class EngineSource(Source):
     def __init__(self, engine: Any) -> None:
         check_bind_type(engine)
-        self._engine = engine
+        self._engine, self._limit = engine, PoolLimit(None, 0)
+        #: The last result of `list_candidates`, after its arguments.
+        self.last_candidates: tuple[object, list[str]] = None, []
         self.asynchronous = hasattr(engine, "sync_engine")
         blocking = engine.sync_engine if self.asynchronous else engine
-        event.listen(blocking, "before_cursor_execute", self._check_statement)
+        private_names.ENGINE.require(blocking)
+        # Any connection event slows each statement down. The dialect's events do not.
+        for name in "do_execute", "do_executemany", "do_execute_no_params":
+            event.listen(blocking, name, self._check_statement)
+        had_events = blocking._has_events
         event.listen(blocking, "engine_connect", defer_begin_listeners)
+        if not had_events:  # That listener matters only once the program has its own, which turn the events on.
+            vars(blocking).pop("_has_events", None)
         event.listen(blocking, "checkout", self._watch_driver)
-        for name in "reset", "checkin":  # The program's listeners for these events may send statements.
-            event.listen(blocking, name, _unwatch_driver, insert=True)
+        # The program's listeners for "reset" and "checkin" may send statements.
+        event.listen(blocking, "reset", _unwatch_driver, insert=True)
         _track_edits()
         session_sources[id(self)] = self
+        if type(self) is EngineSource:  # The variants of an engine share its dialect.
+            blocking.dialect._gavel_source = self
 
     def has_unjoined_changes(self, scope: Scope) -> bool:
         return any(_has_unjoined_changes(s) and self.is_used_by(s) for s in list(scope.edited_sessions))
@@ -53,7 +74,12 @@ class EngineSource(Source):
         return bind.engine.pool is self._engine.pool
 
     def get_limit(self) -> PoolLimit | None:
-        return None if self.factory else get_pool_limit(self._engine)  # A session connects during its join.
+        return None if self.factory else self.get_pool_limit()  # A session connects during its join.
+
+    def get_pool_limit(self) -> PoolLimit:
+        if self._limit.pool is not self._engine.pool:  # dispose() replaces the pool.
+            self._limit = get_pool_limit(self._engine)
+        return self._limit
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._await_result(self._engine.connect())
@@ -75,15 +101,23 @@ class EngineSource(Source):
     async def _await_result(self, result: Any) -> Any:
         return await result if self.asynchronous else result
 
-    def _check_statement(self, connection: Any, *_: object) -> None:
-        unwrapped = unwrap(connection.connection.driver_connection)
-        if not is_claimed(unwrapped):
-            self._check_driver_call(unwrapped)
+    def _check_statement(self, *args: Any) -> None:
+        if self.pinned is None and not list_entered():
+            return
+        connection = args[-1].root_connection
+        if hasattr(connection.dispatch, "parent"):  # Otherwise the dialect is inspecting its first connection.
+            unwrapped = unwrap(connection.connection.driver_connection)
+            if not is_claimed(unwrapped):
+                self._check_driver_call(unwrapped)
 
     def _watch_driver(self, _: object, record: Any, __: object) -> None:
         """Statements on raw_connection() and on Connection.connection raise no event of the engine."""
-        with contextlib.suppress(TypeError, ValueError):  # A join would report why the connection cannot be guarded.
-            unjoined_checks[find_driver(record.driver_connection).key] = self._check_driver_call
+        try:
+            driver = record.info.get(_DRIVER_KEY) or get_pooled_driver(record)
+        except (TypeError, ValueError):  # A join would report why the connection cannot be guarded.
+            return
+        driver.renew()
+        unjoined_checks[driver.key] = self._check_driver_call
 
     def _check_driver_call(self, connection: object) -> None:
         pinned = getattr(self.pinned, "sync_connection", self.pinned)
@@ -160,10 +194,16 @@ class SessionSource(EngineSource):
             await self._await_result(self.factory.remove())
 
 
+def get_pooled_driver(pooled: Any) -> Driver:
+    """Is `create_pooled_driver`, once for each connection."""
+    info = pooled.info
+    driver: Driver = info.get(_DRIVER_KEY) or info.setdefault(_DRIVER_KEY, create_pooled_driver(pooled))
+    return driver
+
+
 def _unwatch_driver(*args: Any) -> None:
-    connection = unwrap(getattr(args[1], "driver_connection", None))  # A detached connection has no record.
-    if connection in unjoined_checks:
-        del unjoined_checks[connection]
+    if args[1] is not None and (driver := args[1].info.get(_DRIVER_KEY)):  # A detached connection has no record.
+        unjoined_checks.pop(driver.key, None)
 
 
 def _has_unjoined_changes(session: Session) -> bool:

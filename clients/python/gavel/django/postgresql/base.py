@@ -14,13 +14,15 @@ from django.db import connections
 from django.db.backends.postgresql import base
 
 from ..._libraries.compatibility import require_version
-from ..._libraries.django import exempt_aliases
+from ..._libraries.django import exempt_aliases, get_adapter
 from ..._libraries.django_engine import BACKEND, BACKEND_CLASS, EngineAdapter, cover_databases, is_free
+from ..._postgres.driver import Driver
 from ..._scope import current_scope, detached
 from ...testing import local_commits
 from .._blocks import can_manage, find_view_exemptions, open_block, patch_atomic
 from .._checks import check_engines
 from .._middleware import patch_handler
+from .._ordinary import OrdinaryBlock
 from .._registration import get_client
 
 __all__ = ["DatabaseWrapper"]
@@ -30,6 +32,8 @@ BACKEND_CLASS.require(base.DatabaseWrapper)
 patch_atomic()
 patch_handler()
 checks.register(check_engines)
+
+_BLOCK_METHODS = frozenset({"commit", "_commit", "set_autocommit", "_set_autocommit"})
 
 _test_mode = contextlib.ExitStack()
 
@@ -46,6 +50,9 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
 
     gavel_create_adapter = EngineAdapter
     gavel_adapter: EngineAdapter | None = None
+    #: The ordinary transaction that covers the database, and the driver that such transactions reuse.
+    gavel_ordinary: OrdinaryBlock | None = None
+    gavel_driver: Driver | None = None
     #: See `acting_locally`.
     gavel_is_local = False
 
@@ -53,6 +60,9 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
         self.creation_class: type = _add_test_mode(self.creation_class)
         super().__init__(*args, **kwargs)
         BACKEND.require(self)
+        others = set(type(self).__mro__).difference(DatabaseWrapper.__mro__)
+        #: No other backend overrides the begin or the commit of a block.
+        self.gavel_has_plain_blocks = all(_BLOCK_METHODS.isdisjoint(vars(other)) for other in others)
         #: For each open transaction.atomic that names this database: its adapter's blocks, or [] if it is Django's own.
         self.gavel_blocks: list[list[Any]] = []
         # Django may load this module from within Atomic.__enter__. That one block has the original methods, so
@@ -66,10 +76,28 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
 
     def _get_shared_adapter(self) -> EngineAdapter | None:
         """Returns the adapter if the current call applies to all databases of a transaction."""
-        return None if self.gavel_is_local else self.gavel_adapter
+        if self.gavel_is_local:
+            return None
+        get_adapter(self)
+        return self.gavel_adapter
+
+    def _is_savepoint_deferred(self) -> bool:
+        return bool(self.gavel_ordinary and not (self.gavel_ordinary.branch or self.gavel_adapter))
+
+    def _savepoint(self, *args: Any, **kwargs: Any) -> None:
+        if not self._is_savepoint_deferred():
+            super()._savepoint(*args, **kwargs)
+
+    def _savepoint_commit(self, *args: Any, **kwargs: Any) -> None:
+        if not self._is_savepoint_deferred():
+            super()._savepoint_commit(*args, **kwargs)
+
+    def _savepoint_rollback(self, *args: Any, **kwargs: Any) -> None:
+        if not self._is_savepoint_deferred():
+            super()._savepoint_rollback(*args, **kwargs)
 
     def _list_peers(self) -> list[Any]:
-        adapter = self._get_shared_adapter()
+        adapter = self.gavel_adapter and self._get_shared_adapter()
         return [peer.database for peer in adapter.list_peers()] if adapter else [self]
 
     def get_connection_params(self) -> Any:
@@ -81,30 +109,32 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
         return params
 
     def ensure_connection(self) -> None:
-        if not (self.gavel_is_local and self.connection is not None):
+        if not (self.gavel_is_local or self.gavel_ordinary) or self.connection is None:
             self._enter_if_new()
             super().ensure_connection()
 
     def _enter_if_new(self) -> None:
         """Covers a database that the project has added since the start of the block."""
-        scope = None if self.gavel_adapter else current_scope()
-        if scope and scope.open and scope in exempt_aliases and not self.gavel_is_independent():
+        scope = None if self.gavel_adapter or self.gavel_ordinary else current_scope()
+        if scope and scope.open and not self.gavel_is_independent() and scope.owner and scope in exempt_aliases:
             cover_databases(scope, exempt_aliases[scope])
 
     def connect(self) -> None:
         if apps.ready:
             get_client()  # Once the database is registered, its statements cannot escape a transaction.
+        get_adapter(self)
         with self.gavel_adapter.connect_late() if self.gavel_adapter else detached():
             super().connect()
 
     def close_if_health_check_failed(self) -> None:
         adapter = self.gavel_adapter
-        if not self.gavel_is_local:
-            is_due = self.settings_dict["CONN_HEALTH_CHECKS"] and not self.health_check_done
+        if not (self.gavel_is_local or self.health_check_done):
+            is_due = self.settings_dict["CONN_HEALTH_CHECKS"]
             with adapter.suspend_block() if is_due and adapter and adapter.is_unused() else contextlib.nullcontext():
                 super().close_if_health_check_failed()
 
     def close(self) -> None:
+        get_adapter(self)
         adapter = self.gavel_adapter
         if adapter is None:
             super().close()
@@ -178,8 +208,9 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
             super(DatabaseWrapper, peer).set_rollback(rollback)
 
     def validate_no_broken_transaction(self) -> None:
-        for peer in self._list_peers():
-            super(DatabaseWrapper, peer).validate_no_broken_transaction()
+        if self.gavel_adapter or self.needs_rollback:
+            for peer in self._list_peers():
+                super(DatabaseWrapper, peer).validate_no_broken_transaction()
 
     def on_commit(self, *args: Any, **kwargs: Any) -> None:
         self._enter_if_new()

@@ -21,7 +21,7 @@ from ..models import Invoice
 # The weights of the steps.
 LEAVES = {
     "create": 16, "get_or_create": 4, "delete": 2, "bulk": 2, "read": 4, "lock": 1, "dangle": 1, "bad_sql": 1,
-    "raise": 2, "hook": 8, "bad_hook": 1, "robust_hook": 1, "mark": 1, "state": 2, "commit": 1,
+    "raise": 2, "hook": 8, "bad_hook": 1, "robust_hook": 1, "mark": 1, "state": 2, "commit": 1, "expose": 1,
 }  # fmt: skip
 BLOCKS = {"atomic": 16, "merged": 4, "durable": 1, "release": 2, "undo": 3, "recover": 2, "busy_hook": 1}
 
@@ -113,6 +113,7 @@ class Run:
             "robust_hook": lambda: transaction.on_commit(fail, alias, robust=True),
             "mark": lambda: transaction.set_rollback(True, alias),
             "state": lambda: (transaction.get_autocommit(alias), transaction.get_rollback(alias)),
+            "expose": lambda: (rows.filter(id=row).exists(), hasattr(connections[alias].connection, "pgconn")),
             "commit": lambda: transaction.commit(alias),
         }
         self._events.append(actions[step.kind]())

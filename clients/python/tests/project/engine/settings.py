@@ -1,4 +1,4 @@
-"""With DRIVER=psycopg2, Django uses that driver."""
+"""With DRIVER=psycopg2, Django uses that driver. With CACHE=off, transactions can be ordinary."""
 
 import os
 import sys
@@ -24,7 +24,7 @@ DATABASES = {
 CACHALOT_ADDITIONAL_SUPPORTED_DATABASES = {"gavel.django.postgresql", "project.engine.combined"}
 DATABASE_ROUTERS = settings.DATABASE_ROUTERS
 DEFAULT_AUTO_FIELD = settings.DEFAULT_AUTO_FIELD
-INSTALLED_APPS = ["project.engine.settings.Config", "cachalot"]
+INSTALLED_APPS = ["project.engine.settings.Config", *(["cachalot"] if os.environ.get("CACHE") != "off" else [])]
 REST_FRAMEWORK = settings.REST_FRAMEWORK
 ROOT_URLCONF = settings.ROOT_URLCONF
 SECRET_KEY = settings.SECRET_KEY

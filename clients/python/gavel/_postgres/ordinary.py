@@ -1,0 +1,124 @@
+"""A library's own transaction at one database. gavel sees its calls, and sends no statement until it adopts it."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from .._errors import Error, sqlstate
+from .._scope import Claim, Scope
+from .driver import Driver, Status
+from .opening import QUERY_STARTS, Lead, Opening
+
+#: The command tag of a statement that has changed rows.
+WRITE_TAG = re.compile(r"(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]")
+INTERRUPTED = "a statement was interrupted, so its effect is unknown"
+
+_IDLE, _OPEN = Status.IDLE, Status.OPEN
+
+
+def record_database_error(scope: Scope, resource: str, driver: Driver, error: BaseException) -> None:
+    """Records an error for the failure report, if the database has caused it."""
+    is_from_database = sqlstate(error) or driver.status() is Status.CLOSED
+    if is_from_database and not isinstance(error, Error) and not scope.has_failed():
+        scope.database_errors.record(resource, sqlstate(error))
+
+
+def is_interruption(error: BaseException) -> bool:
+    return not isinstance(error, Exception) or isinstance(error, asyncio.TimeoutError)
+
+
+class OrdinaryBranch(Claim):
+    """Records what a Branch must know to continue the transaction. A call that it does not admit needs `adopt`."""
+
+    is_provisional = True
+    #: The server has had an open transaction, so an idle connection shows that a hidden call has ended it.
+    has_begun = False
+    has_queried = False
+    has_written = False
+    may_have_savepoint = False
+    #: Only the library can start a pipeline, so no code of the program runs within it.
+    allows_pipelines = False
+    #: The statements before the first query, if there were any.
+    opening: Opening | None = None
+
+    def __init__(
+        self,
+        scope: Scope,
+        resource: str,
+        driver: Driver,
+        mutex: threading.RLock,
+        adopt: Callable[[], Coroutine[Any, Any, None]],
+    ) -> None:
+        Claim.__init__(self, scope, driver.key)
+        self.resource, self.driver, self.adopt = resource, driver, adopt
+        #: It is held from the admission of a call to its end, so another thread cannot adopt the branch meanwhile.
+        self.mutex = mutex
+
+    def admit_query(self, text: object) -> bool:
+        """Is `admit` for the usual text of an ORM, without parsing. After False, `admit` decides."""
+        if type(text) is str and text.startswith(QUERY_STARTS) and ";" not in text and self._can_continue():
+            self.has_queried = True
+            return True
+        return False
+
+    def admit(self, lead: Lead | None) -> bool:
+        """Reports whether a call can run without the guard. `lead` is None if the call runs no new text."""
+        if not self._can_continue():
+            return False
+        if lead is None or (not self.has_begun and lead.is_begin):
+            return True
+        if not lead.text or lead.ends_transaction:
+            return False
+        # The guard takes the snapshot. Before the first query, a Branch must be able to begin again.
+        if not self.has_queried and (lead.locks or lead.sets_mode or not lead.is_literal):
+            return False
+        self.has_queried |= lead.has_query
+        self.may_have_savepoint |= "SAVEPOINT" in lead.text.upper()
+        return True
+
+    def record_success(self, lead: Lead | None, tag: str | None) -> None:
+        if lead:
+            self._record_lead(lead, has_failed=False)
+        if tag and WRITE_TAG.match(tag):
+            self.has_written = True
+        self.has_begun = self.has_begun or self.has_queried or self.driver.status() is _OPEN
+        if self.scope.last_sqlstate and self.driver.status() is _OPEN:
+            self.scope.database_errors.record_success(self.resource)
+
+    def record_failure(self, lead: Lead | None, error: BaseException) -> None:
+        if lead:
+            self._record_lead(lead, has_failed=True)
+        self.has_begun |= self.driver.status() is not _IDLE
+        self.has_queried &= self.has_begun
+        if is_interruption(error):
+            self.scope.fail(INTERRUPTED, resource=self.resource)
+        self.scope.last_sqlstate = sqlstate(error) or self.scope.last_sqlstate
+        record_database_error(self.scope, self.resource, self.driver, error)
+
+    def is_intact(self) -> bool:
+        """Reports whether a COMMIT would commit all of the transaction's work."""
+        has_failed = self.scope.last_sqlstate and self.scope.database_errors.is_unrecovered(self.resource)
+        return not has_failed and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
+
+    async def commit(self) -> None:
+        """Commits an intact transaction. After an error, the connection is idle or closed."""
+        try:
+            if self.has_begun:
+                await self.driver.commit(())
+        except BaseException as error:
+            record_database_error(self.scope, self.resource, self.driver, error)
+            if self.driver.status() is not _IDLE:
+                self.driver.close()
+            raise
+
+    def _can_continue(self) -> bool:
+        return self.scope.is_ordinary and not (self.has_begun and self.driver.status() is _IDLE)
+
+    def _record_lead(self, lead: Lead, *, has_failed: bool) -> None:
+        if not (self.has_queried or lead.is_begin):
+            self.opening = self.opening or Opening(can_restart=True, has_only_leads=True)
+            self.opening.add(lead, has_failed=has_failed)

@@ -1,0 +1,135 @@
+"""A block at one database, and its adoption. It needs CACHE=off, and the runner of live.py."""
+
+import contextlib
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
+from typing import Any
+from unittest import mock
+
+from django.db import DataError, IntegrityError, connection, connections, transaction
+from django.test import TransactionTestCase
+from wire import Wire
+
+import gavel.django
+from gavel.django._registration import get_client
+
+from ..models import Invoice, Order, count_both, create_both
+from .live import query, reconfigure
+
+
+def call_in_thread(function: Callable[[], object]) -> None:
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(copy_context().run, function).result()
+
+
+def enter_block() -> None:
+    with get_client().transaction():
+        pass
+
+
+def publish() -> None:
+    with gavel.django.atomic() as tx:
+        tx.publish("bank_a", "ordinary", "text")
+
+
+def commit_below_driver() -> None:
+    raw = connection.cursor().connection
+    raw.pgconn.exec_(b"COMMIT; BEGIN") if hasattr(raw, "pgconn") else raw.commit()
+
+
+class TestOrdinary(TransactionTestCase):
+    databases = frozenset({"default", "billing"})
+
+    def open_wire(self) -> Wire:
+        wire: Wire = self.enterContext(Wire(os.environ["BANK_A"]))
+        self.enterContext(reconfigure("default", PORT=wire.port))
+        count_both()
+        wire.take_words()
+        return wire
+
+    def test_sends_only_the_statements_of_django(self) -> None:
+        def view() -> None:
+            Order.objects.get_or_create(id=-1)
+            transaction.on_commit(callback)
+
+        wire, callback = self.open_wire(), mock.Mock()
+        with transaction.atomic():
+            view()
+        self.assertEqual(wire.take_words(), "BEGIN, SELECT, SAVEPOINT, INSERT, RELEASE, COMMIT")
+        self.client.handler.make_view_atomic(view)()
+        with self.assertRaises(KeyError), transaction.atomic():
+            query("default", "select 1")
+            raise KeyError
+        self.assertEqual(wire.take_words(), "BEGIN, SELECT, COMMIT, BEGIN, select, ROLLBACK")
+        self.assertEqual(callback.call_count, 2)
+
+    def test_each_adoption_survives_its_savepoint(self) -> None:
+        ways: list[Callable[[], object]] = [
+            Invoice.objects.create, enter_block, publish, connection.savepoint, lambda: call_in_thread(enter_block),
+            lambda: self.assertTrue(connections["billing"].in_atomic_block),
+            lambda: transaction.on_commit(self.fail, "billing"),
+        ]  # fmt: skip
+        for done, adopt in enumerate(ways, 1):
+            with transaction.atomic():
+                Order.objects.create()
+                with self.assertRaises(KeyError), transaction.atomic(), transaction.atomic(savepoint=False):
+                    Order.objects.create()
+                    adopt()
+                    raise KeyError
+                self.assertEqual(query("default", "SELECT count(*) FROM pg_cursors WHERE is_holdable"), 1)
+                Invoice.objects.create()
+            self.assertEqual(count_both(), (done, done))
+
+    def test_early_end_commits_nothing(self) -> None:
+        raw = connection.cursor().connection
+        ends: list[Callable[[], object]] = [
+            lambda: query("default", "SELECT 1; COMMIT AND CHAIN"), raw.commit,
+            raw.rollback, commit_below_driver,
+        ]  # fmt: skip
+        for end in ends:
+            with self.assertRaises(gavel.Error), transaction.atomic():
+                Order.objects.create()
+                with contextlib.suppress(gavel.Error):
+                    end()
+                Invoice.objects.create()
+            self.assertEqual(count_both(), (0, 0))
+
+    def test_driver_is_refused_before_its_database_has_joined(self) -> None:
+        for alias in self.databases:
+            raw = connections[alias].cursor().connection
+            with self.assertRaisesRegex(gavel.Aborted, "before it joined"), transaction.atomic():
+                raw.cursor().execute("INSERT INTO project_invoice DEFAULT VALUES")
+            self.assertEqual(Invoice.objects.using(alias).count(), 0)
+
+    def test_other_thread_and_late_task_are_refused(self) -> None:
+        def create() -> None:
+            with contextlib.closing(connections["billing"]):
+                Invoice.objects.create()
+
+        with self.assertRaises(gavel.Aborted), transaction.atomic():
+            Order.objects.create()
+            self.assertRaises(gavel.Refused, call_in_thread, create)
+        with transaction.atomic():
+            late = copy_context()
+        self.assertRaises(gavel.Refused, late.run, create_both)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_failures_are_loud(self) -> None:
+        def run(work: Callable[[], Any]) -> Any:
+            with self.assertRaises(gavel.Error) as caught, transaction.atomic():
+                Order.objects.create()
+                work()
+            return caught.exception
+
+        wire = self.open_wire()
+        self.assertIsInstance(
+            run(lambda: self.assertRaises(DataError, query, "default", "SELECT 1 / 0")), gavel.Aborted
+        )
+        self.assertIsInstance(run(lambda: Invoice.objects.using("default").create(replaces_id=-1)), IntegrityError)
+        self.assertEqual(count_both(), (0, 0))
+        self.assertIsInstance(run(lambda: transaction.on_commit(lambda: 1 / 0)), gavel.Committed)
+        wire.loses_commit = True
+        self.assertIsInstance(run(lambda: transaction.on_commit(self.fail)), gavel.InDoubt)
+        self.assertEqual(count_both(), (2, 0))
