@@ -1000,8 +1000,9 @@ type BeginTransactionRequest struct {
 	// Optionally proposes one of the resources as the delegate, which decides the transaction.
 	// BeginTransactionResponse.delegate shows whether the coordinator has accepted it.
 	Delegate string `protobuf:"bytes,6,opt,name=delegate,proto3" json:"delegate,omitempty"`
-	// Prefetches a transaction that the client may use later, which saves a wait. Set it only in a
-	// Session, and only after the coordinator has returned BeginTransactionResponse.ahead. Do not
+	// Prefetches a transaction that the client may use later, which saves a wait. Outside a Session,
+	// an unused transaction lasts until its timeout or rollback, so choose a short timeout. Set it
+	// only after the coordinator has returned BeginTransactionResponse.ahead. Do not
 	// combine it with idempotency_key or delegate. A prefetch is rejected once a quarter of a limit
 	// is in use. See also RollbackTransactionRequest.unused.
 	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
