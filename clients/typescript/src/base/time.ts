@@ -21,14 +21,21 @@ export function sleepUnlessAborted(milliseconds: number, signal: AbortSignal): P
 }
 
 /** Reports whether a promise is fulfilled within a time. Throws its error if it is rejected in that time. */
-export async function endsWithin(milliseconds: number, promise: PromiseLike<unknown>): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<boolean>((resolve) => (timer = setTimeout(resolve, milliseconds, false).unref()));
-  try {
-    return await Promise.race([promise.then(() => true), late]);
-  } finally {
-    clearTimeout(timer);
-  }
+export function endsWithin(milliseconds: number, promise: PromiseLike<unknown>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, milliseconds, false).unref();
+    const end = (result: boolean | PromiseLike<boolean>) => {
+      clearTimeout(timer);
+      resolve(result);
+    };
+    promise.then(() => end(true), () => end(promise as PromiseLike<never>));
+  });
+}
+
+/** Calls a function when a promise settles. Unlike `finally` it creates only one promise, and each promise runs the context's hooks. */
+export function onSettled<T>(promise: Promise<T>, run: () => void): Promise<T> {
+  promise.then(run, run);
+  return promise;
 }
 
 /** Marks a promise as handled, because its error is also reported in another way. */

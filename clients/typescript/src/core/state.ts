@@ -1,6 +1,7 @@
 import {
   abortedBy, AbortedError, emitWarning, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate,
 } from "../base/errors.js";
+import { onSettled } from "../base/time.js";
 import { DatabaseErrors } from "../transport/failures.js";
 import type { Service } from "../transport/service.js";
 import type { Barrier } from "./barrier.js";
@@ -211,21 +212,20 @@ export class State {
   }
 
   /** Waits for a promise, and throws as soon as the transaction fails. */
-  async race<T>(promise: Promise<T>): Promise<T> {
-    let stop = (): void => undefined;
-    const failed = new Promise<void>((resolve) => this.#racing.add((stop = resolve)));
-    try {
-      if (this.failure) stop();
-      await Promise.race([promise, failed]);
-    } finally {
-      this.#racing.delete(stop);
-    }
-    this.check();
-    return await promise;
+  race<T>(promise: Promise<T>): Promise<T> {
+    return new Promise<T | undefined>((resolve, reject) => {
+      const stop = () => resolve(undefined);
+      this.#racing.add(stop);
+      onSettled(promise, () => this.#racing.delete(stop)).then(resolve, reject);
+      if (this.failure) queueMicrotask(stop);
+    }).then((result) => {
+      this.check();
+      return result as T;
+    });
   }
 
   /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
-  async watch<T>(resource: string, statement: Promise<T>): Promise<T> {
+  watch<T>(resource: string, statement: Promise<T>): Promise<T> {
     let waiting: AbortController | undefined;
     const timer = setTimeout(() => {
       // The database finds the deadlocks of a transaction that has no other branch.
@@ -233,16 +233,14 @@ export class State {
       waiting = new AbortController();
       void this.#awaitDeadlock(resource, waiting.signal);
     }, deadlockCheckDelay).unref();
-    try {
-      return await statement;
-    } finally {
+    return onSettled(statement, () => {
       clearTimeout(timer);
       waiting?.abort();
-    }
+    });
   }
 
   /** Is `race` for the connection of a pool. During a long wait it repeats a check, whose error fails the transaction. */
-  async watchPool<T>(resource: string, connection: Promise<T>, check: () => Promise<void>): Promise<T> {
+  watchPool<T>(resource: string, connection: Promise<T>, check: () => Promise<void>): Promise<T> {
     let isWaiting = true;
     const timer: NodeJS.Timeout = setTimeout(() => {
       check().then(
@@ -250,12 +248,10 @@ export class State {
         (error: unknown) => isWaiting && this.#interruptWork(abortedBy(this.id, resource, error)),
       );
     }, outageCheckInterval).unref();
-    try {
-      return await this.race(connection);
-    } finally {
+    return onSettled(this.race(connection), () => {
       isWaiting = false;
       clearTimeout(timer);
-    }
+    });
   }
 
   /** Passes the barrier of a branch, or fails the transaction and throws. */
