@@ -23,6 +23,7 @@ func TestClients(t *testing.T) {
 	t.Run("typescript", func(t *testing.T) {
 		t.Parallel()
 		tests := languages.TypeScriptClient(t, root) + "/test/"
-		languages.Output(t, "node", "--test", tests+"client.test.mjs", tests+"leads.test.mjs")
+		languages.Output(t, "node", "--test", tests+"client.test.mjs", tests+"leads.test.mjs",
+			tests+"runtime.test.mjs")
 	})
 }

@@ -85,6 +85,32 @@ test("an inner transaction does not wait for the outer one", async (t) => {
   }, { timeout });
 });
 
+test("separate transactions in a full pool are reported as a cycle", async (t) => {
+  const { gavel, read } = await open(t, "pg", 2);
+  const results = await Promise.all(Array.from({ length: 5 }, () => gavel.transaction(["bank_a"], async (tx) => {
+    await read(tx, 0);
+    await gavel.transaction(["bank_a"], (inner) => read(inner, 0), { separate: true, timeout });
+  }, { timeout }).catch((error) => error)));
+  const errors = results.filter(Boolean);
+  assert.ok(errors.length > 0 && errors.length < results.length);
+  for (const { sqlstate, retryable, message } of errors) {
+    assert.deepEqual([sqlstate, retryable], ["40P01", true]);
+    assert.match(message, /pool of bank_a.*REQUIRES_NEW/);
+  }
+});
+
+test("a separate transaction that is not awaited gets its connection later", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const [gate, pool] = [new PoolGate(), {}];
+  const outer = { names: [], requests: [], onDeadlock: () => assert.fail() };
+  await gate.request(outer, "bank_a", pool, 1, timeout);
+  gate.connect(outer, "bank_a");
+  await gate.request({ ...outer, requests: [], outer }, "bank_a", pool, 1, timeout);
+  t.mock.timers.tick(4000);
+  gate.leave(outer);
+  t.mock.timers.tick(timeout);
+});
+
 test("unused names do not make a transaction time out", async (t) => {
   const { gavel, read } = await open(t, "pg", 1);
   const [held, hold] = newSignal();

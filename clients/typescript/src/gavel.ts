@@ -11,6 +11,7 @@ import { LockLease } from "./core/lock.js";
 import type { Lock, LockOptions } from "./core/lock.js";
 import { registeredInCopy, Registry } from "./core/policy.js";
 import { PoolGate } from "./core/pool-gate.js";
+import { checkRuntime } from "./core/runtime.js";
 import type { Settings, State } from "./core/state.js";
 import { createLegacyPolicy } from "./legacy.js";
 import { watchPoolClass } from "./libraries/hidden-pool.js";
@@ -158,6 +159,7 @@ export class Gavel {
    * joins. A transaction can use only one of the two objects, and otherwise rolls back.
    */
   register(sources: Record<string, object>): this {
+    void checkRuntime();
     this.#policy = this.#registry;
     for (const [resource, source] of Object.entries(sources)) this.#registry.addSource(resource, source);
     return this;

@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { debuglog } from "node:util";
 
 import {
   AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError,
@@ -23,6 +24,7 @@ import type { Settings } from "./state.js";
 
 // How long after its deadline a part still asks for the outcome, in milliseconds.
 const outcomePatience = 60_000;
+const debug = debuglog("gavel");
 
 /**
  * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
@@ -71,6 +73,7 @@ export class Attempt {
     this.#poolUser = {
       // A separate transaction must not wait for the transaction around it.
       names: currentContext().outermost?.running ? [] : (settings.resources ?? []),
+      outer: currentContext().scopes.find(({ running }) => running)?.poolUser,
       requests: [],
       onDeadlock: (resource, reason) => this.state.failInPoolDeadlock(resource, reason),
     };
@@ -82,6 +85,7 @@ export class Attempt {
         void (branch.lease.isLent ? branch.finish() : branch.release({ kind: "rolled back", error }));
       }
     });
+    this.state.scope.poolUser = this.#poolUser;
     if (begun) this.#recordBranches(begun.answer);
   }
 
@@ -94,6 +98,7 @@ export class Attempt {
       await this.#prepareBranches();
     } catch (error) {
       const outcome = await this.#rollBack(error);
+      this.#logOutcome(outcome instanceof HeuristicError && outcome.id === state.id ? "heuristic" : "rolled_back");
       throw outcome === state.failure ? await this.withLibraryClass(outcome) : outcome;
     }
     try {
@@ -104,9 +109,11 @@ export class Attempt {
         await this.#commitPlainly();
       }
     } catch (error) {
+      this.#logOutcome(error instanceof HeuristicError ? "heuristic" : outcomeAfter(error).kind.replace(" ", "_"));
       await this.#endBranches(outcomeAfter(error));
       throw await this.withLibraryClass(error);
     }
+    this.#logOutcome("committed");
     await this.#endBranches({ kind: "committed" });
     return result;
   }
@@ -341,6 +348,7 @@ export class Attempt {
         emitWarning("a library's method was replaced during a transaction, so statements may have run outside it", "restore spies afterwards");
       }
       state.scope.running = false;
+      state.scope.poolUser = undefined;
       state.phase = "preparing";
       this.#poolGate.leave(this.#poolUser);
     }
@@ -409,6 +417,12 @@ export class Attempt {
         });
       }
     }
+  }
+
+  #logOutcome(outcome: string): void {
+    if (!debug.enabled || (this.#joined.size + this.#manual.size === 0 && !this.#hasCalls)) return;
+    const { id, scope } = this.state;
+    debug("transaction ended: id=%s outcome=%s duration_ms=%d", id || "none", outcome, Math.floor(performance.now() - scope.startedAt));
   }
 
   /** Reports the transaction if a database's error has ended it, and returns the reason for its rollback in that case. */

@@ -5,6 +5,7 @@ import type { Channel } from "node:diagnostics_channel";
 import { shareState } from "../base/shared.js";
 import type { Admit, Outcome, PgClient } from "./lease.js";
 import type { LockLease } from "./lock.js";
+import type { PoolUser } from "./pool-gate.js";
 
 /** A branch, as its guard sees it. */
 export interface Owner {
@@ -23,6 +24,7 @@ export interface Scope {
   readonly startedAt: number;
   /** The guards of the clients that the program holds itself. Only the context tells whose statements they get. */
   readonly lent: Map<object, Owner>;
+  poolUser?: PoolUser | undefined;
 }
 
 /** A transaction that the program or a library has begun inside another transaction. */

@@ -3,6 +3,8 @@
 
 // For this many milliseconds, names alone can keep a request from a free connection.
 const overdueAfter = 1000;
+// The gate cannot see whether a transaction awaits its separate transaction, so such a cycle must last this long.
+const nestedCycleDelay = 5000;
 // Limits History.unused. Above half of it, names count as mostly unused.
 const maxUnused = 16;
 // It is subtracted from History.unused for a user without an unused name.
@@ -25,6 +27,8 @@ interface Pool {
   readonly history: History;
   /** A user of another pool has requested this pool since it was last idle. */
   wasSecond: boolean;
+  /** A cycle with a separate transaction has outlasted its delay since the pool was last idle. */
+  hadNestedCycle?: boolean;
 }
 
 interface Request {
@@ -40,6 +44,8 @@ interface Request {
 export interface PoolUser {
   /** The resources that the transaction has named. */
   readonly names: readonly string[];
+  /** The transaction that has started this separate transaction, and probably waits for it. */
+  outer?: PoolUser | undefined;
   /** Only the gate changes them. */
   requests: Request[];
   /** Makes the transaction roll back. */
@@ -52,6 +58,9 @@ export class PoolGate {
   readonly #pools = new Map<object, Pool>();
   readonly #delayed = new Set<Request>();
   readonly #histories = new Map<string, History>();
+  // The requests of separate transactions that have no connection yet, and the delay of their cycles.
+  readonly #nested = new Map<Request, number>();
+  #nestedTimer: NodeJS.Timeout | undefined;
 
   /**
    * Returns when the user may wait for a pool, or has left. That takes at most half of the milliseconds in `left`, because
@@ -68,6 +77,7 @@ export class PoolGate {
     recordOrder(request);
     user.requests.push(request);
     this.#delayed.add(request);
+    if (user.outer) this.#nested.set(request, Math.min(nestedCycleDelay, left / 2));
     this.#admitAll();
     if (!this.#delayed.has(request)) return;
     const overdue = setTimeout(() => {
@@ -92,7 +102,10 @@ export class PoolGate {
   /** Removes the user's request at a resource, or all its requests. Call it before their connections are released. */
   leave(user: PoolUser, resource?: string): void {
     const removed = user.requests.filter((request) => resource === undefined || request.resource === resource);
-    if (resource === undefined) recordUse(user);
+    if (resource === undefined) {
+      recordUse(user);
+      user.outer = undefined; // A chain of transactions must not keep all of them in memory.
+    }
     user.requests = user.requests.filter((request) => !removed.includes(request));
     for (const request of removed) {
       this.#admitRequest(request);
@@ -119,6 +132,39 @@ export class PoolGate {
       else if (!firsts.some(({ pool }) => pool === request.pool)) firsts.push(request);
     }
     if (holders.length > 0) this.#failVictim(holders);
+    if (this.#nested.size > 0) this.#checkNestedCycle();
+  }
+
+  /** Ends a lasting cycle in which transactions keep the connections that their separate transactions wait for. */
+  #checkNestedCycle(isOverdue = false): void {
+    const victim = this.#findNestedVictim();
+    if (victim && !isOverdue && !victim.pool.hadNestedCycle) {
+      this.#nestedTimer ??= setTimeout(() => this.#checkNestedCycle(true), this.#nested.get(victim));
+      return;
+    }
+    clearTimeout(this.#nestedTimer);
+    this.#nestedTimer = undefined;
+    if (!victim) return;
+    victim.pool.hadNestedCycle = true;
+    victim.user.onDeadlock(
+      victim.resource,
+      `deadlock in the connection pool of ${victim.resource}: transactions keep its connections while their separate ` +
+        "transactions, such as REQUIRES_NEW, wait for more; make the pool larger than the number of concurrent callers",
+    );
+    this.leave(victim.user);
+  }
+
+  #findNestedVictim(): Request | undefined {
+    for (const request of this.#nested.keys()) if (isConnected(request) || !request.pool.requests.has(request)) this.#nested.delete(request);
+    let cycle = [...this.#pools.values()].filter(isFull);
+    for (let size = Infinity; cycle.length < size; ) {
+      size = cycle.length;
+      const waiting = cycle.flatMap(({ requests }) => [...requests].filter((request) => !isConnected(request)));
+      const blocked = new Set(waiting.flatMap(({ user }) => listNesting(user)));
+      cycle = cycle.filter((pool) => hasAtLeast(pool, pool.size, (request) => isConnected(request) && blocked.has(request.user)));
+    }
+    const isHolder = ({ requests }: PoolUser) => requests.some((held) => isConnected(held) && cycle.includes(held.pool));
+    return [...this.#nested.keys()].filter(({ user, pool }) => cycle.includes(pool) && listNesting(user.outer).some(isHolder)).at(-1);
   }
 
   #mustDelay(request: Request, firsts: Request[]): boolean {
@@ -170,6 +216,11 @@ export class PoolGate {
     for (let i = cycle.findIndex(isOutside); i >= 0; i = cycle.findIndex(isOutside)) cycle.splice(i, 1);
     return cycle;
   }
+}
+
+/** Returns a user and the transactions around it. */
+function listNesting(user: PoolUser | undefined): PoolUser[] {
+  return user ? [user, ...listNesting(user.outer)] : [];
 }
 
 /** Notes the pools that the user may hold while it waits for its new request. */
