@@ -2,7 +2,9 @@ import { defineConfig } from "eslint/config";
 import typescript from "typescript-eslint";
 
 // The layers of src, from the bottom up. A layer imports only itself, lower layers and the modules of Node.js.
-const layers = ["base", "transport", "core", "postgres", "libraries"];
+const layers = ["base", "transport", "core"];
+// Each kind of database lies on those layers. Of the libraries, only the file of its driver may import it.
+const drivers = { postgres: "pg" };
 
 function restrictImports(files, allowed, pathToSrc) {
   const permitted = ["node:", ...allowed.map((layer) => `${pathToSrc}${layer}/`)].join("|").replaceAll(".", "\\.");
@@ -23,7 +25,10 @@ export default defineConfig(
     },
   },
   layers.map((layer, i) => restrictImports(`src/${layer}/**/*.ts`, layers.slice(0, i + 1), "../")),
-  restrictImports("src/libraries/http/*.ts", ["base", "transport", "core"], "../../"),
+  restrictImports("src/libraries/*.ts", layers, "../"),
+  Object.entries(drivers).flatMap(([kind, driver]) =>
+    [`src/${kind}/*.ts`, `src/libraries/${driver}.ts`].map((files) => restrictImports(files, [...layers, kind], "../"))),
+  restrictImports("src/libraries/http/*.ts", layers, "../../"),
   restrictImports("src/legacy.ts", ["base", "core"], "./"),
   { files: ["driver/**/*.{js,ts}", "test/**/*.mjs"], extends: [typescript.configs.strict] },
 );

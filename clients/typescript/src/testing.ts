@@ -6,10 +6,10 @@ import { endsWithin } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { runBlock, runWith } from "./core/context.js";
 import type { Block } from "./core/context.js";
+import type { Branch } from "./core/driver.js";
 import type { Lock } from "./core/lock.js";
+import { testSavepointPrefix } from "./core/savepoints.js";
 import { fixtures } from "./libraries/route.js";
-import { RUN_TRIGGERS } from "./postgres/branch-sql.js";
-import { testSavepointPrefix } from "./postgres/savepoints.js";
 import type { Claim } from "./transport/idempotency.js";
 
 /** The test mode of a client. Turning it on throws a TypeError unless NODE_ENV is "test", as Jest and Vitest set it. */
@@ -113,25 +113,24 @@ export class Fixture extends Ambient {
 
   protected override async begin(): Promise<Block> {
     const savepoint = testSavepointPrefix + String(++this.#savepoints);
-    const rollBack = () => this.#runEverywhere(`ROLLBACK TO ${savepoint}`);
+    const rollBack = () => this.#runEverywhere((branch) => branch.execute(`ROLLBACK TO ${savepoint}`));
     const commit = async () => {
       try {
-        // The rollback defers the constraints again, for the rest of the test.
-        await this.#runEverywhere(`SAVEPOINT gavel_check; ${RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`);
+        await this.#runEverywhere((branch) => branch.checkConstraints());
       } catch (error) {
         await rollBack();
         throw error;
       }
     };
-    await this.#runEverywhere(`SAVEPOINT ${savepoint}`);
+    await this.#runEverywhere((branch) => branch.execute(`SAVEPOINT ${savepoint}`));
     return { commit, rollBack };
   }
 
-  async #runEverywhere(text: string): Promise<void> {
+  async #runEverywhere(run: (branch: Branch) => Promise<unknown>): Promise<void> {
     await Promise.all(this.#resources.map(async (resource) => {
       const branch = this.attempt.joined(resource);
       const earlier = branch.statementError;
-      await branch.client().query(text).catch(async (error: unknown) => {
+      await run(branch).catch(async (error: unknown) => {
         throw await this.attempt.withLibraryClass(abortedBy("", resource, earlier ?? error));
       });
     }));

@@ -1,6 +1,5 @@
 import { markHandled } from "./base/time.js";
 import type { Attempt } from "./core/attempt.js";
-import type { PgClient } from "./core/lease.js";
 import { encodeMessage } from "./core/message.js";
 import type { Message } from "./core/message.js";
 import type { DrizzleSource } from "./libraries/drizzle.js";
@@ -9,8 +8,7 @@ import type { KyselySource } from "./libraries/kysely.js";
 import type { PrismaSource } from "./libraries/prisma.js";
 import type { SequelizeSource } from "./libraries/sequelize.js";
 import type { TypeOrmSource } from "./libraries/typeorm.js";
-import { PUBLISH } from "./postgres/branch-sql.js";
-import type { PgPool } from "./postgres/pg.js";
+import type { PgClient, PgPool } from "./postgres/pg.js";
 import * as sql from "./postgres/statements.js";
 
 /** A transaction within the function of `Gavel.transaction`. */
@@ -65,13 +63,13 @@ export class Transaction {
   publish(resource: string, message: Message): Promise<void> {
     return markHandled((async () => {
       if (this.#attempt.canJoinImplicitly(resource)) await this.#attempt.join(resource);
-      let client: PgClient, values: unknown[];
+      let published: Promise<unknown>;
       try {
-        [client, values] = [this.#attempt.joined(resource).client(), encodeMessage(message)];
+        published = this.#attempt.joined(resource).publish(encodeMessage(message));
       } catch (error) {
         throw this.#attempt.state.failCall(resource, error);
       }
-      await client.query(PUBLISH, values);
+      await published;
     })());
   }
 

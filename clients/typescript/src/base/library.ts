@@ -2,7 +2,7 @@
 // relies on, and checks them before their use. driver/seams.test.js removes each name in turn.
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join, resolve } from "node:path";
+import { join, resolve, sep } from "node:path";
 
 /** What this package needs of a library. A name is a path such as "a.b", or several alternatives such as "a|b". */
 export interface Library<Owner extends string = string> {
@@ -45,4 +45,17 @@ export function findPackageFile(packageName: string, file: string): string | und
     .flatMap((start) => createRequire(resolve(start)).resolve.paths(packageName) ?? [])
     .map((modules) => join(modules, packageName, file))
     .find(existsSync);
+}
+
+/** A program may have loaded several copies of a class, and this package may be unable to import any of them. */
+export function listLoadedPrototypes(...path: string[]): unknown[] {
+  return listLoadedModules(...path).map((exports) => (exports as { prototype?: unknown }).prototype);
+}
+
+/** Returns the exports of each loaded CommonJS module whose file ends with a path. */
+export function listLoadedModules(...path: string[]): unknown[] {
+  const suffix = ["", ...path].join(sep);
+  return Object.entries(createRequire(process.execPath).cache)
+    .filter(([file]) => file.endsWith(suffix))
+    .map(([, module]): unknown => module?.exports);
 }

@@ -3,7 +3,7 @@ import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
 import { shareState } from "../base/shared.js";
-import type { Admit, Outcome, PgClient } from "./lease.js";
+import type { Admit, Outcome } from "./lease.js";
 import type { LockLease } from "./lock.js";
 import type { PoolUser } from "./pool-gate.js";
 
@@ -39,8 +39,8 @@ export interface Route {
   readonly transaction: object;
   /** Joins the pool if necessary, and returns the library's handle. */
   join(): Promise<unknown>;
-  /** Returns the branch's client of pg, after `join`. */
-  client(): PgClient;
+  /** Returns the branch's connection of the driver, after `join`. */
+  client(): object;
   begin(isolation?: string): Promise<Block>;
   /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
   refuseUnjoined(): Error;

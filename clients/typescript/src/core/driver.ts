@@ -1,6 +1,6 @@
 // What the core needs of a database. postgres/branch.ts implements and explains the steps of a branch.
 import type { BranchAnswer, Evidence } from "../transport/api.js";
-import type { Admit, Lease, Outcome, PgClient } from "./lease.js";
+import type { Admit, Lease, Outcome } from "./lease.js";
 
 /** The work of one transaction on one connection. */
 export interface Branch {
@@ -14,8 +14,16 @@ export interface Branch {
   readonly statementError: Error | undefined;
   begin(enlist: () => Promise<unknown> | undefined): Promise<void>;
   assign(answer: BranchAnswer): void;
-  handle(): PgClient;
-  client(): PgClient;
+  /** Returns the lease's connection, bound to this branch. */
+  handle(): object;
+  /** Returns the driver's connection below all libraries, bound to this branch. */
+  client(): object;
+  /** Runs a statement as if the program had sent it. */
+  execute(statement: string): Promise<unknown>;
+  /** Checks the deferred constraints, and leaves them deferred. */
+  checkConstraints(): Promise<unknown>;
+  /** Takes the result of `encodeMessage`. Throws a TypeError at once if the branch cannot publish. */
+  publish(message: unknown[]): Promise<unknown>;
   drain(): Promise<unknown>;
   prepare(): Promise<void>;
   commitPlainly(): Promise<void>;

@@ -18,6 +18,8 @@ export type Isolation = "read committed" | "repeatable read" | "serializable";
  */
 export type GlobalIsolation = "none" | "read committed" | "repeatable read" | "strict" | "serializable";
 
+export const otherLevel =
+  'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
 const levels: GlobalIsolation[] = ["none", "read committed", "repeatable read", "strict", "serializable"];
 let hasWarnedOfLocalLevel = false;
 

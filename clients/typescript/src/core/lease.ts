@@ -1,12 +1,3 @@
-/** A client of pg, or a wrapper that sends all statements to one such client. */
-export interface PgClient {
-  query(sql: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[]; rowCount: number | null }>;
-  /** TypeORM's DataSource has `query` too, and is no client. */
-  createQueryRunner?: never;
-  /** The same holds for Sequelize. */
-  getDialect?: never;
-}
-
 /** How a transaction has ended. It is unknown if it is in doubt or heuristic. */
 export type Outcome = { kind: "committed" } | { kind: "rolled back" | "unknown"; error: unknown };
 
@@ -15,8 +6,8 @@ export type Admit = (pool: object, size: number | undefined) => Promise<void>;
 
 /** A connection that an adapter has taken from its library. The branch sends BEGIN, PREPARE and ROLLBACK itself. */
 export interface Lease {
-  /** A client of pg, or something that sends all statements to one. */
-  readonly connection: PgClient;
+  /** A connection of the driver, or something that sends all statements to one. */
+  readonly connection: object;
   /** The program holds the client, and may use it without the handle. */
   readonly isLent?: boolean;
   /**
@@ -27,7 +18,7 @@ export interface Lease {
   /** The isolation level that the library is configured with. */
   readonly isolation?: string | undefined;
   /** Returns the library's transaction object. The handle is the connection, bound to the branch. */
-  open(handle: PgClient, fail: (cause: Error) => Error): unknown;
+  open(handle: object, fail: (cause: Error) => Error): unknown;
   /** Runs the library's hooks before any branch is prepared. An error rolls back. */
   beforeCommit?(): Promise<void>;
   /** Gives the connection back. It is outside a transaction, or broken. */
@@ -40,6 +31,6 @@ export interface Lease {
   onCommitError?(error: Error | undefined): void;
   /** If set, the guard answers the library's last statement with this error. */
   commitError?: Error | undefined;
-  /** Returns the error that the library throws if pg reports this error for a COMMIT. */
+  /** Returns the error that the library throws if the driver reports this error for a COMMIT. */
   wrapError?(error: Error): object | undefined | Promise<object | undefined>;
 }

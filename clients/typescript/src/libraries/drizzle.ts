@@ -1,10 +1,10 @@
 import { checkNames, unsupportedVersion } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, catchError, wrongDriver } from "./errors.js";
-import { checkOut, isPool, lendClient, routePool } from "./pg.js";
+import { pg } from "./pg.js";
 import { markLocal } from "./route.js";
 
 export const library = {
@@ -26,7 +26,7 @@ interface Drizzle {
 }
 
 interface Session {
-  client: PgClient;
+  client: object;
   logger?: object;
   transaction<T>(run: (tx: unknown) => T, config?: object): Promise<T>;
 }
@@ -49,8 +49,8 @@ function checkDrizzle(db: Drizzle): void {
 export function routeDrizzle(db: Drizzle): Routing {
   checkDrizzle(db);
   const { session } = db;
-  if (!isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
-  const routing = routePool(session.client);
+  if (!pg.isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
+  const routing = pg.routePool(session.client);
   const install = () => {
     // The adapter's own sessions inherit from this session, so the database gets the wrapper.
     patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal([db], run)));
@@ -62,17 +62,17 @@ export function routeDrizzle(db: Drizzle): Routing {
 export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> {
   checkDrizzle(db);
   const { client } = db.session;
-  const open = (handle: PgClient) => createTransaction(db.session, handle);
+  const open = (handle: object) => createTransaction(db.session, handle);
   const wrapError = async (error: Error) => {
     const failing = (await open({ query: () => Promise.reject(error) })) as { execute(sql: string): PromiseLike<unknown> };
     return await catchError(failing.execute("commit"));
   };
   const extend = (lease: Lease) => ({ ...lease, open, wrapError });
-  return isPool(client) ? checkOut(client, admit).then(extend) : extend(lendClient(client));
+  return pg.isPool(client) ? pg.checkOut(client, admit).then(extend) : extend(pg.lendClient(client));
 }
 
 /** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */
-async function createTransaction(original: Session, handle: PgClient): Promise<unknown> {
+async function createTransaction(original: Session, handle: object): Promise<unknown> {
   const session = Object.create(original) as Session;
   session.client = { query: () => Promise.resolve({ rows: [], rowCount: 0 }) };
   session.logger = { logQuery: () => undefined };

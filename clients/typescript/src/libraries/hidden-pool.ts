@@ -1,10 +1,10 @@
 // Kysely and Prisma keep their pool of pg private, and may create it at the first statement. So the request passes the gate
 // within the pool's `connect`.
+import { listLoadedPrototypes } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { currentContext, runWith } from "../core/context.js";
 import type { Admit } from "../core/lease.js";
-import { listLoadedPrototypes } from "../postgres/locate.js";
-import { readPoolSize } from "./pg.js";
+import { pg } from "./pg.js";
 
 interface Pool {
   connect: (this: Pool, ...args: unknown[]) => unknown;
@@ -25,6 +25,6 @@ export function watchPoolClass(prototype: unknown): void {
   patchMethod(prototype as Pool, "connect", (connect, [callback], pool) => {
     // A new socket inherits the context, so only the first call may use the admission.
     const admit = callback === undefined ? currentContext().admissions?.pop() : undefined;
-    return admit ? admit(pool, readPoolSize(pool)).then(() => connect()) : connect();
+    return admit ? admit(pool, pg.readPoolSize(pool)).then(() => connect()) : connect();
   });
 }

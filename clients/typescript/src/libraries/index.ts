@@ -1,11 +1,11 @@
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
 import { alreadyBegun } from "./errors.js";
 import { adaptKnex, isKnex, routeKnex } from "./knex.js";
 import { adaptKysely, isKysely, routeKysely } from "./kysely.js";
 import { findQueryBuilder, isMikroOrm, routeMikroOrm } from "./mikro-orm.js";
-import { checkOut, isPool, lendClient, routePool } from "./pg.js";
+import { pg } from "./pg.js";
 import { adaptPrisma, isPrisma, routePrisma } from "./prisma.js";
 import { adaptSequelize, isSequelize, routeSequelize } from "./sequelize.js";
 import { adaptTypeOrm, isDataSource, routeTypeOrm } from "./typeorm.js";
@@ -27,8 +27,8 @@ export function leaseConnection(source: unknown, transaction: object, admit: Adm
     if ("afterCommit" in source && "sequelize" in source) throw alreadyBegun("Sequelize", "the instance of Sequelize");
     // The connections and pools of mysql, mysql2 and mariadb have this method.
     if ("escapeId" in source) throw new TypeError("MariaDB and MySQL cannot join; they need the SDK for Go");
-    if (isPool(source)) return checkOut(source, admit);
-    if (typeof (source as Partial<PgClient>).query === "function") return lendClient(source as PgClient);
+    if (pg.isPool(source)) return pg.checkOut(source, admit);
+    if (typeof (source as { query?: unknown }).query === "function") return pg.lendClient(source);
   }
   throw new TypeError(
     "join takes a pool or client of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize, MikroORM or " +
@@ -46,7 +46,7 @@ export function findRouting(source: object): Routing {
     if (isDataSource(source)) return routeTypeOrm(source);
     if (isSequelize(source)) return routeSequelize(source);
     if (isMikroOrm(source)) return routeMikroOrm(source, findRouting);
-    if (isPool(source)) return routePool(source);
+    if (pg.isPool(source)) return pg.routePool(source);
   }
   throw new TypeError(
     "register takes a pool of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize, MikroORM or " +

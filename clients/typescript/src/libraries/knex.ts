@@ -2,13 +2,13 @@ import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { watchExecutionPromise } from "./knex-hooks.js";
 import type { InnerTransaction } from "./knex-hooks.js";
-import { borrowClient } from "./pg.js";
-import { findRoute, markLocal, watchClient } from "./route.js";
+import { pg } from "./pg.js";
+import { findRoute, markLocal } from "./route.js";
 
 export const library = {
   title: "Knex", packageName: "knex", minimumVersion: "3",
@@ -34,9 +34,9 @@ interface Knex {
     readonly config: { readonly connection?: unknown; readonly pool?: { readonly max?: number } };
     readonly pool?: { readonly max?: number };
     transaction: (this: Knex["client"], run: (trx: InnerTransaction) => unknown, config?: { connection?: object }) => unknown;
-    acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
+    acquireConnection: (this: Knex["client"]) => Promise<object>;
     initializePool(): unknown;
-    releaseConnection(connection: PgClient): Promise<void>;
+    releaseConnection(connection: object): Promise<void>;
   };
   transaction(config: { connection: object }): Promise<KnexTransaction>;
 }
@@ -80,9 +80,9 @@ function patchClientClass(prototype: Knex["client"]): void {
   patchMethod(prototype, "acquireConnection", (acquireConnection, _, client) => {
     const keys = listRegistered(client);
     const route = keys.map(findRoute).find(Boolean);
-    if (route) return borrowClient(route);
+    if (route) return pg.borrowClient(route);
     const [key] = keys;
-    return key ? acquireConnection().then((connection) => watchClient(key, connection)) : acquireConnection();
+    return key ? acquireConnection().then((connection) => pg.watchClient(key, connection)) : acquireConnection();
   });
   patchMethod(prototype, "transaction", (transaction, [run, config], client) => {
     const keys = listRegistered(client);
@@ -127,7 +127,7 @@ async function acquireLease(knex: Knex, admit: Admit): Promise<Lease> {
   return {
     connection,
     open: async (handle) => {
-      const send = handle.query.bind(handle) as (...args: unknown[]) => unknown;
+      const send = (handle as { query: (...args: unknown[]) => unknown }).query.bind(handle);
       const query = (config: unknown, done: (error: null, result: object) => void, ...rest: unknown[]) => {
         if (isSending) return send(config, done, ...rest);
         done(null, { rows: [] });

@@ -4,7 +4,7 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { currentContext, newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
@@ -159,7 +159,7 @@ async function beginLease(db: Kysely): Promise<Lease> {
       return connection.executeQuery({ sql, parameters: [] });
     });
   return {
-    connection: { query } as PgClient,
+    connection: { query },
     isBegun: true,
     open: () => trx,
     release: async ({ kind }, isBroken) => {

@@ -3,21 +3,25 @@ import { AsyncResource } from "node:async_hooks";
 import { patchMethod } from "../base/patch.js";
 import { runInBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
-import type { PgPool } from "../postgres/pg.js";
-import { BlockInterceptor, findRoute, watchClient } from "./route.js";
+import { Guard } from "../postgres/guard.js";
+import { split } from "../postgres/opening.js";
+import { isClient, textOf } from "../postgres/pg.js";
+import type { PgClient, PgPool } from "../postgres/pg.js";
+import type { Connector } from "./connector.js";
+import { BlockInterceptor, checkUnjoined, findRoute } from "./route.js";
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
 
-/** Uses a client that the program has connected. */
-export function lendClient(client: PgClient): Lease {
+export const pg: Connector = { isPool, readPoolSize, checkOut, lendClient, routePool, borrowClient, watchClient };
+
+function lendClient(client: PgClient): Lease {
   if ("native" in client) throw new TypeError("pg-native cannot join; use the Client or Pool of pg itself");
   return { connection: client, isLent: true, open: () => client };
 }
 
-/** Takes a client out of a pool until the end of the transaction. */
-export async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
+async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
   await admit(pool, readPoolSize(pool));
   const client = await pool.connect();
   return {
@@ -29,17 +33,16 @@ export async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
   };
 }
 
-/** Returns the maximum number of clients in a pool of pg. A wrapper may hide it. */
-export function readPoolSize(pool: object): number | undefined {
+function readPoolSize(pool: object): number | undefined {
   return (pool as { options?: { max?: number } }).options?.max;
 }
 
-export function isPool(source: object): source is PgPool {
+function isPool(source: object): boolean {
   return "totalCount" in source && "connect" in source;
 }
 
 /** `pool.query` calls `connect` too. */
-export function routePool(pool: PgPool): Routing {
+function routePool(pool: PgPool): Routing {
   const install = () => {
     patchMethod(pool as { connect(callback?: Callback): Promise<object> }, "connect", (connect, [callback]) => {
       const route = findRoute(pool);
@@ -54,8 +57,12 @@ export function routePool(pool: PgPool): Routing {
   return { key: pool, install };
 }
 
-/** Returns the branch's client in place of a client from the pool. */
-export async function borrowClient(route: Route): Promise<PgClient> {
+function watchClient(key: object, client: object): object {
+  if (isClient(client)) Guard.of(client).checkUnjoined ??= (query) => checkUnjoined(key, () => split(textOf(query, client) ?? ""));
+  return client;
+}
+
+async function borrowClient(route: Route): Promise<PgClient> {
   await route.join();
   const client = route.client() as PgClient & { once(event: string, listener: Callback): unknown };
   const block = new BlockInterceptor(route);

@@ -3,7 +3,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { currentContext, runBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
@@ -136,7 +136,7 @@ function beginLease(prisma: Prisma): Promise<Lease> {
   let ended: Promise<void>;
   let wrapped: object | undefined;
   const lease: Lease = {
-    connection: { query: async (sql: string) => await tx.$executeRawUnsafe(sql) } as PgClient,
+    connection: { query: async (sql: string) => await tx.$executeRawUnsafe(sql) },
     isBegun: true,
     open: () => tx,
     // Prisma translates an error only in its own commit. That COMMIT gets the error from the guard, and is not sent.

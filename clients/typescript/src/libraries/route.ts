@@ -2,9 +2,6 @@
 import { shareState } from "../base/shared.js";
 import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
-import { Guard } from "../postgres/guard.js";
-import { split } from "../postgres/opening.js";
-import { isClient, textOf } from "../postgres/pg.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
 export const fixtures = shareState("fixtures", new Set<Router>());
@@ -38,18 +35,12 @@ export function hasLeft(handle: unknown): boolean {
 }
 
 /**
- * Makes a real client of a registered pool refuse the statements of a transaction that it has not joined. The program may
- * still end the client's own transaction.
+ * Returns the error for a text on a real connection of a registered pool, if the current transaction has not joined that
+ * connection. The program may still end the connection's own transaction. `split` returns the statements without comments.
  */
-export function watchClient<C extends object>(key: object, client: C): C {
-  if (!isClient(client)) return client;
-  Guard.of(client).checkUnjoined ??= (query) => {
-    const route = findRoute(key);
-    if (!route) return undefined;
-    // A tracer may have added a comment.
-    return endStatement.test([...split(textOf(query, client) ?? "")].join(";")) ? undefined : route.refuseUnjoined();
-  };
-  return client;
+export function checkUnjoined(key: object, split: () => Iterable<string>): Error | undefined {
+  const route = findRoute(key);
+  return !route || endStatement.test([...split()].join(";")) ? undefined : route.refuseUnjoined();
 }
 
 /** Returns a view of a library's object, whose calls belong to an inner transaction. */

@@ -5,10 +5,11 @@ import { patchMethod } from "../base/patch.js";
 import { markHandled } from "../base/time.js";
 import { newBlockId, runBlock, runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { wrongDriver } from "./errors.js";
-import { bindToBlock, findRoute, hasLeft, markLocal, recordHandle, watchClient } from "./route.js";
+import { pg } from "./pg.js";
+import { bindToBlock, findRoute, hasLeft, markLocal, recordHandle } from "./route.js";
 
 export const library = {
   title: "Sequelize", packageName: "sequelize", minimumVersion: "6",
@@ -41,8 +42,8 @@ interface Sequelize {
   readonly connectionManager: {
     /** Unlike the options of the instance, it has the defaults. */
     readonly config?: { readonly pool?: { readonly max?: number } };
-    getConnection(options: { type: "write" }): Promise<PgClient>;
-    releaseConnection(connection: PgClient): void;
+    getConnection(options: { type: "write" }): Promise<object>;
+    releaseConnection(connection: object): void;
   };
   getDialect(): string;
   query(sql: unknown, options?: Options): Promise<unknown>;
@@ -62,7 +63,7 @@ type Callback = (transaction: SequelizeTransaction) => unknown;
 interface SequelizeTransaction {
   readonly options: { readonly isolationLevel?: string | null };
   readonly _afterCommitHooks: ((transaction: SequelizeTransaction) => unknown)[];
-  connection?: PgClient;
+  connection?: object;
   finished?: string;
   commit(): Promise<void>;
   rollback(): Promise<void>;
@@ -86,7 +87,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
   checkSequelize(sequelize);
   checkNames(library, "registered", sequelize);
   const install = () => {
-    patchMethod(sequelize.connectionManager, "getConnection", async (connect) => watchClient(sequelize, await connect()));
+    patchMethod(sequelize.connectionManager, "getConnection", async (connect) => pg.watchClient(sequelize, await connect()));
     patchMethod(sequelize, "query", (query, [sql, options]) => {
       const send = async () => {
         // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.

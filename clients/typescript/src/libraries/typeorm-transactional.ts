@@ -4,12 +4,11 @@
 import { EventEmitter } from "node:events";
 
 import { emitWarning } from "../base/errors.js";
-import { hasName } from "../base/library.js";
+import { hasName, listLoadedModules } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { currentContext, runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
-import { listLoadedModules } from "../postgres/locate.js";
 import { findRoute, hasLeft, recordHandle } from "./route.js";
 
 export const library = {

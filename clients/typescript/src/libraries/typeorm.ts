@@ -6,11 +6,11 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
-import type { Admit, Lease, PgClient } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { catchError, wrongDriver } from "./errors.js";
-import { readPoolSize } from "./pg.js";
-import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
+import { pg } from "./pg.js";
+import { bindToBlock, findRoute, markLocal } from "./route.js";
 import { checkTransactional, patchTransactional } from "./typeorm-transactional.js";
 
 // `broadcast` ignores an event for which it has no method.
@@ -51,7 +51,7 @@ interface QueryRunner {
   readonly broadcaster: { broadcast(event: string): Promise<void> };
   isTransactionActive: boolean;
   transactionDepth: number;
-  connect(): Promise<PgClient>;
+  connect(): Promise<object>;
   query(sql: string): Promise<unknown>;
   release(): Promise<void>;
 }
@@ -90,7 +90,7 @@ export function routeTypeOrm(source: DataSource): Routing {
       transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
       const [client, ...rest] = await obtain();
-      return [watchClient(source, client), ...rest];
+      return [pg.watchClient(source, client), ...rest];
     });
   };
   return { key: source, install };
@@ -156,7 +156,7 @@ export function adaptTypeOrm(source: DataSource, transaction: object, admit: Adm
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
 async function acquireLease(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
   const { master } = source.driver;
-  if (master) await admit(master, readPoolSize(master));
+  if (master) await admit(master, pg.readPoolSize(master));
   const holder = source.createQueryRunner();
   const broadcast = (event: string) => runner.broadcaster.broadcast(event);
   const broadcastAfterwards = (event: string) => async () => {

@@ -7,8 +7,6 @@ const snapshotTaken = "25001";
 export const tooLate =
   "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
   "or before join";
-export const otherLevel =
-  'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
 
 /** Explains an error that the server has raised because of the guard. */
 export function findAdvice(error: Error, isLateMode: boolean): string | undefined {

@@ -4,22 +4,24 @@ import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
-import type { Lease, Outcome, PgClient } from "../core/lease.js";
+import { otherLevel } from "../core/isolation.js";
+import type { Lease, Outcome } from "../core/lease.js";
+import { SavepointTracker } from "../core/savepoints.js";
 import type { Snapshots } from "../core/snapshots.js";
 import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence } from "../transport/api.js";
-import { findAdvice, otherLevel, tooLate, warnOfLateLock } from "./advice.js";
+import { findAdvice, tooLate, warnOfLateLock } from "./advice.js";
 import * as text from "./branch-sql.js";
 import { bindConnection, Guard } from "./guard.js";
 import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, textOf } from "./pg.js";
-import type { Client, Query } from "./pg.js";
+import type { Client, PgClient, Query } from "./pg.js";
 import { commitPlainly } from "./plain-commit.js";
-import { isWrite, SavepointTracker } from "./savepoints.js";
 import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
 import * as sql from "./statements.js";
+import { isWrite, trackSavepoints } from "./tags.js";
 
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
@@ -115,15 +117,25 @@ export class Branch implements Owner {
     void this.#enqueueStep(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
   }
 
-  /** Returns the lease's connection, bound to this branch. */
   handle(): PgClient {
-    return bindConnection(this.lease.connection, this);
+    return bindConnection(this.lease.connection as PgClient, this);
   }
 
-  /** Returns the client below all libraries, bound to this branch. */
   client(): PgClient {
     if (!this.guard) throw new TypeError(`the join at ${this.resource} has not ended; await tx.join first`);
     return bindConnection(this.guard.client as unknown as PgClient, this);
+  }
+
+  execute(statement: string): Promise<unknown> {
+    return this.client().query(statement);
+  }
+
+  checkConstraints(): Promise<unknown> {
+    return this.execute(`SAVEPOINT gavel_check; ${text.RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`);
+  }
+
+  publish(message: unknown[]): Promise<unknown> {
+    return this.client().query(text.PUBLISH, message);
   }
 
   accept(query: Query): void {
@@ -258,7 +270,7 @@ export class Branch implements Owner {
 
   async #pinClient(): Promise<void> {
     const clients = new Set<Client>();
-    const probing = locateClient(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
+    const probing = locateClient(this.lease.connection as PgClient, this.lease.isBegun ? 1 : 2, (client) => {
       if (clients.add(client).size > 1 || this.#finished) return;
       const guard = Guard.of(client);
       if (!guard.attach(this)) return;
@@ -530,7 +542,7 @@ export class Branch implements Owner {
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    if (this.#state.policy.checksSavepoints) this.#savepoints.record(tags, textOf(query, this.guard?.client) ?? "");
+    if (this.#state.policy.checksSavepoints) trackSavepoints(this.#savepoints, tags, textOf(query, this.guard?.client) ?? "");
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

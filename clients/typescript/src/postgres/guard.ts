@@ -4,10 +4,9 @@ import { shareState } from "../base/shared.js";
 import { markHandled } from "../base/time.js";
 import { currentContext, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
-import type { PgClient } from "../core/lease.js";
 import { takeProbe } from "./locate.js";
 import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
-import type { Client, Query } from "./pg.js";
+import type { Client, PgClient, Query } from "./pg.js";
 import { Session } from "./session.js";
 
 const guards = shareState("guards", new WeakMap<Client, Guard>());

@@ -1,16 +1,14 @@
 // Finds the client of pg behind a wrapper, or in the private fields of a library. A probe goes in at the top, and the
 // client in whose queue it arrives is the one. The probe never reaches the server.
 import { randomUUID } from "node:crypto";
-import { createRequire } from "node:module";
-import { sep } from "node:path";
 import { types } from "node:util";
 
+import { listLoadedPrototypes } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { endsWithin } from "../base/time.js";
-import type { PgClient } from "../core/lease.js";
 import { answerLocally, displayQuery, isClient, queueOf, withdrawQuery } from "./pg.js";
-import type { Client, Query } from "./pg.js";
+import type { Client, PgClient, Query } from "./pg.js";
 
 // How long the first probe waits for the second, in milliseconds. A pool may have to connect for it.
 const probeTimeout = 1000;
@@ -79,19 +77,6 @@ function findProbe(text: unknown): OnArrival | undefined {
 
 function watchLoadedClasses(): boolean {
   return listLoadedPrototypes("pg", "lib", "client.js").map(watchClass).includes(true);
-}
-
-/** A program may have loaded several copies of a class of pg, and this package may be unable to import any of them. */
-export function listLoadedPrototypes(...path: string[]): unknown[] {
-  return listLoadedModules(...path).map((exports) => (exports as { prototype?: unknown }).prototype);
-}
-
-/** Returns the exports of each loaded CommonJS module whose file ends with a path. */
-export function listLoadedModules(...path: string[]): unknown[] {
-  const suffix = ["", ...path].join(sep);
-  return Object.entries(createRequire(process.execPath).cache)
-    .filter(([file]) => file.endsWith(suffix))
-    .map(([, module]): unknown => module?.exports);
 }
 
 async function sendProbes(connection: PgClient, count: number, found: (client: Client) => void): Promise<boolean> {

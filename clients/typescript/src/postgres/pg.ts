@@ -5,7 +5,6 @@ import type { ConnectionOptions } from "node:tls";
 
 import type { Library } from "../base/library.js";
 import { shareState } from "../base/shared.js";
-import type { PgClient } from "../core/lease.js";
 
 export const library = {
   title: "pg", packageName: "pg", minimumVersion: "8",
@@ -23,6 +22,15 @@ export const library = {
     query: ["requiresPreparation"],
   },
 } satisfies Library;
+
+/** A client of pg, or a wrapper that sends all statements to one such client. */
+export interface PgClient {
+  query(sql: string, values?: unknown[]): Promise<{ rows: Record<string, unknown>[]; rowCount: number | null }>;
+  /** TypeORM's DataSource has `query` too, and is no client. */
+  createQueryRunner?: never;
+  /** The same holds for Sequelize. */
+  getDialect?: never;
+}
 
 /** A pool of pg. */
 export interface PgPool {

@@ -1,10 +1,13 @@
-import { currentContext, newBlockId } from "../core/context.js";
-import { split } from "./opening.js";
+import { currentContext, newBlockId } from "./context.js";
 
-const savepointTags = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
-const lastIdentifier = /"((?:[^"]|"")*)"$|[^\s"]+$/;
 /** The savepoints of a test's transactions have this prefix. They stand for whole transactions. */
 export const testSavepointPrefix = "gavel_test_";
+
+export interface SavepointCommand {
+  /** It is SAVEPOINT, RELEASE or ROLLBACK. */
+  readonly tag: string;
+  readonly name: string;
+}
 
 interface Savepoint {
   readonly name: string;
@@ -25,17 +28,14 @@ export class SavepointTracker {
   // The inner transactions of each statement since the first open savepoint.
   readonly #history: (readonly number[])[] = [];
 
-  /** Records the statements of a query, in that query's context. Throws if the query has undone concurrent work. */
-  record(tags: string[], text: string): void {
-    const statements = tags.some((tag) => savepointTags.includes(tag)) ? [...split(text)] : [];
+  /** Records a statement, in that statement's context. Throws if the statement has undone concurrent work. */
+  record(command: SavepointCommand | undefined): void {
     const { blocks = [] } = currentContext();
-    for (const [i, tag] of tags.entries()) {
-      if (this.#savepoints.length > 0) this.#history.push(blocks);
-      if (savepointTags.includes(tag)) this.#applyCommand(tag, parseName(statements[i] ?? ""), blocks);
-    }
+    if (this.#savepoints.length > 0) this.#history.push(blocks);
+    if (command) this.#applyCommand(command, blocks);
   }
 
-  #applyCommand(tag: string, name: string, blocks: readonly number[]): void {
+  #applyCommand({ tag, name }: SavepointCommand, blocks: readonly number[]): void {
     const savepoints = this.#savepoints;
     if (tag === "SAVEPOINT") {
       savepoints.push({ name, owner: Math.max(0, ...blocks), setAt: newBlockId(), start: this.#history.length });
@@ -56,14 +56,4 @@ export class SavepointTracker {
 /** Reports whether a statement comes from the savepoint's owner, or from a transaction that the owner has begun since. */
 function isWithin({ owner, setAt }: Savepoint, blocks: readonly number[]): boolean {
   return Math.max(0, ...blocks.filter((id) => id < setAt)) === owner;
-}
-
-function parseName(statement: string): string {
-  const match = lastIdentifier.exec(statement);
-  return match?.[1] ?? match?.[0].toLowerCase() ?? "";
-}
-
-/** Reports whether a command tag shows a changed row. */
-export function isWrite(tag: string): boolean {
-  return /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag);
 }

@@ -1,0 +1,19 @@
+import type { Route } from "../core/context.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+
+/** What the libraries' adapters need of the driver below them. */
+export interface Connector {
+  isPool(source: object): boolean;
+  /** Returns the maximum number of connections. A wrapper may hide it. */
+  readPoolSize(pool: object): number | undefined;
+  /** Takes a connection out of a pool until the end of the transaction. */
+  checkOut(pool: object, admit: Admit): Promise<Lease>;
+  /** Uses a connection that the program has opened. */
+  lendClient(client: object): Lease;
+  routePool(pool: object): Routing;
+  /** Returns the branch's connection in place of a connection from the pool. */
+  borrowClient(route: Route): Promise<object>;
+  /** Applies `checkUnjoined` to a real connection of a registered pool, and returns the connection. */
+  watchClient(key: object, client: object): object;
+}

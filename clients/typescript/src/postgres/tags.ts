@@ -1,0 +1,21 @@
+// What the command tags of a query show.
+import type { SavepointTracker } from "../core/savepoints.js";
+import { split } from "./opening.js";
+
+const savepointTags = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
+const lastIdentifier = /"((?:[^"]|"")*)"$|[^\s"]+$/;
+
+export function trackSavepoints(tracker: SavepointTracker, tags: string[], text: string): void {
+  const statements = tags.some((tag) => savepointTags.includes(tag)) ? [...split(text)] : [];
+  for (const [i, tag] of tags.entries()) tracker.record(savepointTags.includes(tag) ? { tag, name: parseName(statements[i] ?? "") } : undefined);
+}
+
+function parseName(statement: string): string {
+  const match = lastIdentifier.exec(statement);
+  return match?.[1] ?? match?.[0].toLowerCase() ?? "";
+}
+
+/** Reports whether a command tag shows a changed row. */
+export function isWrite(tag: string): boolean {
+  return /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag);
+}
