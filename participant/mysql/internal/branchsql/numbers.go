@@ -27,6 +27,8 @@ func Numbers() []Constant[int] {
 		{"DUPLICATE_XID", DuplicateXID, "XA START has found a branch of this name."},
 		{"IN_TRANSACTION", InTransaction, "SET TRANSACTION has found an open transaction."},
 		{"CHECK_FAILED", CheckFailed, "The check in LOCK, INSERT_ROW or UNLOCK has failed."},
+		{"UNKNOWN_SAVEPOINT", 1305, "CHECK_GUARD has found another transaction."},
+		{"UNKNOWN_SESSION", 1094, "KILL_SESSION has found no such session."},
 		{"IDENTITY_MILLIS", IdentityMillis, "How long the result of IDENTIFY is cached. The " +
 			"position advances, and a dump can be restored while the connection is open."},
 		{"LATE_COMMIT_MILLIS", LateCommitMillis, "The most time from XA PREPARE to the end of " +
@@ -51,6 +53,8 @@ func Classes() []Constant[[]uint16] {
 		{"CONFLICTS", Conflicts, "A row changed after the snapshot, lock timeouts, deadlocks, " +
 			"and NOWAIT. They get the SQLSTATE 40001."},
 		{"NO_ACCESS", NoAccess, "A database or table is missing, or the account may not use it."},
+		{"BAD_SETTINGS", []uint16{1290, 1665, CheckFailed},
+			"INSERT_ROW may have failed because a setting has changed."},
 		{"FATAL", Fatal, "The server has rolled the transaction back, or the session was " +
 			"interrupted. After another error of the server, the transaction is whole only if " +
 			"CHECK_IDLE fails with IN_TRANSACTION."},

@@ -1,6 +1,6 @@
 // Package branchsql is the one definition of the SQL, the error numbers and the limits of a branch
-// at MySQL and MariaDB. Package xabranch uses it directly, and the Java client gets a generated
-// copy. After a change, run "make generate".
+// at MySQL and MariaDB. Package xabranch uses it directly, and the other clients get generated
+// copies. After a change, run "make generate".
 //
 // A client replaces $1, $2 and so on with literals, and sends the statements in this order:
 //
@@ -93,6 +93,8 @@ func Texts() []Constant[string] {
 		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
+		{"KILL_SESSION", `KILL CONNECTION IF(@@server_id = $1, $2, 0)`,
+			"Takes server_id and session. A new connection may lead to another server."},
 		{"PLAIN_WORDS", PlainWords, "The first words of statements that cannot commit."},
 	}
 }

@@ -16,55 +16,81 @@ import (
 const lineWidth = 88
 
 func main() {
-	for path, content := range renderFiles() {
-		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
+	for _, s := range syntaxes {
+		if err := os.WriteFile(s.path, []byte(s.renderFile()), 0o644); err != nil {
 			log.Fatal(err)
 		}
 	}
 }
 
-// renderFiles returns the generated files by path.
-func renderFiles() map[string]string {
-	return map[string]string{
-		"clients/java/client/src/main/mysql/io/github/gaveltx/MysqlSql.java": renderJava(),
-	}
+const (
+	header  = "Code generated from participant/mysql/internal/branchsql. DO NOT EDIT."
+	summary = "The SQL, the error numbers and the limits of a branch at MySQL and MariaDB."
+)
+
+// syntax describes the file of one language.
+type syntax struct {
+	path, start, end string
+	// comment returns the comment of a constant.
+	comment func(lines []string) string
+	// text, number and set are the formats of declarations. Each takes a name and a value.
+	text, number, set string
+	// plus joins the literals of a long text.
+	plus string
 }
 
-func renderJava() string {
+var syntaxes = []syntax{{
+	path: "clients/java/client/src/main/mysql/io/github/gaveltx/MysqlSql.java",
+	start: "// " + header + "\npackage io.github.gaveltx;\n\nimport java.util.Set;\n\n/** " +
+		summary + " */\nfinal class MysqlSql {\n  private MysqlSql() {}\n",
+	end:     "}\n",
+	comment: func(lines []string) string { return formatBlockComment("  ", lines) },
+	text:    "  static final String %s =\n      %s;",
+	number:  "  static final int %s = %s;",
+	set:     "  static final Set<Integer> %s = Set.of(%s);",
+	plus:    "\n      + ",
+}, {
+	path:    "clients/typescript/src/mysql/branch-sql.ts",
+	start:   "// " + header + "\n// " + summary + "\n",
+	comment: func(lines []string) string { return formatBlockComment("", lines) },
+	text:    "export const %s =\n  %s;",
+	number:  "export const %s = %s;",
+	set:     "export const %s = [%s];",
+	plus:    " +\n  ",
+}}
+
+func (s syntax) renderFile() string {
 	var b strings.Builder
-	b.WriteString(`// Code generated from participant/mysql/internal/branchsql. DO NOT EDIT.
-package io.github.gaveltx;
-
-import java.util.Set;
-
-/** The SQL, the error numbers and the limits of a branch at MySQL and MariaDB. */
-final class MysqlSql {
-  private MysqlSql() {}
-`)
-	declare := func(doc, kind, name, value string) {
-		if lines := splitLines(doc); len(lines) > 1 {
-			doc = strings.ReplaceAll("\n"+strings.Join(lines, "\n"), " \n", "\n")
-			doc = strings.ReplaceAll(doc, "\n", "\n   * ") + "\n  "
-		} else {
-			doc = " " + doc
+	declare := func(doc, format, name, value string) {
+		lines := splitLines(doc)
+		for i, line := range lines {
+			lines[i] = strings.TrimSpace(line)
 		}
-		fmt.Fprintf(&b, "\n  /**%s */\n  static final %s %s =%s;\n", doc, kind, name, value)
+		fmt.Fprintf(&b, "\n%s\n"+format+"\n", s.comment(lines), name, value)
 	}
 	for _, c := range branchsql.Texts() {
 		lines := splitLines(c.Value)
 		for i, line := range lines {
 			lines[i] = strconv.Quote(line)
 		}
-		declare(c.Doc, "String", c.Name, "\n      "+strings.Join(lines, "\n      + "))
+		declare(c.Doc, s.text, c.Name, strings.Join(lines, s.plus))
 	}
 	for _, c := range branchsql.Numbers() {
-		declare(c.Doc, "int", c.Name, " "+strconv.Itoa(c.Value))
+		declare(c.Doc, s.number, c.Name, strconv.Itoa(c.Value))
 	}
 	for _, c := range branchsql.Classes() {
 		list := strings.ReplaceAll(strings.Trim(fmt.Sprint(c.Value), "[]"), " ", ", ")
-		declare(c.Doc, "Set<Integer>", c.Name, " Set.of("+list+")")
+		declare(c.Doc, s.set, c.Name, list)
 	}
-	return b.String() + "}\n"
+	return s.start + b.String() + s.end
+}
+
+func formatBlockComment(indent string, lines []string) string {
+	if len(lines) == 1 {
+		return indent + "/** " + lines[0] + " */"
+	}
+	next := "\n" + indent + " *"
+	return indent + "/**" + next + " " + strings.Join(lines, next+" ") + next + "/"
 }
 
 // splitLines splits ASCII text after a space or a "|".

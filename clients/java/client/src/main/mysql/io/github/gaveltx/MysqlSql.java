@@ -89,6 +89,10 @@ final class MysqlSql {
   static final String CHECK_GUARD =
       "RELEASE SAVEPOINT gavel_guard";
 
+  /** Takes server_id and session. A new connection may lead to another server. */
+  static final String KILL_SESSION =
+      "KILL CONNECTION IF(@@server_id = $1, $2, 0)";
+
   /** The first words of statements that cannot commit. */
   static final String PLAIN_WORDS =
       "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
@@ -114,6 +118,12 @@ final class MysqlSql {
 
   /** The check in LOCK, INSERT_ROW or UNLOCK has failed. */
   static final int CHECK_FAILED = 1690;
+
+  /** CHECK_GUARD has found another transaction. */
+  static final int UNKNOWN_SAVEPOINT = 1305;
+
+  /** KILL_SESSION has found no such session. */
+  static final int UNKNOWN_SESSION = 1094;
 
   /**
    * How long the result of IDENTIFY is cached. The position advances, and a dump can be
@@ -141,6 +151,9 @@ final class MysqlSql {
 
   /** A database or table is missing, or the account may not use it. */
   static final Set<Integer> NO_ACCESS = Set.of(1044, 1049, 1142, 1146);
+
+  /** INSERT_ROW may have failed because a setting has changed. */
+  static final Set<Integer> BAD_SETTINGS = Set.of(1290, 1665, 1690);
 
   /**
    * The server has rolled the transaction back, or the session was interrupted. After
