@@ -4,7 +4,7 @@ import typescript from "typescript-eslint";
 // The layers of src, from the bottom up. A layer imports only itself, lower layers and the modules of Node.js.
 const layers = ["base", "transport", "core"];
 // Each kind of database lies on those layers. Of the libraries, only the file of its driver may import it.
-const drivers = { postgres: "pg" };
+const drivers = { postgres: "pg", mysql: "mysql2" };
 
 function restrictImports(files, allowed, pathToSrc) {
   const permitted = ["node:", ...allowed.map((layer) => `${pathToSrc}${layer}/`)].join("|").replaceAll(".", "\\.");

@@ -24,6 +24,9 @@
 //	tls, token     the client's directory of certificates, and its token
 //	token_file     the client gets a function that reads the token from this file
 //
+// At MySQL and MariaDB, Java gets a URL of JDBC. Other drivers get mysql://USER@HOST:PORT/DATABASE,
+// and allow several statements in one text. With ?init_command=SQL, each new connection runs it.
+//
 // If the client refuses its settings, no step runs, and the error is the outcome "client".
 //
 // The driver keeps clients, connections and pools for later programs with the same settings, and

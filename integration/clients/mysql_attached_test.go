@@ -21,15 +21,15 @@ func attachedBehaviours() []behaviour {
 		return behaviour{name: name, only: only, check: atProduct("mariadb", check)}
 	}
 	return []behaviour{
-		row("attached-metadata-lock", "jdbc bare-jdbc", attachedMetadataLock),
-		row("attached-visible", "jdbc", attachedVisible),
-		row("attached-no-release", "jdbc", attachedNoRelease),
-		row("attached-lost-reply", "jdbc", attachedLostReply),
-		row("attached-old-begin", "jdbc", attachedOldBegin),
-		row("attached-rollback", "bare-jdbc", attachedRollback),
-		row("attached-late", "bare-jdbc", attachedLate),
-		row("attached-paused", "jdbc", attachedPaused),
-		row("attached-service", oneOfEachStarter, attachedService),
+		row("attached-metadata-lock", "jdbc "+mysqlSessions, attachedMetadataLock),
+		row("attached-visible", mysqlDrivers, attachedVisible),
+		row("attached-no-release", mysqlDrivers, attachedNoRelease),
+		row("attached-lost-reply", mysqlDrivers, attachedLostReply),
+		row("attached-old-begin", mysqlDrivers, attachedOldBegin),
+		row("attached-rollback", mysqlSessions, attachedRollback),
+		row("attached-late", mysqlSessions, attachedLate),
+		row("attached-paused", mysqlDrivers, attachedPaused),
+		row("attached-service", mysqlCallees, attachedService),
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	stdsql "database/sql"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -124,6 +126,42 @@ func (w *world) withMySQL(addresses map[string]string) map[string]string {
 		addresses[bank] = formatJDBC(m, productOf(m), "app", bank)
 	}
 	return addresses
+}
+
+// adaptToMySQLMode translates the settings of a program, which are written for Java.
+func (c *trial) adaptToMySQLMode(p *program) {
+	if !c.hasOneMySQLMode() {
+		return
+	}
+	p.PlainCommit, p.NativeMySQL = p.PlainCommit || p.NativeMySQL, false
+	p.Databases = maps.Clone(p.Databases)
+	for bank, address := range p.Databases {
+		if rest, isJDBC := strings.CutPrefix(address, "jdbc:"); isJDBC {
+			u, err := url.Parse(rest)
+			if c.must(err); err != nil {
+				return
+			}
+			options := u.Query()
+			u.Scheme, u.User, u.RawQuery = "mysql", url.User(options.Get("user")), ""
+			if options.Has("autocommit") {
+				options.Add("sessionVariables", "autocommit="+options.Get("autocommit"))
+			}
+			if list := options["sessionVariables"]; list != nil {
+				u.RawQuery = "init_command=" + url.QueryEscape("SET "+strings.Join(list, ", "))
+			}
+			p.Databases[bank] = u.String()
+		}
+	}
+}
+
+func (c *trial) hasOneMySQLMode() bool { return slices.Contains(c.library.has, oneMySQLMode) }
+
+// failFatally is a statement whose error keeps the transaction from committing.
+func (c *trial) failFatally(bank string) step {
+	if c.mysql[bank] != nil && c.hasOneMySQLMode() {
+		return refuseWith(bank, "40001")
+	}
+	return sql(bank, "SELECT 1/0")
 }
 
 // mysqlIdioms has the equivalents of the rows' PostgreSQL idioms. No two patterns overlap.

@@ -4,6 +4,7 @@ package clients
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,19 +21,19 @@ func nativeBehaviours() []behaviour {
 		}}
 	}
 	return []behaviour{
-		row("native-caught-error", "jdbc template-boot4", inEachMode(nativeCaughtError)),
-		row("native-deadlock", "jdbc", inEachMode(nativeDeadlock)),
-		row("native-lock-timeout", "jdbc", inEachMode(nativeLockTimeout)),
-		row("native-lost-session", "jdbc", inEachMode(nativeLostSession)),
-		row("native-implicit-commit", "jdbc", inEachMode(nativeImplicitCommit)),
-		row("native-hidden-error", "jdbc", nativeHiddenError),
+		row("native-caught-error", "template-boot4 "+mysqlDrivers, inEachMode(nativeCaughtError)),
+		row("native-deadlock", mysqlDrivers, inEachMode(nativeDeadlock)),
+		row("native-lock-timeout", mysqlDrivers, inEachMode(nativeLockTimeout)),
+		row("native-lost-session", mysqlDrivers, inEachMode(nativeLostSession)),
+		row("native-implicit-commit", mysqlDrivers, inEachMode(nativeImplicitCommit)),
+		row("native-hidden-error", mysqlDrivers, nativeHiddenError),
 		row("native-alone", "", nativeAlone),
-		row("native-names", "jdbc", nativeNames),
-		row("native-no-coordinator", "jdbc", nativeNoCoordinator),
-		row("native-overloaded", "jdbc", nativeOverloaded),
-		row("native-draining", "jdbc", nativeDraining),
-		row("native-retry", "jdbc", nativeRetry),
-		{name: "mysql-reused-deadlock", only: "jdbc bare-jdbc", check: reusedDeadlock},
+		row("native-names", mysqlDrivers, nativeNames),
+		row("native-no-coordinator", mysqlDrivers, nativeNoCoordinator),
+		row("native-overloaded", mysqlDrivers, nativeOverloaded),
+		row("native-draining", mysqlDrivers, nativeDraining),
+		row("native-retry", mysqlDrivers, nativeRetry),
+		{name: "mysql-reused-deadlock", only: "jdbc " + mysqlSessions, check: reusedDeadlock},
 	}
 }
 
@@ -167,7 +168,7 @@ func nativeAlone(c *trial, bank string) {
 	if (rows != 0) != isUnsafe {
 		c.errorf("the lone branch wrote %d rows, and one phase is unsafe: %v", rows, isUnsafe)
 	}
-	if c.library.name == "jdbc" && !isUnsafe {
+	if c.library.isIn(mysqlDrivers) && !isUnsafe {
 		c.withLostReply(bank, "ONE PHASE", func() {
 			c.expect(c.attemptOnly(alone), "a commit without a reply", inDoubt)
 		})
@@ -217,19 +218,31 @@ func nativeNoCoordinator(c *trial, bank string) {
 	alone := func(rest ...step) outcome {
 		return c.attemptOnly(transaction(append([]step{c.update(bank, 1)}, rest...)...).over(bank))
 	}
+	joinOther := join(banks[1-slices.Index(banks[:], bank)])
 	c.expect(alone(), "the first transaction", ok)
 	begins.Store(0)
-	o := alone(join(bankA), join(bankB))
-	c.expect(o, "a second database", refused)
+	o := alone(joinOther)
+	if c.library.isIn(rejectsHiddenCommits) {
+		c.expect(o, "a second database", aborted)
+		c.expect(alone(sql(bank, "DO 1; COMMIT")), "a second statement", aborted)
+	} else {
+		c.expect(o, "a second database", refused)
+	}
 	c.expectState(o, "08001", true)
 	c.expectSum(1)
 	if begins.Load() != 0 {
 		c.errorf("a later transaction has waited for the coordinator")
 	}
-	c.expect(alone(sql(bank, "DO 1; COMMIT")), "a hidden commit", heuristic)
-	c.expect(alone(sql(bank, "DO 1; COMMIT; not SQL")), "an error after a commit", heuristic)
+	hidden := "DO 1; COMMIT"
+	if c.library.isIn(rejectsHiddenCommits) {
+		defer c.withMySQL(c.settings.Databases)
+		c.settings.Databases[bank] += "&sessionVariables=sql_mode=NO_BACKSLASH_ESCAPES"
+		hidden = `DO '\'; COMMIT`
+	}
+	c.expect(alone(sql(bank, hidden)), "a hidden commit", heuristic)
+	c.expect(alone(sql(bank, hidden+"; not SQL")), "an error after a commit", heuristic)
 	isUp.Store(true)
-	if !testmain.Poll(c.limit, func() bool { return alone(join(bankA), join(bankB)).Kind == ok }) {
+	if !testmain.Poll(c.limit, func() bool { return alone(joinOther).Kind == ok }) {
 		c.errorf("two databases still fail after the outage")
 	}
 }

@@ -18,21 +18,21 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-isolation", check: atEachMySQL(mysqlIsolation)},
 		{name: "mysql-refusals", check: atEachMySQL(mysqlRefusals)},
 		{name: "mysql-savepoints", check: atEachMySQL(mysqlSavepoints), only: "jdbc"},
-		{name: "mysql-deadlock", check: atEachMySQL(mysqlDeadlock), only: "jdbc"},
-		{name: "mysql-hidden-commit", check: atEachMySQL(mysqlHiddenCommit), only: "jdbc"},
-		{name: "mysql-addresses", check: atEachMySQL(mysqlAddresses), only: "jdbc"},
-		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: "jdbc"},
-		{name: "mysql-session", check: atEachMySQL(mysqlSession), only: "bare-jdbc"},
-		{name: "mysql-metadata-locks", check: atEachMySQL(mysqlMetadataLocks), only: "bare-jdbc"},
+		{name: "mysql-deadlock", check: atEachMySQL(mysqlDeadlock), only: mysqlDrivers},
+		{name: "mysql-hidden-commit", check: atEachMySQL(mysqlHiddenCommit), only: mysqlDrivers},
+		{name: "mysql-addresses", check: atEachMySQL(mysqlAddresses), only: mysqlDrivers},
+		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: mysqlDrivers},
+		{name: "mysql-session", check: atEachMySQL(mysqlSession), only: mysqlSessions},
+		{name: "mysql-metadata-locks", check: atEachMySQL(mysqlMetadataLocks), only: mysqlSessions},
 		{name: "mysql-reuse-in-doubt", check: atProduct("mysql", mysqlReuseInDoubt),
-			only: "bare-jdbc"},
-		{name: "mysql-killed-after-decision", check: mysqlKilledAfterDecision, only: "jdbc"},
+			only: mysqlSessions},
+		{name: "mysql-killed-after-decision", check: mysqlKilledAfterDecision, only: mysqlDrivers},
 		// It changes the server's settings, so only one library can run it.
-		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
+		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: mysqlDrivers},
 		{name: "mysql-barrier-waits", check: mysqlBarrierWaits, unless: hiddenCalls},
 		{name: "mysql-reader", check: mysqlReader},
-		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
-		{name: "mysql-services", check: mysqlServices, only: oneOfEachStarter},
+		{name: "mysql-alone", check: atEachMySQL(mysqlAlone), unless: oneMySQLMode},
+		{name: "mysql-services", check: mysqlServices, only: mysqlCallees},
 		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},
 	})
 }
@@ -41,6 +41,7 @@ func mysqlBehaviours() []behaviour {
 func mysqlServices(c *trial) {
 	c.settings.Registered, c.settings.PlainCommit = true, true
 	p := &pair{trial: c, caller: c, callee: c, url: c.startService()}
+	p.goURL = p.url
 	callsCommit(p)
 	c.openAccount()
 	callsFail(p)
@@ -189,6 +190,14 @@ func mysqlLostPrepare(c *trial, bank string) {
 	})
 }
 
+// sendBare runs a text without BEGIN and COMMIT. The local step of bare-jdbc sends neither.
+func (c *trial) sendBare(bank, text string) step {
+	if c.hasOneMySQLMode() {
+		return autocommit(bank, text)
+	}
+	return local(bank, sql(bank, text))
+}
+
 // mysqlSession: a connection that stays open has its earlier settings, and no lock of the branch.
 func mysqlSession(c *trial, bank string) {
 	isClean := local(bank, sql(bank, "SELECT 1 / CAST(@@autocommit AND RELEASE_ALL_LOCKS() = 0 "+
@@ -206,16 +215,19 @@ func mysqlSession(c *trial, bank string) {
 	if productOf(c.mysql[bank]) == "mariadb" {
 		attach = "CREATE TEMPORARY TABLE scratch SELECT 1"
 	}
-	c.expectCommit(c.attemptOnly(local(bank, sql(bank, attach)), c.transferThen()))
+	c.expectCommit(c.attemptOnly(c.sendBare(bank, attach), c.transferThen()))
 	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
+	if c.hasOneMySQLMode() && productOf(c.mysql[bank]) == "mariadb" {
+		isNew = isClean // The temporary table may stay.
+	}
 	c.expect(c.attemptOnly(isNew), "the session after an attached branch", ok)
 	c.expectAttached(bank, true)
 
 	c.openAccount()
 	o = c.attemptOnly(ignore(c.transferThen(fail)),
-		local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())
+		c.sendBare(bank, "BEGIN"), c.sendBare(bank, c.update(bank, 1).Text), c.transferThen())
 	c.expectAdvice(o, "join before the first statement")
-	c.expect(c.attemptOnly(local(bank, sql(bank, "ROLLBACK")), isClean), "the rollback", ok)
+	c.expect(c.attemptOnly(c.sendBare(bank, "ROLLBACK"), isClean), "the rollback", ok)
 }
 
 // mysqlSettings: an operator changes a setting while the branch is open.

@@ -18,28 +18,57 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// forEachLayout puts each product at each bank once. The language has the layout's libraries.
-func forEachLayout(t *testing.T, test func(*testing.T, *world, *language)) {
-	for _, r := range []struct{ layout, libraries string }{
-		{"mariadb-mysql", "jdbc bare-jdbc jta-boot4"},
-		{"postgres-mariadb", "jdbc template-boot4"},
-		{"mysql-postgres", "bare-jdbc jpa-boot3"},
+// mysqlRun is one world of TestMySQLContract. Some rows change a server's settings, so languages
+// cannot share a world.
+type mysqlRun struct {
+	language          *language
+	layout, libraries string
+	// omitted names the rows that do not apply.
+	omitted string
+	// more runs further checks, if it is not nil.
+	more func(*testing.T, *world)
+}
+
+// TestMySQLContract puts each product at each bank once for each language.
+func TestMySQLContract(t *testing.T) {
+	for _, r := range []mysqlRun{
+		{javaLanguage, "mariadb-mysql", "jdbc bare-jdbc jta-boot4", "", checkWithoutCoordinator},
+		{javaLanguage, "postgres-mariadb", "jdbc template-boot4", "", checkWithoutCoordinator},
+		{javaLanguage, "mysql-postgres", "bare-jdbc jpa-boot3", "", checkWithoutCoordinator},
+		// Node rolls an attached branch back before its request, so the row cannot commit it.
+		{typeScript, "mariadb-mysql", "pg knex drizzle typeorm sequelize",
+			notForNode + " evidence-of-rollback", checkKyselyOnPool},
+		{typeScript, "postgres-mariadb", "pg typeorm", notForNode, nil},
+		{typeScript, "mysql-postgres", "pg sequelize", notForNode, nil},
 	} {
-		java := javaLanguage.withOnly(r.libraries)
-		t.Run(r.layout, func(t *testing.T) { test(t, newMixedWorld(t, r.layout), java) })
+		t.Run(r.language.name+"/"+r.layout, r.run)
 	}
 }
 
-func TestMySQLContract(t *testing.T) {
-	forEachLayout(t, func(t *testing.T, w *world, java *language) {
-		t.Run("no-coordinator", func(t *testing.T) { checkWithoutCoordinator(t, w) })
-		t.Run("storm", func(t *testing.T) { stormWithKills(t, w, java) })
-		hasMariaDB := strings.Contains(t.Name(), "mariadb")
-		w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
-			return slices.Contains(java.libraries, l) && l.can(b) &&
-				(hasMariaDB || !strings.HasPrefix(b.name, "attached-"))
-		})
+func (r mysqlRun) run(t *testing.T) {
+	w, chosen := newMixedWorld(t, r.layout), r.language.withOnly(r.libraries)
+	if r.more != nil {
+		t.Run("more", func(t *testing.T) { r.more(t, w) })
+	}
+	t.Run("storm", func(t *testing.T) { stormWithKills(t, w, chosen) })
+	w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
+		return slices.Contains(chosen.libraries, l) && l.can(b) &&
+			!slices.Contains(strings.Fields(r.omitted), b.name) &&
+			(strings.Contains(r.layout, "mariadb") || !strings.HasPrefix(b.name, "attached-"))
 	})
+}
+
+// notForNode has the rows that need deferred constraints, settings of PostgreSQL, or a pool of pg.
+// driver/mysql.test.js covers the test mode and the refusals.
+const notForNode = "test-mode native-errors tenant-listener join-refuses"
+
+// checkKyselyOnPool runs the rows that need no handle from join.
+func checkKyselyOnPool(t *testing.T, w *world) {
+	names := strings.Fields(`context inner-transaction unjoined-work statement-fails retries
+		deadlock lost-session mysql-timeout mysql-isolation native-alone`)
+	w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
+		return l.name == "kysely" && slices.Contains(names, b.name)
+	}, func(c *trial) { c.settings.Registered = true })
 }
 
 // checkWithoutCoordinator runs the test mode and read-only transactions, also without pgjdbc.
@@ -102,11 +131,11 @@ func TestJavaCommitsAtOtherVersions(t *testing.T) {
 	}
 }
 
-func stormWithKills(t *testing.T, w *world, java *language) {
+func stormWithKills(t *testing.T, w *world, l *language) {
 	// The copy of the library gets its own front and process.
-	victim, d := *java.libraries[0], &drivers{t: t, language: java}
+	victim, d := *l.libraries[0], &drivers{t: t, language: l}
 	d.get(t, &victim)
-	w.runStorm(t, java, 300, func(s *storm) {
+	w.runStorm(t, l, 300, func(s *storm) {
 		for _, isDecided := range []bool{false, true} {
 			c := w.newTrial(&victim, d.get(t, &victim), nil, hang)
 			kill := func(c *trial) { s.killAfterPrepare(c, isDecided) }
@@ -151,7 +180,20 @@ func (s *storm) killAfterPrepare(c *trial, isDecided bool) {
 
 func TestMySQLMutants(t *testing.T) {
 	w := newMixedWorld(t, "mariadb-mysql")
-	for _, m := range mysqlMutants() {
-		t.Run(m.behaviour, func(t *testing.T) { w.killMutant(t, javaLanguage, m) })
+	for l, mutants := range listMySQLMutants() {
+		for _, m := range mutants {
+			t.Run(l.name+"/"+m.behaviour, func(t *testing.T) { w.killMutant(t, l, m) })
+		}
+	}
+	for _, m := range nodeMySQLProgramMutants() {
+		t.Run("typescript/"+m.behaviour, func(t *testing.T) {
+			dir := copyClient(t, t.TempDir(), typeScript)
+			m.write(t, dir)
+			line := w.mysqlNodeCommand(t, dir, "--test-name-pattern="+m.behaviour)
+			out, err := testproc.Command(nil, line...).CombinedOutput()
+			if err == nil || !strings.Contains(string(out), m.says) {
+				t.Errorf("the test ended with %v, want a failure with %q:\n%s", err, m.says, out)
+			}
+		})
 	}
 }

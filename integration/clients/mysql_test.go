@@ -3,10 +3,27 @@
 package clients
 
 import (
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+// oneMySQLMode is for a client that always behaves as Java does with nativeMysql.
+const oneMySQLMode trait = "one mode at MySQL"
+
+// A language joins the tests at MySQL with that trait, these lists, and the tables of
+// TestMySQLContract and listMySQLMutants. At these servers, the library pg stands for mysql2.
+const (
+	// mysqlDrivers has one bare driver of each language.
+	mysqlDrivers = "jdbc pg"
+	// mysqlSessions has the drivers whose next step gets the last connection.
+	mysqlSessions = "bare-jdbc pg"
+	// mysqlCallees serve calls with a pool of 10 connections.
+	mysqlCallees = oneOfEachStarter + " pg"
+	// rejectsHiddenCommits has the drivers that check each statement of a text.
+	rejectsHiddenCommits = "pg"
 )
 
 // postgresOnly has the rows that do not run at MySQL and MariaDB, by reason.
@@ -44,10 +61,18 @@ func TestSampledMySQL(t *testing.T) {
 		deadlock mysql-refusals mysql-alone killed-after-prepare attached-metadata-lock
 		attached-no-release native-caught-error`)
 	isChosen := func(l *library, b behaviour) bool {
-		return l.name == "jdbc" && slices.Contains(sample, b.name) ||
-			l.name == "bare-jdbc" && b.name == "mysql-session"
+		return l.isIn(mysqlDrivers) && l.can(b) && slices.Contains(sample, b.name) ||
+			l.isIn(mysqlSessions) && b.name == "mysql-session"
 	}
-	newMixedWorld(t, "mariadb-mysql").runRows(t, mysqlContract(), isChosen)
+	w := newMixedWorld(t, "mariadb-mysql")
+	w.runRows(t, mysqlContract(), isChosen)
+	t.Run("node", func(t *testing.T) {
+		t.Log(languages.Output(t, w.mysqlNodeCommand(t, copyClient(t, t.TempDir(), typeScript))...))
+	})
+}
+
+func listMySQLMutants() map[*language][]mutant {
+	return map[*language][]mutant{javaLanguage: mysqlMutants(), typeScript: nodeMySQLMutants()}
 }
 
 // mysqlMutants are for the layout mariadb-mysql.
@@ -132,9 +157,14 @@ func nativeMutants() []mutant {
 }
 
 func TestMySQLMutantsFit(t *testing.T) {
-	for _, m := range mysqlMutants() {
-		if _, _, err := m.apply(filepath.Join(root, "clients", "java")); err != nil {
-			t.Errorf("%s: %v", m.behaviour, err)
+	all := listMySQLMutants()
+	all[typeScript] = append(all[typeScript], nodeMySQLProgramMutants()...)
+	for l, mutants := range all {
+		dir := clientFolder(t, l)
+		for _, m := range mutants {
+			if _, _, err := m.apply(dir); err != nil {
+				t.Errorf("%s: %v", m.behaviour, err)
+			}
 		}
 	}
 }

@@ -20,7 +20,7 @@ func statementFails(c *trial) {
 // errorIgnored: PostgreSQL answers the PREPARE of a failed transaction with a silent rollback.
 func errorIgnored(c *trial) {
 	c.expectRollback(c.attempt(transaction(c.update(bankA, -30), c.update(bankB, 30),
-		ignore(sql(bankB, "SELECT 1/0")))))
+		ignore(c.failFatally(bankB)))))
 }
 
 // prepareFails at the second bank, when the first may be prepared.

@@ -119,7 +119,7 @@ func callsFail(p *pair) {
 	p.expectRollback(p.debitAnd(request(p.url, transaction(credit).over(bankB)), fail), application)
 	p.expectRollback(p.debitAnd(request(p.url, credit), p.update(bankA, 200_000)), aborted)
 	for _, steps := range [][]step{{fail}, {credit, fail}, {credit, respond(404, 0)},
-		{credit, ignore(sql(bankB, "SELECT 1/0"))}} {
+		{credit, ignore(p.failFatally(bankB))}} {
 		p.expectRollback(p.debitAnd(ignore(request(p.url, steps...))))
 	}
 	o := p.debitAnd(ignore(request(p.url, p.update(bankB, 200_000))))

@@ -123,6 +123,7 @@ func (c *trial) send(steps ...step) (outcomes map[string]outcome, err error) {
 	defer cancel()
 	p := c.settings
 	p.Steps = c.translateSteps(steps)
+	c.adaptToMySQLMode(&p)
 	return outcomes, c.post(ctx, c.driver.URL()+"/run", p, &outcomes)
 }
 

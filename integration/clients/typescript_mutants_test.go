@@ -179,7 +179,7 @@ func typeScriptMutants() []mutant {
 			old: "else if (hints.hasWork)", new: "else if (false)",
 			says: "a late join in an outage"},
 		{behaviour: "silent-database", library: "pg-client", file: service,
-			old: ", { hasWork: true }", new: "", says: "stays locked"},
+			old: "limits, { hasWork: true }", new: "limits", says: "stays locked"},
 		{behaviour: "silent-owner", library: "pg-client", file: coordinators,
 			old: advance, new: "if (!error.isTimeout) " + advance,
 			says: "after a silent coordinator"},

@@ -10,7 +10,7 @@ import (
 )
 
 var typeScript = register(&language{name: "typescript", title: "TypeScript",
-	has:       []trait{cures, reportsFailures},
+	has:       []trait{cures, reportsFailures, oneMySQLMode},
 	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
 
 // clientFolder returns the folder of a client. The tests of TypeScript need its compiled files.
@@ -42,7 +42,7 @@ func typeScriptLibraries() []*library {
 	return []*library{
 		{name: "pg", title: "pg", write: "`await tx.join(name, pool)` returns a client",
 			has: []trait{texts, ambient, testMode, nativeErrors, callsServices, servesCalls},
-			refusals: map[string]string{"mysql": mysql, "wrapped-pool": pool,
+			refusals: map[string]string{"mysql-connection": mysql, "wrapped-pool": pool,
 				"address": "join takes a pool or client", "promise": "await the connection"}},
 		{name: "pg-client", has: []trait{texts, seesAll, statementLists}, refusals: client},
 		{name: "pg-wrapper", refusals: client},
@@ -50,23 +50,23 @@ func typeScriptLibraries() []*library {
 		{name: "knex", title: "Knex", write: "`await tx.join(name, knex)` returns its `trx`",
 			has: orm(outcomeSignals),
 			refusals: map[string]string{
-				"mysql": mysql, "transaction": begun, "wrapped-pool": pool}},
+				"other-driver": "mysql2", "transaction": begun, "wrapped-pool": pool}},
 		{name: "kysely", title: "Kysely",
 			write:    "`await tx.join(name, db)` returns a `ControlledTransaction`",
 			has:      orm(),
-			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+			refusals: map[string]string{"mysql-instance": mysql, "transaction": begun}},
 		{name: "drizzle", title: "Drizzle", write: "`await tx.join(name, db)` returns its `tx`",
 			has:      orm(),
-			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+			refusals: map[string]string{"other-driver": "mysql2", "transaction": begun}},
 		{name: "typeorm", title: "TypeORM",
 			write: "`await tx.join(name, dataSource)` returns an `EntityManager`",
 			has: orm(hooksBefore, hooksAfter, outcomeSignals, beginListeners, callsServices,
 				servesCalls),
-			refusals: map[string]string{"mysql": mysql, "manager": pool}},
+			refusals: map[string]string{"other-driver": "mariadb", "manager": pool}},
 		{name: "sequelize", title: "Sequelize",
 			write:    "`await tx.join(name, sequelize)` returns a `Transaction`",
 			has:      orm(hooksAfter),
-			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+			refusals: map[string]string{"other-driver": mysql, "transaction": begun}},
 		{name: "prisma", title: "Prisma",
 			write:    "`await tx.join(name, prisma)` returns a `TransactionClient`",
 			has:      orm(),

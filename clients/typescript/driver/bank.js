@@ -17,15 +17,18 @@ after(() => Promise.all(observers.map((pool) => pool.end())));
 /** Creates an empty account at both banks. */
 export async function createAccount() {
   const id = randomUUID();
-  for (const pool of observers) await pool.query("INSERT INTO acct VALUES ($1, 0)", [id]);
-  const readBalance = async (pool) => Number((await pool.query("SELECT bal FROM acct WHERE id = $1", [id])).rows[0].bal);
+  for (const pool of observers) await pool.query(`INSERT INTO acct VALUES ('${id}', 0)`);
+  const readBalance = async (pool) => {
+    const result = await pool.query(`SELECT bal FROM acct WHERE id = '${id}'`);
+    return Number((result.rows ?? result[0])[0].bal);
+  };
   return { id, increment: `UPDATE acct SET bal = bal + 1 WHERE id = '${id}'`, readBalances: () => Promise.all(observers.map(readBalance)) };
 }
 
 /** Opens an instance of a library until the end of a test. */
-export async function openLibrary(t, name, url = urls[0]) {
+export async function openLibrary(t, name, url = urls[0], size = /** @type {number | undefined} */ (undefined)) {
   const { library } = await import(`./libraries/${name}.js`);
-  const db = await library.open(url);
+  const db = await library.open(url, size);
   t.after(() => closers[name](db));
   return { library, db, run: async (text) => await library.sql(library.direct?.(db) ?? db, text) };
 }

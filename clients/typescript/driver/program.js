@@ -50,7 +50,7 @@ export class Program {
     } catch (error) {
       return { client: outcomeOf(error) };
     }
-    if (request.registered) program.client.register({ bank_a: await program.open("bank_a"), bank_b: await program.open("bank_b") });
+    if (request.registered) program.client.register({ bank_a: await program.findSource("bank_a"), bank_b: await program.findSource("bank_b") });
     if (request.test_mode) program.client.testing.localCommits();
     await program.steps(request, {});
     await Promise.all(program.spawned);
@@ -68,6 +68,11 @@ export class Program {
     /** @type {gavel.Gavel} */
     this.client = keep(this.key, () => new gavel.Gavel(options));
     this.open = (resource) => keep([name, databases[resource]], () => library.open(databases[resource]));
+  }
+
+  async findSource(resource) {
+    const opened = await this.open(resource);
+    return this.library.findSource?.(opened) ?? opened;
   }
 
   async steps({ steps = [] }, block) {
@@ -114,7 +119,9 @@ export class Program {
 
   async join({ at }, block) {
     block[at] = await block.tx.join(at, block.sources?.[at]);
-    if (this.settings.registered) assert.ok(block[at] === (await block.tx.join(at, await this.open(at))));
+    if (this.settings.registered) assert.ok(block[at] === (await block.tx.join(at, await this.findSource(at))));
+    // The library cannot use a connection of its pool.
+    if ((await this.findSource(at)) !== (await this.open(at))) block[at] = undefined;
   }
 
   /** Calls a function with the block's handle, or else with the registered object, which finds the transaction itself. */

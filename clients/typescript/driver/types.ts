@@ -4,6 +4,8 @@ import type { Prisma, PrismaClient } from "@prisma/client";
 import type { NodePgDatabase } from "drizzle-orm/node-postgres";
 import type { Knex } from "knex";
 import type { ControlledTransaction, Kysely } from "kysely";
+import type mysql from "mysql2";
+import type mysqlPromise from "mysql2/promise";
 import type pg from "pg";
 import type { Sequelize, Transaction as SequelizeTransaction } from "sequelize";
 import type { DataSource, EntityManager } from "typeorm";
@@ -20,11 +22,13 @@ type Vague<V> = 0 extends 1 & V ? [never] : [V] extends [never] ? [never] : [];
 declare const tx: Transaction;
 declare const sources: {
   pool: pg.Pool; client: pg.Client; knex: Knex; kysely: Kysely<Bank>; drizzle: NodePgDatabase; typeorm: DataSource;
-  sequelize: Sequelize; prisma: PrismaClient;
+  sequelize: Sequelize; prisma: PrismaClient; mysql: mysql.Pool; mysqlPromise: mysqlPromise.Pool;
 };
 
 is<number | null>()((await (await tx.join("a", sources.pool)).query("SELECT $1", [1])).rowCount);
 is<pg.Client>()(await tx.join("a", sources.client));
+is<mysql.PoolConnection>()(await tx.join("a", sources.mysql));
+is<mysqlPromise.PoolConnection>()(await tx.join("a", sources.mysqlPromise));
 is<Knex.Transaction>()(await tx.join("a", sources.knex));
 is<ControlledTransaction<Bank>>()(await tx.join("a", sources.kysely));
 is<DrizzleTransaction>()(await tx.join("a", sources.drizzle));

@@ -2,6 +2,7 @@ import { emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
+import { HeldBranches } from "./core/attached.js";
 import { Attempt } from "./core/attempt.js";
 import { currentContext, runDetached, runWith } from "./core/context.js";
 import type { Driver } from "./core/driver.js";
@@ -19,6 +20,8 @@ import { fetchInContext } from "./libraries/http/fetch.js";
 import { createMiddleware } from "./libraries/http/middleware.js";
 import type { Middleware } from "./libraries/http/middleware.js";
 import { findRouting, leaseConnection } from "./libraries/index.js";
+import { MysqlBranch } from "./mysql/branch.js";
+import { isMysql } from "./mysql/mysql2.js";
 import { Branch } from "./postgres/branch.js";
 import { STATE_ENDED_IN_BLOCK, STATE_STRAY_COMMIT } from "./postgres/branch-sql.js";
 import { watchClass } from "./postgres/locate.js";
@@ -48,7 +51,7 @@ const maxTimeout = 86_400_000;
 const driver: Driver<State> = {
   sqlstates: { strayCommit: STATE_STRAY_COMMIT, endedInBlock: STATE_ENDED_IN_BLOCK },
   leaseConnection,
-  createBranch: (resource, lease, state) => new Branch(resource, lease, state),
+  createBranch: (resource, lease, state) => new (isMysql(lease.connection) ? MysqlBranch : Branch)(resource, lease, state),
 };
 // Inner transactions get the same object as their outer transaction.
 const handles = new WeakMap<Attempt, Transaction>();
@@ -69,7 +72,7 @@ export interface Options {
   /**
    * Commits a transaction that names one database with a plain COMMIT, without the coordinator. Such a transaction has no
    * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to
-   * false.
+   * false. A registered database at MySQL or MariaDB always behaves like this.
    */
   plainCommit?: boolean;
   /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
@@ -116,6 +119,7 @@ export class Gavel {
   readonly #globalIsolation: GlobalIsolation;
   #hasWarnedOfCopy = false;
   readonly #poolGate = new PoolGate();
+  readonly #heldBranches = new HeldBranches();
   readonly #registry = new Registry(findRouting);
   #policy = createLegacyPolicy();
   readonly #test = new TestMode(() => {
@@ -153,7 +157,7 @@ export class Gavel {
   /**
    * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
    * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
-   * If a library runs on a pool of pg that you create, prefer to register that pool.
+   * If a library runs on a pool of pg or mysql2 that you create, prefer to register that pool.
    *
    * The call also applies to running transactions, and may replace the object of a resource. Work on the old object still
    * joins. A transaction can use only one of the two objects, and otherwise rolls back.
@@ -255,7 +259,8 @@ export class Gavel {
       isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
     if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey, readOnly));
     const { locks } = currentContext();
-    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
+    const mayCommitAlone = this.#plainCommit || this.#registry.mayCommitAlone(resources[0]);
+    let isPlain = isTest || (mayCommitAlone && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
@@ -271,6 +276,7 @@ export class Gavel {
       try {
         return await attempt.run(ambient, () => work(findHandle(ambient)));
       } catch (error) {
+        if (attempt.state.needsCoordinator) isPlain = false;
         if (attempt.hasStarted || starts === maxStarts || sqlstate(error) !== "40001") throw error;
         return await runAttempt(canRetry, starts + 1);
       }
@@ -344,7 +350,9 @@ export class Gavel {
    * InDoubtError if the time is over.
    */
   async wait(id: string, { patience }: { patience?: number | undefined } = {}): Promise<void> {
-    if (this.#plainCommit && !id) throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
+    if (!id && (this.#plainCommit || this.#registry.mayCommitAlone(undefined))) {
+      throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
+    }
     await this.#service.wait(id, patience);
   }
 
@@ -388,7 +396,8 @@ export class Gavel {
     repairPatches();
     return new Attempt(this.#service, begun, {
       timeout, label, isolation: undefined, globalIsolation, locks: [], hasRetries: false,
-      findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
+      findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate,
+      heldBranches: this.#heldBranches, plainCommit: this.#plainCommit, ...settings,
       runSeparately: (resource, work, level) => {
         const isolation = isolations.find((name) => name === level?.toLowerCase());
         return this.transaction(needsSnapshots(globalIsolation) ? [...resources, resource] : [resource], work, {

@@ -5,6 +5,7 @@ import type { Message } from "./core/message.js";
 import type { DrizzleSource } from "./libraries/drizzle.js";
 import type { KnexSource } from "./libraries/knex.js";
 import type { KyselySource } from "./libraries/kysely.js";
+import type { MysqlPool, MysqlPromisePool } from "./libraries/mysql2.js";
 import type { PrismaSource } from "./libraries/prisma.js";
 import type { SequelizeSource } from "./libraries/sequelize.js";
 import type { TypeOrmSource } from "./libraries/typeorm.js";
@@ -27,7 +28,7 @@ export class Transaction {
   }
 
   /**
-   * Begins the work at a PostgreSQL database, and returns the object to do it with. For a pool of pg, that is a client,
+   * Begins the work at a database, and returns the object to do it with. For a pool of pg, that is a client,
    * which goes back to the pool with the end of the transaction. Statements after that end are refused, and a COMMIT or
    * ROLLBACK before it rolls everything back.
    *
@@ -52,6 +53,10 @@ export class Transaction {
   join<T>(resource: string, prisma: PrismaSource<T>): Promise<T>;
   /** Returns the object for a registered resource. Pass the registered pool to get that object's type. */
   join(resource: string): Promise<unknown>;
+  /** Returns a connection of a pool of mysql2/promise. */
+  join<T>(resource: string, promisePool: MysqlPromisePool<T>): Promise<T>;
+  /** Returns a connection of a pool of mysql2. */
+  join<T>(resource: string, callbackPool: MysqlPool<T>): Promise<T>;
   join(resource: string, source?: unknown): Promise<unknown> {
     return markHandled(this.#attempt.join(resource, source));
   }

@@ -1,9 +1,24 @@
+import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
 import pg from "pg";
 
-/** Returns a pool with the listener that pg asks for. */
-export const openPool = (connectionString, max) => new pg.Pool({ connectionString, max }).on("error", () => undefined);
+const require = createRequire(import.meta.url);
+
+export const isMysql = (url) => url.startsWith("mysql:");
+
+/** Returns the address, the options of mysql2, and a function for each new connection. */
+export function parseMysqlUrl(url) {
+  const init = new URL(url).searchParams.get("init_command");
+  return { uri: url.split("?")[0], options: { multipleStatements: true }, setUp: (connection) => void (init && connection.query(init)) };
+}
+
+/** Returns a pool of mysql2/promise, or a pool of pg with the listener that pg asks for. */
+export function openPool(connectionString, max) {
+  if (!isMysql(connectionString)) return new pg.Pool({ connectionString, max }).on("error", () => undefined);
+  const { uri, options, setUp } = parseMysqlUrl(connectionString);
+  return require("mysql2/promise").createPool({ uri, connectionLimit: max, ...options }).on("connection", setUp);
+}
 
 /** The functions that close each library's pool. */
 export const closers = {

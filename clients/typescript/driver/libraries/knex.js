@@ -1,9 +1,14 @@
 import knex from "knex";
 
-import { classifyPg, nowhere, without } from "./common.js";
+import { classifyPg, isMysql, parseMysqlUrl, without } from "./common.js";
 
 export const library = {
-  open: (connection, max) => knex({ client: "pg", connection, ...(max && { pool: { max } }) }),
+  open(url, max) {
+    if (!isMysql(url)) return knex({ client: "pg", connection: url, ...(max && { pool: { max } }) });
+    const { uri, options, setUp } = parseMysqlUrl(url);
+    const afterCreate = (connection, done) => done(setUp(connection));
+    return knex({ client: "mysql2", connection: { uri, ...options }, pool: { min: 0, max: max ?? 10, afterCreate } });
+  },
   add: (trx, id, amount) => trx("acct").where({ id }).increment("bal", amount),
   sql: (trx, text) => trx.raw(text),
   commit: (trx) => trx.commit(),
@@ -14,7 +19,7 @@ export const library = {
   classify: classifyPg,
   refusals: {
     "too-old": without("transactionProvider"),
-    "mysql": (_, join) => join(knex({ client: "mysql2", connection: nowhere, pool: { min: 0 } })),
+    "other-driver": (_, join) => join(knex({ client: "mysql" })),
     "transaction": (db, join) => db.transaction((trx) => join(trx)),
     "wrapped-pool": async (db, join) => {
       // The pool has two connections afterwards, however long they take.

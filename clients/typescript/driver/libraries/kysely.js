@@ -1,9 +1,13 @@
 import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 
-import { classifyPg, mysqlPool, openPool, without } from "./common.js";
+import { classifyPg, isMysql, mysqlPool, openPool, without } from "./common.js";
+
+const onMysql = (pool) => Object.assign(new Kysely({ dialect: new MysqlDialect({ pool }) }), { pool });
 
 export const library = {
-  open: (url, max) => new Kysely({ dialect: new PostgresDialect({ pool: openPool(url, max) }) }),
+  open: (url, max) => (isMysql(url) ? onMysql(openPool(url, max).pool) : new Kysely({ dialect: new PostgresDialect({ pool: openPool(url, max) }) })),
+  /** At MySQL, Kysely joins through its pool. */
+  findSource: (db) => db.pool,
   add: (trx, id, amount) => trx.updateTable("acct").set((eb) => ({ bal: eb("bal", "+", amount) })).where("id", "=", id).execute(),
   sql: (trx, text) => sql.raw(text).execute(trx),
   commit: (trx) => trx.commit().execute(),
@@ -22,7 +26,7 @@ export const library = {
   classify: classifyPg,
   refusals: {
     "too-old": without("startTransaction"),
-    mysql: (_, join) => join(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool }) })),
+    "mysql-instance": (_, join) => join(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool }) })),
     transaction: (db, join) => db.transaction().execute((trx) => join(trx)),
   },
 };

@@ -1,6 +1,6 @@
 import sequelizePackage from "sequelize";
 
-import { classifier, nowhere, without } from "./common.js";
+import { classifier, isMysql, nowhere, parseMysqlUrl, without } from "./common.js";
 
 // Early versions of Sequelize 6 have no named exports.
 const { BaseError, DataTypes, Sequelize, UniqueConstraintError } = sequelizePackage;
@@ -10,7 +10,9 @@ const optionsOf = (db) => (db.id ? { transaction: db } : {});
 
 export const library = {
   open(url, max) {
-    const sequelize = new Sequelize(url, { logging: false, ...(max && { pool: { max } }) });
+    const mysql = isMysql(url) ? parseMysqlUrl(url) : undefined;
+    const options = mysql && { dialectOptions: mysql.options, hooks: { afterConnect: mysql.setUp } };
+    const sequelize = new Sequelize(mysql?.uri ?? url, { logging: false, ...options, ...(max && { pool: { max } }) });
     const columns = { id: { type: DataTypes.TEXT, primaryKey: true }, bal: DataTypes.BIGINT };
     sequelize.define("acct", columns, { tableName: "acct", timestamps: false });
     return sequelize;
@@ -29,7 +31,7 @@ export const library = {
   classify: classifier(BaseError, (error) => error instanceof UniqueConstraintError),
   refusals: {
     "too-old": without("connectionManager"),
-    mysql: (_, join) => join(new Sequelize({ dialect: "mysql", dialectOptions: nowhere })),
+    "other-driver": (_, join) => join(new Sequelize({ dialect: "mariadb", dialectModule: {}, dialectOptions: nowhere })),
     transaction: (sequelize, join) => sequelize.transaction((transaction) => join(transaction)),
   },
 };

@@ -1,6 +1,6 @@
 import { DataSource, EntitySchema, QueryFailedError } from "typeorm";
 
-import { classifier, nowhere, without } from "./common.js";
+import { classifier, isMysql, openPool, without } from "./common.js";
 
 const acct = new EntitySchema({ name: "acct", columns: { id: { type: "text", primary: true }, bal: { type: "bigint" } } });
 
@@ -12,7 +12,9 @@ const subscriber = {
 
 export const library = {
   async open(url, poolSize) {
-    const source = await new DataSource({ type: "postgres", url, poolSize, entities: [acct] }).initialize();
+    const options = { url, poolSize, entities: [acct] };
+    const driver = { createPool: () => openPool(url, poolSize).pool };
+    const source = await new DataSource(isMysql(url) ? { type: "mysql", driver, ...options } : { type: "postgres", ...options }).initialize();
     source.subscribers.push(subscriber);
     return source;
   },
@@ -39,7 +41,7 @@ export const library = {
   classify: classifier(QueryFailedError, ({ driverError }) => driverError.code === "23505"),
   refusals: {
     "too-old": without("initialize"),
-    mysql: (_, join) => join(new DataSource({ type: "mysql", database: "bank", ...nowhere })),
+    "other-driver": (_, join) => join(new DataSource({ type: "sqljs", driver: {} })),
     manager: (source, join) => join(source.manager),
   },
 };

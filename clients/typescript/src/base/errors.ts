@@ -57,7 +57,7 @@ export class InDoubtError extends GavelError {
   /** The idempotency key of an `execute`. */
   readonly key: string | undefined;
   /**
-   * After a plain commit, a statement to run at its database, outside a transaction. Once it has succeeded, the data
+   * After a plain commit at PostgreSQL, a statement to run at its database, outside a transaction. Once it has succeeded, the data
    * shows the outcome. It waits for all open write transactions, and for synchronous standbys.
    */
   readonly waitSql: string | undefined;
@@ -107,6 +107,8 @@ interface Wrapper {
   code?: unknown;
   errno?: unknown;
   cause?: unknown;
+  /** mysql2 */
+  sqlState?: unknown;
   /** Sequelize */
   parent?: unknown;
   /** Prisma, whose own codes look like a SQLSTATE. */
@@ -119,15 +121,15 @@ interface Wrapper {
 function unwrapError(error: unknown): GavelError | string {
   for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
     if (error instanceof GavelError) return error;
-    const { code, errno, cause, parent, clientVersion, meta, originalCode } = error as Wrapper;
-    const found = originalCode ?? (errno === undefined && clientVersion === undefined ? code : undefined);
+    const { code, errno, cause, sqlState, parent, clientVersion, meta, originalCode } = error as Wrapper;
+    const found = originalCode ?? sqlState ?? (errno === undefined && clientVersion === undefined ? code : undefined);
     if (typeof found === "string" && /^[0-9A-Z]{5}$/.test(found)) return found;
     error = meta?.driverAdapterError ?? cause ?? parent;
   }
   return "";
 }
 
-/** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
+/** Returns the database's error code in an error of this package, of a driver or of a library that joins, or "". */
 export function sqlstate(error: unknown): string {
   const found = unwrapError(error);
   if (typeof found === "string") return found;
@@ -167,10 +169,10 @@ export function reclassifyError(error: AbortedError, native: object): void {
   reclassified.add(error);
 }
 
-/** Returns pg's error for a message of the server, from an error or its causes. */
+/** Returns the driver's error for a message of the server, from an error or its causes. */
 export function findServerError(error: unknown): Error | undefined {
   for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
-    if ("severity" in error) return error as unknown as Error;
+    if ("severity" in error || "sqlMessage" in error) return error as unknown as Error;
     error = (error as Wrapper).cause;
   }
   return undefined;

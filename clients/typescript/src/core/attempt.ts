@@ -12,6 +12,8 @@ import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
 import { maxBranches, tooOldForIsolation } from "../transport/service.js";
 import type { Service, Vote } from "../transport/service.js";
+import { commitAttached } from "./attached.js";
+import type { Attached } from "./attached.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
 import type { Branch } from "./driver.js";
@@ -24,6 +26,7 @@ import type { Settings } from "./state.js";
 
 // How long after its deadline a part still asks for the outcome, in milliseconds.
 const outcomePatience = 60_000;
+const failedAtBegin = "the transaction failed while it began";
 const debug = debuglog("gavel");
 
 /**
@@ -49,9 +52,12 @@ export class Attempt {
   readonly #remoteVotes: Vote[] = [];
   #hasCalls = false;
   readonly #service: Service;
-  readonly #nextBegin: string | undefined;
+  #nextBegin: string | undefined;
   readonly #canValidate: boolean;
   #promotion: Promise<void> | undefined;
+  // The request for the name of a lone branch, and its result. The id stays "" until a promotion.
+  #reserving: Promise<void> | undefined;
+  #reservation: Begun | undefined;
   readonly #enlisted = new Map<string, BranchAnswer>();
   readonly #joined = new Map<string, Branch>();
   // Resources that wait for a connection.
@@ -103,7 +109,7 @@ export class Attempt {
     }
     try {
       if (state.id) {
-        const pending = await this.#service.commit(state.id, this.#collectVotes(), this.#nextBegin, this.#hasCalls);
+        const pending = await this.#commitGlobally();
         this.onChange?.({ pending });
       } else {
         await this.#commitPlainly();
@@ -138,10 +144,10 @@ export class Attempt {
       return { votes, failure };
     }
     const branches = [...this.#joined.values()];
-    await Promise.all(branches.map((branch) => branch.release({ kind: "unknown", error: undefined })));
-    if (this.hooks.length > 0 || branches.some(({ lease }) => lease.hasHooks?.())) {
-      this.#runHooksAtOutcome().catch((error: unknown) => emitWarning("the hooks of a called service did not complete", error));
-    }
+    await Promise.all(branches.filter(({ isAttached }) => !isAttached).map((branch) => branch.release({ kind: "unknown", error: undefined })));
+    const hasHooks = this.hooks.length > 0 || branches.some(({ lease }) => lease.hasHooks?.());
+    this.#holdAttached().then(() => (hasHooks ? this.#runHooksAtOutcome() : undefined))
+      .catch((error: unknown) => emitWarning("the hooks of a called service did not complete", error));
     return { votes: this.#collectVotes() };
   }
 
@@ -232,7 +238,7 @@ export class Attempt {
       throw this.state.failCall(resource, error);
     }
     const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#addBranch(resource, acquired);
-    await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlistResource(resource)));
+    await branch.begin(() => this.#nameBranch(branch));
     try {
       return await branch.lease.open(branch.handle(), (error) => this.state.failAt(resource, error));
     } catch (error) {
@@ -273,8 +279,28 @@ export class Attempt {
     );
   }
 
-  get #isPlain(): boolean {
-    return this.state.isTest || (!this.state.id && !this.#promotion && this.#joined.size <= 1);
+  /** Gets what a new branch needs from the coordinator, if it needs anything. */
+  #nameBranch(branch: Branch): Promise<unknown> | undefined {
+    if (this.state.isTest || this.#enlisted.has(branch.resource)) return undefined;
+    const isAlone = !this.state.id && !this.#promotion && this.#joined.size <= 1;
+    if (isAlone && branch.needsName) return (this.#reserving = this.#reserveName(branch));
+    return isAlone && this.settings.plainCommit ? undefined : this.#enlistResource(branch.resource);
+  }
+
+  async #reserveName(branch: Branch): Promise<void> {
+    const { label, timeout } = this.settings;
+    this.#reservation = await this.#service.reserve({ resources: [branch.resource], label, timeout });
+    if (this.state.failure) this.#endReservation(failedAtBegin);
+    if (!this.#reservation) return;
+    const answer = this.#reservation.answer.branches?.find(({ resource }) => resource === branch.resource);
+    if (!answer) throw new TypeError(`the coordinator did not return a branch at ${branch.resource}`);
+    branch.assign(answer);
+  }
+
+  /** Takes no reason after a commit. */
+  #endReservation(rollbackReason?: string): void {
+    if (this.#reservation) this.#service.endReservation(this.#reservation, rollbackReason);
+    this.#reservation = undefined;
   }
 
   /** Throws if the transaction takes no more work. */
@@ -310,7 +336,11 @@ export class Attempt {
   async #awaitLease(resource: string, acquired: Promise<Lease>): Promise<Branch> {
     this.#joining.add(resource);
     try {
-      const lease = await this.state.watchPool(resource, acquired, () => this.#checkOutage(resource));
+      const lease = await this.state.watchPool(resource, acquired, () => {
+        const size = this.#poolUser.requests.find((request) => request.resource === resource)?.pool.size ?? 0;
+        this.settings.heldBranches.relievePool(resource, size, this.state.id);
+        return this.#checkOutage(resource);
+      });
       this.#poolGate.connect(this.#poolUser, resource);
       this.checkOpen();
       return this.#addBranch(resource, lease);
@@ -382,6 +412,8 @@ export class Attempt {
       if (!this.#joined.has(resource)) state.failAt(resource, error);
     }
     const branches = [...this.#joined.values()];
+    if (this.#reserving) await branches[0]?.drain();
+    if (this.#reservation && !state.failure && branches[0]?.needsTwoPhases) this.#promotion ??= this.#promoteTransaction();
     if (this.#promotion) await state.race(this.#promotion).catch((error: unknown) => state.failAt("", error));
     for (const branch of branches) await branch.drain();
     if (this.#mustReserveSlots && !state.failure) {
@@ -401,15 +433,40 @@ export class Attempt {
     state.seal();
   }
 
+  /** Returns the resources that have yet to commit. */
+  async #commitGlobally(): Promise<string[]> {
+    const [{ id }, votes, attached] = [this.state, this.#collectVotes(), this.#listAttached()];
+    if (attached.size === 0) return await this.#service.commit(id, votes, this.#nextBegin, this.#hasCalls);
+    const decision = await this.#service.decide(id, votes, this.#nextBegin, this.#hasCalls, [...attached.keys()]);
+    return await commitAttached(attached, decision, () => this.#service.commit(id, votes, undefined, this.#hasCalls));
+  }
+
+  /** Ends the attached branches of a part when its caller has decided. */
+  async #holdAttached(): Promise<void> {
+    const [{ id }, attached] = [this.state, this.#listAttached()];
+    if (attached.size === 0) return;
+    const resources = [...attached.values()].map(({ resource }) => resource);
+    const request = { transactionId: id, part: this.#part, resources, attached: [...attached.keys()] };
+    await this.settings.heldBranches.hold(id, attached, this.#service.awaitDecision(request, this.state.left()));
+  }
+
+  #listAttached(): Attached {
+    return new Map([...this.#enlisted.values()].flatMap(({ resource, branch }) => {
+      const joined = this.#joined.get(resource);
+      return joined?.isAttached ? [[branch, joined]] : [];
+    }));
+  }
+
   /** Only the test mode has more than one branch here. */
   async #commitPlainly(): Promise<void> {
     for (const [i, branch] of [...this.#joined.values()].entries()) {
       try {
         await branch.commitPlainly();
-        this.#service.reporter.countLocalCommit();
+        if (this.#reservation) this.#endReservation();
+        else this.#service.reporter.countLocalCommit();
       } catch (cause) {
         this.state.recordError(branch.resource, findServerError(cause));
-        this.#reportFailure(cause);
+        this.#endReservation(this.#reportFailure(cause) ?? "the commit in one phase has failed");
         this.#recordCommitError(branch, cause);
         if (i === 0) throw cause;
         throw new HeuristicError(`the test mode has committed other databases, but ${branch.resource} failed`, {
@@ -429,9 +486,10 @@ export class Attempt {
   #reportFailure(outcome: unknown): string | undefined {
     const { databaseErrors, id, isTest } = this.state;
     const cause = databaseErrors.findCause(outcome);
+    const isBegun = id !== "" || this.#reservation !== undefined;
     // The coordinator counts an expiry itself.
-    const hasExpired = id !== "" && this.state.left() <= 1;
-    if (cause && !isTest && !hasExpired && !(this.settings.canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
+    const hasExpired = isBegun && this.state.left() <= 1;
+    if (cause && !isTest && !hasExpired && !(this.settings.canRetry && retryable(outcome))) this.#service.reporter.record(cause, isBegun);
     return cause && describeFailure(cause);
   }
 
@@ -471,6 +529,7 @@ export class Attempt {
       recordRollbackCause(outcome, state.databaseErrors.findCause(outcome)?.sqlstate ?? sqlstate(failure));
     }
     const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
+    this.#endReservation(why);
     // Only this process could ask for the commit, so the outcome does not depend on the answer.
     const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#collectRollbackVotes()) : undefined;
     return heuristic ?? outcome;
@@ -546,15 +605,27 @@ export class Attempt {
   /** Begins a global transaction for the branches so far and further resources. */
   async #promoteTransaction(...more: string[]): Promise<void> {
     const { state } = this;
+    if (this.#reserving) return this.#adoptReservation();
     const resources = [...new Set([...this.#joined.keys(), ...more])];
     const request = { resources, label: this.settings.label, timeout: formatDuration(state.left()) };
     const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
     if (state.failure) {
-      await this.#service.rollBack(answer.transactionId ?? "", "the transaction failed while it began", []);
+      await this.#service.rollBack(answer.transactionId ?? "", failedAtBegin, []);
       throw state.failure;
     }
     this.#recordBranches(answer);
     this.onChange?.({ id: state.id });
+  }
+
+  async #adoptReservation(): Promise<void> {
+    await this.#reserving;
+    this.state.check();
+    const begun = this.#reservation;
+    if (!begun) throw this.state.failWithoutName("use a second database or call a service");
+    this.#reservation = undefined;
+    this.#nextBegin = begun.nextBegin;
+    this.#recordBranches(begun.answer);
+    this.onChange?.({ id: this.state.id });
   }
 
   #recordBranches(answer: Answer): void {

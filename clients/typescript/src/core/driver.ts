@@ -1,6 +1,9 @@
-// What the core needs of a database. postgres/branch.ts implements and explains the steps of a branch.
+// What the core needs of a database. postgres/branch.ts and mysql/branch.ts implement and explain the steps of a branch.
 import type { BranchAnswer, Evidence } from "../transport/api.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
+
+/** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
+export const cleanupTimeout = 5000;
 
 /** The work of one transaction on one connection. */
 export interface Branch {
@@ -12,6 +15,12 @@ export interface Branch {
   readonly isReader: boolean;
   readonly working: string;
   readonly statementError: Error | undefined;
+  /** The branch can be prepared only if it has had its name from the start. */
+  readonly needsName?: boolean;
+  /** The branch has begun, and `commitPlainly` would be unsafe at its server. */
+  readonly needsTwoPhases?: boolean;
+  /** The prepared branch stays on its connection. `release` rolls it back after a rollback, and detaches it otherwise. */
+  readonly isAttached?: boolean;
   begin(enlist: () => Promise<unknown> | undefined): Promise<void>;
   assign(answer: BranchAnswer): void;
   /** Returns the lease's connection, bound to this branch. */
@@ -27,6 +36,8 @@ export interface Branch {
   drain(): Promise<unknown>;
   prepare(): Promise<void>;
   commitPlainly(): Promise<void>;
+  /** Commits an attached branch that the coordinator has released. Reports false if the branch was detached instead. */
+  commitAttached?(): Promise<boolean>;
   finish(): Promise<void>;
   release(outcome: Outcome): Promise<void>;
 }

@@ -1,7 +1,7 @@
 // The isolation levels, and the rules for combining them.
 import { emitWarning } from "../base/errors.js";
 
-/** An isolation level of PostgreSQL. It holds at each database, and not between them. */
+/** An isolation level of SQL. It holds at each database, and not between them. */
 export type Isolation = "read committed" | "repeatable read" | "serializable";
 
 /**

@@ -22,6 +22,8 @@ export interface Policy {
 export interface Routing {
   /** Identifies the pool. Objects that share a pool have the same key. */
   readonly key: object;
+  /** A transaction that uses only this pool needs no coordinator, even without the option `plainCommit`. */
+  readonly commitsAlone?: boolean | undefined;
   /** Patches the library. A second call has no effect. */
   install(): void;
 }
@@ -38,6 +40,7 @@ export class Registry implements Policy {
   readonly usesLibraryErrors = true;
   readonly adoptsOpenTransactions = false;
   readonly checksSavepoints = true;
+  readonly #commitsAlone = new Map<string, boolean | undefined>();
 
   constructor(private readonly findRouting: (source: object) => Routing) {}
 
@@ -48,8 +51,14 @@ export class Registry implements Policy {
     if (other !== resource) throw new TypeError(`the pool for ${resource} is already registered as ${other}`);
     routing.install();
     this.sources.set(resource, source);
+    this.#commitsAlone.set(resource, routing.commitsAlone);
     this.registrations.set(routing.key, { resource, source });
     registeredInCopy.add(source).add(routing.key);
+  }
+
+  /** Reports whether the routing of a resource has `commitsAlone`. Without a name, any resource counts. */
+  mayCommitAlone(resource: string | undefined): boolean {
+    return resource === undefined ? [...this.#commitsAlone.values()].includes(true) : this.#commitsAlone.get(resource) === true;
   }
 
   ignoresOuter(): boolean {

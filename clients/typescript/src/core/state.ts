@@ -1,9 +1,10 @@
 import {
   abortedBy, AbortedError, emitWarning, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate,
 } from "../base/errors.js";
-import { onSettled } from "../base/time.js";
+import { formatDuration, onSettled } from "../base/time.js";
 import { DatabaseErrors } from "../transport/failures.js";
 import type { Service } from "../transport/service.js";
+import type { HeldBranches } from "./attached.js";
 import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
 import type { Driver } from "./driver.js";
@@ -39,6 +40,9 @@ export interface Settings {
   readonly runSeparately: <T>(resource: string, work: () => Promise<T>, isolation: string | undefined) => Promise<T>;
   readonly driver: Driver<State>;
   readonly poolGate: PoolGate;
+  readonly heldBranches: HeldBranches;
+  /** The client's option. A branch that `needsName` may commit alone without it. */
+  readonly plainCommit: boolean;
   /** The resources that the transaction has named. */
   readonly resources?: readonly string[];
   /** All branches commit plainly. */
@@ -71,6 +75,10 @@ export class State {
   readonly isIsolated: boolean;
   readonly snapshots: Snapshots | undefined;
   readonly barriers: Barrier[] = [];
+  /** The sessions that the coordinator cannot find by a tag. */
+  readonly sessions: { resource: string; session: string; joinedAt: number }[] = [];
+  /** A retry must begin at the coordinator. */
+  needsCoordinator = false;
   readonly hasRetries: boolean;
   readonly locks: readonly LockLease[];
   readonly scope: Scope = { running: true, startedAt: performance.now(), lent: new Map() };
@@ -193,6 +201,15 @@ export class State {
     }));
   }
 
+  /** Fails the transaction for work that its branch could do only with a name from the coordinator. */
+  failWithoutName(what: string): Error {
+    this.needsCoordinator = true;
+    return this.#interruptWork(new AbortedError(
+      `the transaction began while no coordinator was available, so it cannot ${what}; none of its changes remain, so retry it`,
+      { id: "", reason: "ROLLED_BACK_BY_CLIENT", retryable: true, sqlstate: "08001" },
+    ));
+  }
+
   /** A TypeError stays what it is: the program is wrong. */
   failCall(resource: string, cause: unknown): Error {
     if (cause instanceof TypeError) return this.fail(cause);
@@ -268,7 +285,11 @@ export class State {
   }
 
   async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
-    const result = await this.#service.awaitDeadlock(this.id, resource, this.left(), signal);
+    const describeWait = () => {
+      const sessions = this.sessions.map(({ joinedAt, ...session }) => ({ ...session, age: formatDuration(performance.now() - joinedAt) }));
+      return { transactionId: this.id, resource, ...(sessions.length > 0 && { sessions }) };
+    };
+    const result = await this.#service.awaitDeadlock(describeWait, this.left(), signal);
     if (result instanceof Error) this.#interruptWork(abortedBy(this.id, resource, result));
     if (result !== true) return;
     this.#interruptWork(new AbortedError(

@@ -3,7 +3,9 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
+import type { Connector } from "./connector.js";
 import { alreadyBegun, catchError, wrongDriver } from "./errors.js";
+import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
 import { markLocal } from "./route.js";
 
@@ -39,42 +41,47 @@ export function isDrizzle(source: object): source is Drizzle {
   return readEntityKind(source) !== undefined;
 }
 
-function checkDrizzle(db: Drizzle): void {
-  if (readEntityKind(db) === "PgDatabase") throw unsupportedVersion(library, "NodePgDatabase");
-  if (readEntityKind(db) === "NodePgTransaction") throw alreadyBegun("Drizzle", "the database");
-  if (readEntityKind(db) !== "NodePgDatabase") throw wrongDriver("Drizzle", readEntityKind(db), "drizzle-orm/node-postgres");
+function checkDrizzle(db: Drizzle): Connector {
+  const kind = String(readEntityKind(db));
+  if (kind === "PgDatabase") throw unsupportedVersion(library, "NodePgDatabase");
+  if (["NodePgTransaction", "MySql2Transaction"].includes(kind)) throw alreadyBegun("Drizzle", "the database");
+  const connector = { NodePgDatabase: pg, MySql2Database: mysql2 }[kind];
+  if (!connector) throw wrongDriver("Drizzle", kind, "drizzle-orm/node-postgres or drizzle-orm/mysql2");
   checkNames(library, "database", db);
+  return connector;
 }
 
 export function routeDrizzle(db: Drizzle): Routing {
-  checkDrizzle(db);
+  const connector = checkDrizzle(db);
   const { session } = db;
-  if (!pg.isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
-  const routing = pg.routePool(session.client);
+  if (!connector.isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
+  const routing = connector.routePool(session.client);
   const install = () => {
     // The adapter's own sessions inherit from this session, so the database gets the wrapper.
     patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal([db], run)));
     routing.install();
   };
-  return { key: routing.key, install };
+  return { ...routing, install };
 }
 
 export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> {
-  checkDrizzle(db);
+  const connector = checkDrizzle(db);
   const { client } = db.session;
   const open = (handle: object) => createTransaction(db.session, handle);
   const wrapError = async (error: Error) => {
     const failing = (await open({ query: () => Promise.reject(error) })) as { execute(sql: string): PromiseLike<unknown> };
     return await catchError(failing.execute("commit"));
   };
-  const extend = (lease: Lease) => ({ ...lease, open, wrapError });
-  return pg.isPool(client) ? pg.checkOut(client, admit).then(extend) : extend(pg.lendClient(client));
+  const extend = (lease: Lease): Lease =>
+    ({ ...lease, open: (handle, fail) => open(lease.isLent ? handle : (lease.open(handle, fail) as object)), wrapError });
+  return connector.isPool(client) ? connector.checkOut(client, admit).then(extend) : extend(connector.lendClient(client));
 }
 
 /** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */
 async function createTransaction(original: Session, handle: object): Promise<unknown> {
   const session = Object.create(original) as Session;
-  session.client = { query: () => Promise.resolve({ rows: [], rowCount: 0 }) };
+  // The result suits both drivers.
+  session.client = { query: () => Promise.resolve(Object.assign([{}], { rows: [], rowCount: 0 })) };
   session.logger = { logQuery: () => undefined };
   const tx = await session.transaction((tx) => tx);
   if ((tx as Partial<Drizzle>).session !== session) throw unsupportedVersion(library, "reusable session");

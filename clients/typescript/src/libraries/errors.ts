@@ -1,8 +1,6 @@
 /** Refuses a library whose database or driver is another one. */
 export function wrongDriver(library: string, got: unknown, use: string): TypeError {
-  return new TypeError(
-    `${library} can join only with PostgreSQL and ${use} (got ${String(got)}); MariaDB and MySQL need the SDK for Go`,
-  );
+  return new TypeError(`${library} can join only with ${use} (got ${String(got)})`);
 }
 
 /** Refuses a transaction that the library would commit. */

@@ -4,9 +4,11 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
+import type { Connector } from "./connector.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { watchExecutionPromise } from "./knex-hooks.js";
 import type { InnerTransaction } from "./knex-hooks.js";
+import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
 import { findRoute, markLocal } from "./route.js";
 
@@ -54,15 +56,21 @@ export function isKnex(source: object): source is Knex {
   return typeof source === "function" && "queryBuilder" in source && "client" in source;
 }
 
-function checkKnex(knex: Knex): void {
+function checkKnex(knex: Knex): Connector {
   if (knex.isTransaction) throw alreadyBegun("Knex", "the instance of Knex");
   checkNames(library, "instance", knex);
-  if (knex.client.driverName !== "pg") throw wrongDriver("Knex", knex.client.driverName, 'client: "pg"');
+  return findConnector(knex.client);
+}
+
+function findConnector({ driverName }: Knex["client"]): Connector {
+  if (driverName === "pg") return pg;
+  if (driverName === "mysql2") return mysql2;
+  throw wrongDriver("Knex", driverName, 'client: "pg" or "mysql2"');
 }
 
 /** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
 export function routeKnex(knex: Knex): Routing {
-  checkKnex(knex);
+  const connector = checkKnex(knex);
   checkNames(library, "registered", knex);
   const { client } = knex;
   // An instance without connection settings gets its pool later.
@@ -72,7 +80,7 @@ export function routeKnex(knex: Knex): Routing {
     recordPool(client);
     patchClientClass(Object.getPrototypeOf(client) as Knex["client"]);
   };
-  return { key: client, install };
+  return { key: client, commitsAlone: connector === mysql2, install };
 }
 
 /** The class outlives its instances, so its patches must not refer to any instance. */
@@ -80,9 +88,9 @@ function patchClientClass(prototype: Knex["client"]): void {
   patchMethod(prototype, "acquireConnection", (acquireConnection, _, client) => {
     const keys = listRegistered(client);
     const route = keys.map(findRoute).find(Boolean);
-    if (route) return pg.borrowClient(route);
+    if (route) return findConnector(client).borrowClient(route);
     const [key] = keys;
-    return key ? acquireConnection().then((connection) => pg.watchClient(key, connection)) : acquireConnection();
+    return key ? acquireConnection().then((connection) => findConnector(client).watchClient(key, connection)) : acquireConnection();
   });
   patchMethod(prototype, "transaction", (transaction, [run, config], client) => {
     const keys = listRegistered(client);
@@ -128,8 +136,9 @@ async function acquireLease(knex: Knex, admit: Admit): Promise<Lease> {
     connection,
     open: async (handle) => {
       const send = (handle as { query: (...args: unknown[]) => unknown }).query.bind(handle);
-      const query = (config: unknown, done: (error: null, result: object) => void, ...rest: unknown[]) => {
-        if (isSending) return send(config, done, ...rest);
+      const query = (...args: unknown[]) => {
+        if (isSending) return send(...args);
+        const done = args.find((argument) => typeof argument === "function") as (error: null, result: object) => void;
         done(null, { rows: [] });
         return undefined;
       };

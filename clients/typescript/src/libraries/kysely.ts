@@ -6,7 +6,7 @@ import { currentContext, newBlockId, runInBlock, runWith } from "../core/context
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
-import { alreadyBegun, wrongDriver } from "./errors.js";
+import { alreadyBegun } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
 import { BlockInterceptor, findRoute, markLocal } from "./route.js";
 
@@ -76,7 +76,9 @@ function checkKysely(db: Kysely): void {
   checkNames(library, "instance", db);
   checkNames(library, "executor", db.getExecutor());
   const { adapter } = db.getExecutor();
-  if (isInstance(adapter, "MysqlAdapter")) throw wrongDriver("Kysely", "MysqlDialect", "PostgresDialect");
+  if (isInstance(adapter, "MysqlAdapter")) {
+    throw new TypeError("at MariaDB and MySQL, Kysely joins through its pool; pass the pool of mysql2 to gavel.register");
+  }
 }
 
 /** `withSchema` and `withPlugin` copy the executor, so the class is patched for all executors with the same adapter. */

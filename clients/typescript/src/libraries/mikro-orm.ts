@@ -6,6 +6,8 @@ import { patchMethod } from "../base/patch.js";
 import { runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Routing } from "../core/policy.js";
+import { wrongDriver } from "./errors.js";
+import { isKnex } from "./knex.js";
 import { findRoute, hasLeft, markLocal, parentKeys, recordHandle } from "./route.js";
 
 export const library = {
@@ -50,7 +52,9 @@ export function isMikroOrm(source: object): source is MikroOrm {
 export function findQueryBuilder({ em }: MikroOrm): object {
   const connection = em.getDriver().getConnection("write");
   checkNames(library, "connection", connection);
-  return connection.getKnex?.() ?? connection.getClient();
+  const builder = connection.getKnex?.() ?? connection.getClient();
+  if (isKnex(builder) && builder.client.driverName !== "pg") throw wrongDriver("MikroORM", builder.client.driverName, "PostgreSQL");
+  return builder;
 }
 
 export function routeMikroOrm(orm: MikroOrm, findRouting: (source: object) => Routing): Routing {

@@ -65,7 +65,7 @@ function checkPrisma(prisma: Prisma): void {
   if (!prisma.$connect) throw alreadyBegun("Prisma", "the PrismaClient");
   checkNames(library, "client", prisma);
   const adapter = prisma._engineConfig.adapter?.adapterName;
-  if (adapter !== "@prisma/adapter-pg") throw wrongDriver("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg");
+  if (adapter !== "@prisma/adapter-pg") throw wrongDriver("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg, and not at MariaDB and MySQL");
 }
 
 export function routePrisma(prisma: Prisma): Routing {

@@ -72,6 +72,7 @@ export function markLocal<A extends unknown[], R>(keys: object[], callback: (...
 
 const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
 const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
+const modeStatement = /^\s*SET\s+TRANSACTION\b[\w\s,]*(?:;\s*)?$/i;
 const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
 /** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
@@ -81,6 +82,12 @@ export class BlockInterceptor {
   #open: Promise<Block> | undefined;
 
   constructor(private readonly route: Route) {}
+
+  /** Checks the level of a SET TRANSACTION that precedes BEGIN, as at MySQL. Returns undefined for any other text. */
+  interceptModes(text: string): Promise<unknown> | undefined {
+    if (this.#open || !modeStatement.test(text)) return undefined;
+    return this.route.begin(strictLevel.exec(text)?.[0]).then((block) => block.commit());
+  }
 
   /** Returns undefined for a text that must be sent. The branch's guard stops any COMMIT that is not recognized here. */
   intercept(text: string): Promise<unknown> | undefined {

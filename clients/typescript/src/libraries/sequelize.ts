@@ -7,7 +7,9 @@ import { newBlockId, runBlock, runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
+import type { Connector } from "./connector.js";
 import { wrongDriver } from "./errors.js";
+import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
 import { bindToBlock, findRoute, hasLeft, markLocal, recordHandle } from "./route.js";
 
@@ -78,16 +80,18 @@ export function isSequelize(source: object): source is Sequelize {
   return typeof type === "function" && source instanceof type;
 }
 
-function checkSequelize(sequelize: Sequelize): void {
-  if (sequelize.getDialect() !== "postgres") throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
+function checkSequelize(sequelize: Sequelize): Connector {
+  const connector = { postgres: pg, mysql: mysql2 }[sequelize.getDialect()];
+  if (!connector) throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres", or "mysql" for MariaDB and MySQL');
   checkNames(library, "instance", sequelize);
+  return connector;
 }
 
 export function routeSequelize(sequelize: Sequelize): Routing {
-  checkSequelize(sequelize);
+  const connector = checkSequelize(sequelize);
   checkNames(library, "registered", sequelize);
   const install = () => {
-    patchMethod(sequelize.connectionManager, "getConnection", async (connect) => pg.watchClient(sequelize, await connect()));
+    patchMethod(sequelize.connectionManager, "getConnection", async (connect) => connector.watchClient(sequelize, await connect()));
     patchMethod(sequelize, "query", (query, [sql, options]) => {
       const send = async () => {
         // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
@@ -110,7 +114,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
       return detached;
     });
   };
-  return { key: sequelize, install };
+  return { key: sequelize, commitsAlone: connector === mysql2, install };
 }
 
 /**

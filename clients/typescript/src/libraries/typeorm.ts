@@ -8,7 +8,9 @@ import { newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
+import type { Connector } from "./connector.js";
 import { catchError, wrongDriver } from "./errors.js";
+import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
 import { bindToBlock, findRoute, markLocal } from "./route.js";
 import { checkTransactional, patchTransactional } from "./typeorm-transactional.js";
@@ -25,7 +27,7 @@ export const library = {
     runner: ["broadcaster.broadcast", "transactionDepth", "isTransactionActive", ...broadcastMethods],
   },
   optionalNames: {
-    source: ["driver.master"],
+    source: ["driver.master|driver.pool"],
   },
 } satisfies Library;
 
@@ -38,7 +40,7 @@ interface DataSource {
   readonly options: { readonly type: string; readonly isolationLevel?: string };
   readonly manager: { transaction(...args: unknown[]): unknown };
   readonly subscribers: object[];
-  readonly driver: { readonly master?: object; obtainMasterConnection(): Promise<[object, unknown]> };
+  readonly driver: { readonly master?: object; readonly pool?: object; obtainMasterConnection(): Promise<object | [object, unknown]> };
   createQueryRunner(mode?: string): QueryRunner;
 }
 
@@ -66,14 +68,16 @@ export function isDataSource(source: object): source is DataSource {
   return "createQueryRunner" in source && "driver" in source;
 }
 
-function checkTypeOrm(source: DataSource): void {
+function checkTypeOrm(source: DataSource): Connector {
   checkNames(library, "source", source);
-  if (source.options.type !== "postgres") throw wrongDriver("TypeORM", source.options.type, 'type: "postgres"');
+  const connector = { postgres: pg, mysql: mysql2, mariadb: mysql2 }[source.options.type];
+  if (!connector) throw wrongDriver("TypeORM", source.options.type, 'type: "postgres", "mysql" or "mariadb"');
+  return connector;
 }
 
 /** Repositories, managers and query builders all get their runner from the source, also for a replica. */
 export function routeTypeOrm(source: DataSource): Routing {
-  checkTypeOrm(source);
+  const connector = checkTypeOrm(source);
   checkNames(library, "registered", source);
   const install = () => {
     if (!sharedRunners.has(source)) sharedRunners.set(source, new WeakMap());
@@ -89,11 +93,12 @@ export function routeTypeOrm(source: DataSource): Routing {
     patchMethod(source.manager, "transaction", (transaction, args) =>
       transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
-      const [client, ...rest] = await obtain();
-      return [pg.watchClient(source, client), ...rest];
+      const obtained = await obtain();
+      connector.watchClient(source, Array.isArray(obtained) ? (obtained[0] as object) : obtained);
+      return obtained;
     });
   };
-  return { key: source, install };
+  return { key: source, commitsAlone: connector === mysql2, install };
 }
 
 function findRunner(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
@@ -147,16 +152,16 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
 }
 
 export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
-  checkTypeOrm(source);
+  const connector = checkTypeOrm(source);
   const runner = findRunner(source, transaction, () => source.createQueryRunner());
   checkNames(library, "runner", runner);
-  return acquireLease(source, runner, admit);
+  return acquireLease(source, connector, runner, admit);
 }
 
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
-async function acquireLease(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
-  const { master } = source.driver;
-  if (master) await admit(master, pg.readPoolSize(master));
+async function acquireLease(source: DataSource, connector: Connector, runner: QueryRunner, admit: Admit): Promise<Lease> {
+  const pool = source.driver.master ?? source.driver.pool;
+  if (pool) await admit(pool, connector.readPoolSize(pool));
   const holder = source.createQueryRunner();
   const broadcast = (event: string) => runner.broadcaster.broadcast(event);
   const broadcastAfterwards = (event: string) => async () => {
@@ -175,7 +180,7 @@ async function acquireLease(source: DataSource, runner: QueryRunner, admit: Admi
     open: async (handle) => {
       runner.connect = async () => {
         const hook = subscriberContext.getStore();
-        return hook?.runner === runner && hook.spare ? hook.spare.connect() : handle;
+        return hook?.runner === runner && hook.spare ? await hook.spare.connect() : handle;
       };
       runner.isTransactionActive = true;
       await subscriberContext.run({ runner }, async () => {
@@ -189,7 +194,9 @@ async function acquireLease(source: DataSource, runner: QueryRunner, admit: Admi
     release: () => holder.release(),
     wrapError: async (error) => {
       const failing = runWith({ isAcquiring: true }, () => source.createQueryRunner());
-      failing.connect = () => Promise.resolve({ query: () => Promise.reject(error) });
+      // At MySQL, TypeORM passes a callback or calls `promise`, depending on its version.
+      const query = (_sql: string, _values: unknown, done?: (error: Error) => unknown) => (done ? done(error) : Promise.reject(error));
+      failing.connect = () => Promise.resolve({ query, promise: () => ({ query }) });
       return await catchError(failing.query("COMMIT"));
     },
     hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),

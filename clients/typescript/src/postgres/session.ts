@@ -2,6 +2,7 @@ import { emitWarning } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import { endsWithin } from "../base/time.js";
 import { runOutside } from "../core/context.js";
+import { cleanupTimeout } from "../core/driver.js";
 import { STANDBY_WAIT_ROUTINE } from "./branch-sql.js";
 import { cancelStatement } from "./cancel.js";
 import { library, queueOf } from "./pg.js";
@@ -13,8 +14,6 @@ import type { Statement } from "./statements.js";
 // How long a statement may go on before the first cancel request, and before the last. Most end within the first.
 const firstCancel = 50;
 const lastCancel = 1600;
-/** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
-export const cleanupTimeout = 5000;
 const prefixResponses = ["closeComplete", "parseComplete", "bindComplete", "dataRow", "commandComplete"];
 
 /** What the server has answered to one query, which may have several statements. */

@@ -24,6 +24,7 @@ export interface BranchAnswer {
   preparedName: string;
   owner?: { role?: string; finisher?: string };
   readOnly?: boolean;
+  mayStayAttached?: boolean;
   at?: { identity?: { system?: string; database?: number } };
 }
 
@@ -47,6 +48,7 @@ export interface TransactionAnswer {
   cause?: string;
   sqlstate?: string;
   resource?: string;
+  branches?: { branch: number; resource: string; state?: string; released?: boolean }[];
 }
 
 // Codes of refusals that a retry does not change. The call has had no effect.
@@ -116,7 +118,7 @@ export function isBegun(value: unknown): value is Answer {
 /** For each method, reports whether a body with status 200 comes from a coordinator. */
 const validators = {
   BeginTransaction: isBegun,
-  EnlistBranch: ({ branches }: Json) => isBranchList(branches),
+  EnlistBranch: ({ branches, transaction }: Json, request: Json) => (request.attached ? isObject(transaction) : isBranchList(branches)),
   CommitTransaction: isCommitted,
   ExecuteTransaction: isCommitted,
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
@@ -153,11 +155,11 @@ export function parseResponse(method: Method, request: object, status: number, t
     cause = error;
   }
   const checkCommitId = (id: unknown) => {
-    if (method !== "CommitTransaction" || !id || id === asObject(request).transactionId) return;
+    if ((method !== "CommitTransaction" && !("attached" in request)) || !id || id === asObject(request).transactionId) return;
     throw new CallError(`${origin} answered about another transaction`, "");
   };
   checkCommitId(asObject(asObject(body).transaction).transactionId);
-  if (status === 200 && isObject(body) && validators[method](body)) return body;
+  if (status === 200 && isObject(body) && validators[method](body, asObject(request))) return body;
   const summary = `${origin} answered HTTP ${String(status)}`;
   if (status === 200 || !isObject(body)) throw new CallError(`${summary}, and not as a coordinator does`, "", { cause });
   const details = Array.isArray(body.details) ? body.details.map(asObject) : [];

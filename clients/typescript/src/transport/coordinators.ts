@@ -123,11 +123,15 @@ export class Coordinators {
     }
   }
 
-  /** Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use. */
-  async notify(method: Method, request: object, timeout: number): Promise<void> {
+  /**
+   * Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use.
+   * `skipped` counts the coordinators that come last instead of first.
+   */
+  async notify(method: Method, request: object, timeout: number, skipped = 0): Promise<void> {
     const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
     if (this.#token) headers.Authorization = await buildAuthorization(this.#token, timeout);
-    const addresses = [...this.#addresses.slice(this.#current), ...this.#addresses.slice(0, this.#current)];
+    const first = (this.#current + skipped) % this.#addresses.length;
+    const addresses = [...this.#addresses.slice(first), ...this.#addresses.slice(0, first)];
     for (const address of addresses) {
       try {
         const response = await this.#postRequest(address, method, headers, JSON.stringify(request), { attempt: timeout, isBackground: true });

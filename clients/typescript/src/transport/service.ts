@@ -1,10 +1,12 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { runInBackground } from "../base/background.js";
 import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError, retryable } from "../base/errors.js";
-import { formatDuration, parseDuration, sleepUnlessAborted } from "../base/time.js";
+import { formatDuration, markHandled, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import { CallError, isBegun, isolationRefusals } from "./api.js";
 import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
+import { Availability } from "./availability.js";
 import type { Coordinators, Hints, Limits } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
 import type { Claim } from "./idempotency.js";
@@ -19,8 +21,11 @@ export const responseMargin = 5000;
 export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
 /** The same for the rollback of prepared branches, whose rows stay locked if the call is lost. */
 const evidenceLimits = { attempt: 10_000, start: 2000, total: 10_000 };
+// How long a lone branch retries the request for its name. It is enough to replace a dead connection, or to skip a standby.
+const reservePeriod = 250;
 // The pause after a coordinator has refused to look for a deadlock.
 const refusalPause = 1000;
+const noDecision = "no decision has arrived for an attached branch, so its connection was closed";
 const earlierCall = "; an earlier call with this key may have committed";
 
 export const maxBranches = 64;
@@ -43,6 +48,7 @@ export class Service {
   readonly #connectTimeout: number;
   readonly #patience: number;
   readonly #prefetcher: Prefetcher;
+  readonly #availability: Availability;
   #lastCommitDuration = 0;
 
   constructor(coordinators: Coordinators, connectTimeout: number, patience: number) {
@@ -50,17 +56,18 @@ export class Service {
     this.#connectTimeout = connectTimeout;
     this.#patience = patience;
     this.#prefetcher = new Prefetcher(coordinators);
+    this.#availability = new Availability(coordinators);
     this.reporter = new FailureReporter(coordinators);
   }
 
   close(): void {
+    this.#availability.reset();
     void Promise.all([this.#prefetcher.clear(), this.reporter.close()]).then(() => this.#coordinators.close());
   }
 
   /** Begins a transaction. If the answer has `existing`, an earlier transaction with the claim's key is committed instead. */
   async begin(request: BeginRequest, claim: Claim | undefined): Promise<Begun> {
-    // A transaction belongs to the caller that began it, and the next token may name another caller.
-    const taken = claim || this.#coordinators.hasTokenProvider ? undefined : this.#prefetcher.take(request);
+    const taken = claim ? undefined : this.#takePrefetched(request);
     if (taken?.answer) return taken;
     const { resources, timeout, label } = request;
     // The coordinator holds the call while another transaction has the key.
@@ -75,8 +82,45 @@ export class Service {
       // The transaction may never use that database. Otherwise its join enlists the database, or is refused.
       return await this.begin({ ...request, resources: resources.filter((name) => name !== failure.metadata.resource) }, claim);
     }
+    this.#availability.reset();
     if (answer.existing) await this.#awaitApplied(answer.existing);
     return { answer, timeout: parseDuration(answer.timeout) ?? timeout, nextBegin: taken?.nextBegin };
+  }
+
+  /** A transaction belongs to the caller that began it, and the next token may name another caller. */
+  #takePrefetched(request: BeginRequest): ReturnType<Prefetcher["take"]> {
+    return this.#coordinators.hasTokenProvider ? {} : this.#prefetcher.take(request);
+  }
+
+  /** Begins a transaction only to get the name of a branch that may stay alone. Returns undefined if no coordinator can do that now. */
+  async reserve(request: BeginRequest): Promise<Begun | undefined> {
+    const taken = this.#takePrefetched(request);
+    if (taken.answer) return taken;
+    if (this.#availability.isDown()) return undefined;
+    const { resources, timeout } = request;
+    const limits = { attempt: Math.min(notifyLimits.attempt, timeout / 3), start: reservePeriod, total: reservePeriod };
+    try {
+      const answer = await this.#coordinators.call("BeginTransaction", { ...request, timeout: formatDuration(timeout) }, limits, { optional: resources });
+      return { answer, timeout, nextBegin: taken.nextBegin };
+    } catch (error) {
+      const failure = throwIfOutcome(error);
+      if (failure.isOutageOf(resources)) return undefined;
+      // Work without a name would bypass the drain of a resource.
+      if (failure.isFinal || failure.reason === "RESOURCE_UNAVAILABLE") throw refusedError(failure);
+      this.#availability.recordFailure(failure);
+      return undefined;
+    }
+  }
+
+  /**
+   * Ends a reservation in the background. If that fails, the reservation expires. A rollback also removes a branch that a
+   * crash during its commit has left prepared.
+   */
+  endReservation({ answer: { transactionId = "", branches = [] }, nextBegin }: Begun, rollbackReason: string | undefined): void {
+    const votes = branches.map(({ branch }): Vote => ({ branch, vote: "VOTE_READ_ONLY" }));
+    void markHandled(runInBackground(() => rollbackReason === undefined
+      ? this.#sendCommit(buildCommit(transactionId, votes, true), 0, nextBegin)
+      : this.#coordinators.call("RollbackTransaction", { transactionId, reason: rollbackReason }, notifyLimits)));
   }
 
   /** Waits as long as a commit does for the changes of an earlier transaction. Throws unless that transaction is committed. */
@@ -175,17 +219,9 @@ export class Service {
    * branch without a vote makes the transaction roll back.
    */
   async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]> {
-    const { failures } = this.#coordinators;
     const begun = performance.now();
-    const limits = { attempt: applyWait + responseMargin, start: this.#patience, total: this.#patience };
-    const request = { transactionId: id, votes, wait: formatDuration(applyWait), complete: complete || undefined };
-    // The next transaction would arrive expired, and returning it adds load.
-    if (this.#lastCommitDuration >= maxAge) nextBegin = undefined;
     try {
-      const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
-      this.#lastCommitDuration = performance.now() - begun;
-      if (nextBegin && isBegun(next)) this.#prefetcher.add(nextBegin, { answer: next, sentAt: begun, failures });
-      return pendingResources;
+      return (await this.#sendCommit(buildCommit(id, votes, complete), this.#patience, nextBegin)).pendingResources ?? [];
     } catch (error) {
       const failure = throwIfOutcome(error);
       if (!failure.isFinal) throw inDoubtError(id, failure.message, failure.reason, failure);
@@ -193,6 +229,42 @@ export class Service {
     // This coordinator does not take the request. It may still know the outcome.
     await this.wait(id, Math.max(begun + this.#patience - performance.now(), 0));
     return [];
+  }
+
+  /** Asks once for the commit of a transaction with attached branches. Returns undefined if `commit` must find the outcome. */
+  async decide(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean, attached: number[]): Promise<TransactionAnswer | undefined> {
+    // With this level and plan, a coordinator that ignores the numbers also responds at once.
+    const request = { ...buildCommit(id, votes, complete), attached, ackLevel: "ACK_LEVEL_DECIDED", plan: "PLAN_CLASSIC" };
+    try {
+      return (await this.#sendCommit(request, 0, nextBegin)).transaction;
+    } catch (error) {
+      emitWarning(noDecision, throwIfOutcome(error));
+      return undefined;
+    }
+  }
+
+  /** Waits once for the caller's decision about the attached branches of a part. `left` is in milliseconds. */
+  async awaitDecision(request: { transactionId: string; attached: number[] }, left: number): Promise<TransactionAnswer | undefined> {
+    try {
+      return (await this.#coordinators.call("EnlistBranch", request, { attempt: left + 1000, start: 0, total: 0 }, { hasWork: true })).transaction;
+    } catch (error) {
+      if (error instanceof CallError && error.isOutcome && parseOutcome(error) instanceof AbortedError) {
+        return { transactionId: request.transactionId, outcome: "OUTCOME_ROLLED_BACK" };
+      }
+      emitWarning(noDecision, error);
+      return undefined;
+    }
+  }
+
+  async #sendCommit(request: object, patience: number, nextBegin: string | undefined): Promise<Answer> {
+    const [{ failures }, sentAt] = [this.#coordinators, performance.now()];
+    const limits = { attempt: applyWait + responseMargin, start: patience, total: patience };
+    // The next transaction would arrive expired, and returning it adds load.
+    if (this.#lastCommitDuration >= maxAge) nextBegin = undefined;
+    const answer = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
+    this.#lastCommitDuration = performance.now() - sentAt;
+    if (nextBegin && isBegun(answer.next)) this.#prefetcher.add(nextBegin, { answer: answer.next, sentAt, failures });
+    return answer;
   }
 
   /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
@@ -239,11 +311,11 @@ export class Service {
    * Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted.
    * Returns a refusal instead if the database has stopped responding.
    */
-  async awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean | RefusedError> {
+  async awaitDeadlock(describeWait: () => object, left: number, signal: AbortSignal): Promise<boolean | RefusedError> {
     const limits = { attempt: left + responseMargin, start: left, total: left, signal };
     do {
       try {
-        await this.#coordinators.call("AwaitDeadlock", { wait: { transactionId: id, resource } }, limits, { hasWork: true });
+        await this.#coordinators.call("AwaitDeadlock", () => ({ wait: describeWait() }), limits, { hasWork: true });
         return !signal.aborted;
       } catch (error) {
         if (error instanceof CallError && error.metadata.outage === "true") return !signal.aborted && refusedError(error);
@@ -252,6 +324,10 @@ export class Service {
     } while (await sleepUnlessAborted(refusalPause, signal));
     return false;
   }
+}
+
+function buildCommit(transactionId: string, votes: Vote[], complete: boolean): object {
+  return { transactionId, votes, wait: formatDuration(applyWait), complete: complete || undefined };
 }
 
 /** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */

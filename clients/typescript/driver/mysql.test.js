@@ -1,0 +1,187 @@
+// Ordinary programs at MySQL and MariaDB. TestSampledMySQL runs this file with one server of each kind.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+import { AbortedError, Gavel, sqlstate } from "@gavel-tx/client";
+import knex from "knex";
+import mysql from "mysql2/promise";
+
+import { mayCommit, parseSavepoint, split } from "../dist/mysql/text.js";
+import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
+
+process.env.NODE_ENV = "test";
+
+async function openBank(t, name = "pg", options = {}, size = 3) {
+  const sides = [await openLibrary(t, name, urls[0], size), await openLibrary(t, name, urls[1], size)];
+  const [bank_a, bank_b] = sides.map(({ library, db }) => library.findSource?.(db) ?? db);
+  const [gavel, account] = [new Gavel(options).register({ bank_a, bank_b }), await createAccount()];
+  t.after(() => gavel.close());
+  const addBoth = () => Promise.all(sides.map(({ run }) => run(account.increment)));
+  return { ...account, gavel, sides, addBoth, pool: bank_b, duplicate: `INSERT INTO acct VALUES ('${account.id}', 0)` };
+}
+
+const serializable = {
+  pg: async (pool, run) => {
+    const connection = await pool.getConnection();
+    await connection.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
+    await connection.beginTransaction();
+    await run(connection).then(() => connection.commit()).finally(() => connection.release());
+  },
+  knex: (db, run) => db.transaction(run, { isolationLevel: "serializable" }),
+  kysely: (db, run) => db.transaction().setIsolationLevel("serializable").execute(run),
+  drizzle: (db, run) => db.transaction(run, { isolationLevel: "serializable" }),
+  typeorm: (db, run) => db.transaction("SERIALIZABLE", run),
+  sequelize: (db, run) => db.transaction({ isolationLevel: "SERIALIZABLE" }, run),
+};
+
+for (const [name, runSerializable] of Object.entries(serializable)) {
+  test(`${name}: a caught error means the same with and without gavel`, async (t) => {
+    const { gavel, sides, id, duplicate, readBalances } = await openBank(t, name);
+    const work = async () => {
+      const errors = [];
+      for (const { library, db } of sides) await library.local(db, async (handle) => {
+        await library.add(handle, id, 1);
+        await library.sql(handle, duplicate).catch((error) => errors.push([error.constructor, error.message, sqlstate(error)]));
+        await library.add(handle, id, 10);
+      });
+      return errors;
+    };
+    const plain = await work();
+    assert.deepEqual(plain.map((error) => error[2]), ["23000", "23000"]);
+    for (const names of [banks, []]) {
+      assert.deepEqual(await gavel.transaction(names, work), plain);
+      await assert.rejects(gavel.transaction(names, () => work().then(fail)), RangeError);
+    }
+    assert.deepEqual(await readBalances(), [33, 33]);
+  });
+
+  test(`${name}: an inner transaction cannot raise the level`, async (t) => {
+    const { gavel, sides: [{ library, db }], id, readBalances } = await openBank(t, name);
+    const work = () => runSerializable(db, (handle) => library.add(handle, id, 1));
+    await assert.rejects(gavel.transaction(banks, () => work().catch(() => undefined)), /cannot raise the isolation level/);
+    await gavel.transaction(banks, work, { isolation: "serializable" });
+    assert.deepEqual(await readBalances(), [1, 0]);
+  });
+
+  test(`${name}: the test mode rolls back and commits without a coordinator`, async (t) => {
+    const { gavel, addBoth, readBalances } = await openBank(t, name, { url: await startProxies(t, () => assert.fail()) });
+    const work = () => assert.rejects(gavel.transaction(banks, () => addBoth().then(fail)), RangeError).then(() => gavel.transaction(banks, addBoth));
+    await gavel.testing.begin();
+    await work().finally(gavel.testing.rollback);
+    await work();
+    assert.deepEqual(await readBalances(), [1, 1]);
+  });
+
+  test(`${name}: the pool replaces a connection that the timeout has closed`, async (t) => {
+    const { gavel, sides, addBoth, readBalances } = await openBank(t, name, {}, 1);
+    const slow = gavel.transaction(banks, () => addBoth().then(() => Promise.all(sides.map(({ run }) => run("SELECT SLEEP(600)")))), { timeout: 500 });
+    await assert.rejects(slow, { reason: "TRANSACTION_EXPIRED" });
+    await gavel.transaction(banks, addBoth);
+    assert.deepEqual(await readBalances(), [1, 1]);
+  });
+}
+
+test("Knex joins through its connectionPool", async (t) => {
+  const { gavel, pool, increment, readBalances } = await openBank(t);
+  const db = knex({ client: "mysql2", connectionPool: pool });
+  const work = () => db.raw(increment).then(() => db.transaction((trx) => trx.raw(increment)));
+  await assert.rejects(gavel.transaction(banks, () => work().then(fail)), RangeError);
+  await gavel.transaction(banks, work);
+  assert.deepEqual(await readBalances(), [0, 2]);
+});
+
+test("callbacks, listeners, streams and prepared statements stay in their transaction", async (t) => {
+  const { gavel, pool, id, increment, readBalances } = await openBank(t);
+  const core = pool.pool;
+  let statement;
+  await assert.rejects(gavel.transaction(banks, async () => {
+    await promisify((done) => core.query(increment, () => core.execute(increment, () => core.query(increment, done))))();
+    await promisify((done) => core.query("SELECT 1").on("result", () => core.query(increment, done)))();
+    statement = await (await pool.getConnection()).prepare(increment);
+    await statement.execute([]);
+    await assert.rejects(pool.execute("not SQL"), { errno: 1064 });
+    const rows = await core.query("SELECT bal FROM acct WHERE id = ? UNION ALL SELECT 7", [id]).stream({ highWaterMark: 1 }).toArray();
+    assert.deepEqual(rows.map(({ bal }) => Number(bal)), [5, 7]);
+    await fail();
+  }), RangeError);
+  await assert.rejects(() => statement.execute([]), AbortedError);
+  assert.deepEqual(await readBalances(), [0, 0]);
+});
+
+test("a waiter does not join the transaction that closes a connection", async (t) => {
+  const { gavel, pool, increment, readBalances } = await openBank(t, "pg", {}, 1);
+  const connection = await pool.getConnection();
+  const waiter = pool.query(increment);
+  await assert.rejects(gavel.transaction(banks, () => (connection.destroy(), waiter.then(fail))), RangeError);
+  assert.deepEqual(await readBalances(), [0, 1]);
+});
+
+const mistakes = {
+  "taken earlier": ({ earlier, increment }) => earlier.execute(increment),
+  "changeUser or reset": ({ connection }) => connection.changeUser({}),
+  "closed the connection": async ({ connection }) => connection.destroy(),
+  "SAVEPOINT missing": ({ connection }) => connection.query("ROLLBACK TO missing"),
+  "Duplicate entry": async ({ connection, duplicate }) => void connection.query(duplicate).catch(() => undefined),
+  "undone concurrent work": async ({ gavel, pool, increment }) => {
+    const inner = await pool.getConnection();
+    await inner.beginTransaction().then(() => inner.query("SAVEPOINT `a b`"));
+    await gavel.transaction([], () => pool.query(increment));
+    await inner.query("ROLLBACK TO SAVEPOINT `A b`").then(() => inner.commit());
+  },
+};
+for (const [message, mistake] of Object.entries(mistakes)) {
+  test(`an ignored mistake rolls back: ${message}`, async (t) => {
+    const bank = await openBank(t);
+    const earlier = await bank.pool.getConnection();
+    await assert.rejects(bank.gavel.transaction(banks, async () => {
+      await bank.addBoth();
+      await mistake({ ...bank, earlier, connection: await bank.pool.getConnection() }).catch(() => undefined);
+    }), new RegExp(message));
+    assert.deepEqual(await bank.readBalances(), [0, 0]);
+  });
+}
+
+test("a registered database commits alone without plainCommit, and a key commits once", async (t) => {
+  const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t), recordWarnings(t)];
+  const work = (tx) => pool.query(increment).then(() => tx.id !== "");
+  const runOnce = () => gavel.transaction(["bank_b"], work, { idempotencyKey: id });
+  assert.deepEqual([await gavel.transaction(["bank_b"], work), await runOnce(), await runOnce()], [false, true, undefined]);
+  assert.deepEqual([await readBalances(), warnings], [[0, 2], []]);
+});
+
+test("the options of a pool do not change the client's own statements", async (t) => {
+  const { increment, readBalances } = await createAccount();
+  const options = { typeCast: () => null, nestTables: true, namedPlaceholders: true, queryFormat: () => increment };
+  const pools = urls.map((uri) => mysql.createPool({ uri, ...options }));
+  t.after(() => Promise.all(pools.map((pool) => pool.end())));
+  await new Gavel().transaction(banks, async (tx) => {
+    for (const [i, pool] of pools.entries()) await (await tx.join(banks[i], pool)).query("the increment");
+  });
+  assert.deepEqual(await readBalances(), [1, 1]);
+});
+
+test("a stream fails when its connection is lost", async (t) => {
+  const { gavel, pool } = await openBank(t);
+  await assert.rejects(gavel.transaction(banks, async () => {
+    const { connection } = await pool.getConnection();
+    const failed = once(connection.query("SELECT SLEEP(600)").stream().resume(), "error");
+    await gavel.detached(() => pool.query(`KILL ${connection.threadId}`));
+    await failed;
+  }), AbortedError);
+});
+
+test("a single connection and snapshots are refused", async (t) => {
+  const { gavel, pool } = await openBank(t);
+  const connection = await pool.getConnection();
+  await assert.rejects(gavel.transaction(banks, (tx) => tx.join("bank_b", connection)), /use a pool of mysql2/);
+  await assert.rejects(gavel.transaction(banks, fail, { globalIsolation: "repeatable read" }), /MariaDB do not support globalIsolation/);
+});
+
+test("quotes and comments do not hide a statement", () => {
+  const plain = ["SELECT ';COMMIT'", "DO '\\';COMMIT'", "/* ; */ (SELECT 1);", "SELECT 1 # ;COMMIT", "rollback work to `;`", "-- x\nDO 1"];
+  const others = ["SELECT 1;COMMIT", "/*!50000 COMMIT */", "SELECT `\\`;COMMIT", "SELECT 1--1;COMMIT", "ROLLBACK", "CALL p()"];
+  assert.deepEqual([...plain, ...others].filter((text) => split(text).some(mayCommit)), others);
+  assert.deepEqual(parseSavepoint("release savepoint `A b`"), { tag: "RELEASE", name: "a b" });
+});

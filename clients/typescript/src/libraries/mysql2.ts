@@ -1,0 +1,102 @@
+import { AsyncResource } from "node:async_hooks";
+
+import { patchMethod } from "../base/patch.js";
+import { runInBlock, runOutside, runWith } from "../core/context.js";
+import type { Route } from "../core/context.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { Routing } from "../core/policy.js";
+import { endCommand, isMysql, overrideMembers, textOf } from "../mysql/mysql2.js";
+import type { Command, Connection } from "../mysql/mysql2.js";
+import { Session } from "../mysql/session.js";
+import { split } from "../mysql/text.js";
+import type { Connector } from "./connector.js";
+import { BlockInterceptor, checkUnjoined, findRoute } from "./route.js";
+
+/** A pool of mysql2/promise, whose connections have the type T. */
+export interface MysqlPromisePool<T> {
+  getConnection(): Promise<T>;
+}
+
+/** A pool of mysql2 with callbacks, whose connections have the type T. */
+export interface MysqlPool<T> {
+  getConnection(callback: (error: Error | null, connection: T) => void): void;
+}
+
+interface Pool extends MysqlPool<Connection | undefined> {
+  /** A pool with promises wraps this pool. */
+  readonly pool?: Pool;
+  readonly config?: { readonly connectionLimit?: number };
+  releaseConnection(connection: Connection): void;
+}
+
+export { isMysql };
+export const mysql2: Connector = { isPool, readPoolSize, checkOut, lendClient, routePool, borrowClient, watchClient };
+
+function isPool(source: object): boolean {
+  const pool = unwrapPool(source as Pool);
+  return isMysql(pool) && "promise" in pool && "releaseConnection" in pool;
+}
+
+function unwrapPool(source: Pool): Pool {
+  return source.pool ?? source;
+}
+
+function readPoolSize(pool: Pool): number | undefined {
+  return pool.config?.connectionLimit;
+}
+
+/** A branch closes its connection after any doubt, so a pool must be able to replace that connection. */
+function lendClient(): never {
+  throw new TypeError("at MariaDB and MySQL, use a pool of mysql2; a single connection and the packages mysql and mariadb cannot join");
+}
+
+async function checkOut(source: Pool, admit: Admit): Promise<Lease> {
+  const pool = unwrapPool(source);
+  await admit(pool, readPoolSize(pool));
+  const connection = await new Promise<Connection>((resolve, reject) => {
+    (pool as MysqlPool<Connection>).getConnection((error, lent) => (error ? reject(error) : resolve(lent)));
+  });
+  return { connection, open: (handle: Connection) => (pool === source ? handle : handle.promise()), release: () => connection.release() };
+}
+
+/** `query`, `execute` and the pool with promises all call `getConnection`. */
+function routePool(source: Pool): Routing {
+  const pool = unwrapPool(source);
+  const install = () => {
+    patchMethod(pool, "getConnection", (connect, [callback]) => {
+      const route = findRoute(pool);
+      if (route) {
+        borrowClient(route).then(
+          (connection) => queueMicrotask(() => callback(null, connection)),
+          (error: unknown) => queueMicrotask(() => callback(error as Error, undefined)),
+        );
+        return;
+      }
+      // The pool would run the callback in the context of the code that has released a connection.
+      connect(AsyncResource.bind((error: Error | null, connection?: Connection) => callback(error, connection && watchClient(pool, connection))));
+    });
+    // After a connection has closed, this method repeats the request of a waiter, which must not be routed again.
+    patchMethod(pool, "releaseConnection", (release) => runOutside(() => runWith({ isAcquiring: true }, release)));
+  };
+  return { key: pool, commitsAlone: true, install };
+}
+
+function watchClient(key: object, connection: Connection): Connection {
+  // The join refuses any other connection.
+  if (!("addCommand" in connection)) return connection;
+  Session.of(connection).checkUnjoined ??= (command) => checkUnjoined(key, () => split(textOf(command) ?? command.query ?? ""));
+  return connection;
+}
+
+async function borrowClient(route: Route): Promise<Connection> {
+  await route.join();
+  const [connection, block] = [route.client() as Connection, new BlockInterceptor(route)];
+  const addCommand = (command: Command) => {
+    const text = textOf(command) ?? "";
+    const done = block.interceptModes(text) ?? block.intercept(text);
+    if (!done) return runInBlock(block.id, () => connection.addCommand(command));
+    done.then(() => endCommand(command, null), (error: unknown) => endCommand(command, error as Error));
+    return command;
+  };
+  return overrideMembers(connection, { addCommand });
+}

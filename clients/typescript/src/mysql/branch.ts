@@ -1,0 +1,383 @@
+import { randomUUID } from "node:crypto";
+
+import { abortedBy, describeError, emitWarning, InDoubtError } from "../base/errors.js";
+import { endsWithin, formatDuration } from "../base/time.js";
+import { Barrier } from "../core/barrier.js";
+import { runOutside } from "../core/context.js";
+import { cleanupTimeout } from "../core/driver.js";
+import type { Branch } from "../core/driver.js";
+import { otherLevel } from "../core/isolation.js";
+import type { Lease, Outcome } from "../core/lease.js";
+import { SavepointTracker } from "../core/savepoints.js";
+import type { State } from "../core/state.js";
+import type { BranchAnswer, Evidence } from "../transport/api.js";
+import * as text from "./branch-sql.js";
+import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, overrideMembers, textOf } from "./mysql2.js";
+import type { Callback, Command, Connection } from "./mysql2.js";
+import { runQuery, Session } from "./session.js";
+import type { Owner } from "./session.js";
+import { mayCommit, parseSavepoint, split } from "./text.js";
+import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
+
+// How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
+const killDelay = 200;
+const strayEnd = "COMMIT, ROLLBACK or a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES)";
+const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options";
+
+/**
+ * The work of one transaction on one connection of mysql2. Its steps run one after the other. A failed statement undoes only
+ * itself, unless the server has ended the transaction.
+ *
+ *     clean ── begin ──▶ open ── prepare ──▶ attached
+ *       ▲──────────────────┴────────────────────┘
+ *
+ * The state is "unknown" during each transition. The connection is reused only if it is clean, and is closed otherwise.
+ */
+export class MysqlBranch implements Branch, Owner {
+  readonly needsName = true;
+  readonly mark = undefined;
+  /** The server does not show whether a branch has written. */
+  readonly isReader = false;
+  evidence: Evidence | undefined;
+  working = "0s";
+  statementError: Error | undefined;
+  readonly #joinedAt = performance.now();
+  readonly #state: State;
+  readonly #savepoints = new SavepointTracker();
+  readonly #view: Connection;
+  #status: "clean" | "open" | "attached" | "unknown" = "clean";
+  #answer: BranchAnswer | undefined;
+  #transaction: XaTransaction | OrdinaryTransaction | undefined;
+  #barrier: Barrier | undefined;
+  #tail: Promise<unknown> = Promise.resolve();
+  #queued = 0;
+  #preparedAt = 0;
+  // An error explains why the server no longer has the transaction.
+  #mayBeRolledBack = false;
+  // With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT from `split`.
+  #mayHaveCommitted = false;
+  #finished: Promise<void> | undefined;
+  #released: Promise<void> | undefined;
+
+  constructor(readonly resource: string, readonly lease: Lease, state: State) {
+    this.#state = state;
+    this.#view = this.#createView(lease.connection as Connection);
+  }
+
+  get isAttached(): boolean {
+    return this.#status === "attached";
+  }
+
+  get needsTwoPhases(): boolean {
+    return this.#xa !== undefined && !this.#xa.answer.readOnly && !this.#session.server.canCommitInOnePhase;
+  }
+
+  begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
+    const state = this.#state;
+    return this.#enqueueStep(async () => {
+      try {
+        state.check();
+        if (state.locks.length > 0) throw new TypeError("MySQL and MariaDB cannot check the token of a lock; lock a row in the transaction");
+        if (state.snapshots) throw new TypeError(`MySQL and MariaDB do not support globalIsolation "${state.snapshots.level}"; use "read committed"`);
+        await state.race(Promise.resolve(enlist()));
+        await state.watch(this.resource, this.#openTransaction());
+      } catch (error) {
+        throw state.failCall(this.resource, error);
+      }
+    });
+  }
+
+  assign(answer: BranchAnswer): void {
+    // A second answer promotes a branch that has begun with a reserved name.
+    if (this.#answer) this.#enqueueWork(async () => await (this.#status === "open" && !this.#state.failure ? this.#xa?.lock() : undefined));
+    this.#answer ??= answer;
+  }
+
+  handle(): Connection {
+    return this.#view;
+  }
+
+  client(): Connection {
+    return this.#view;
+  }
+
+  execute(statement: string): Promise<unknown> {
+    return runQuery(this.#view, statement);
+  }
+
+  /** No constraint is deferred. */
+  async checkConstraints(): Promise<void> {
+    await this.#tail;
+    this.#state.check();
+  }
+
+  publish(): never {
+    throw new TypeError("MySQL and MariaDB have no outbox; publish at a PostgreSQL resource of the same transaction");
+  }
+
+  accept(command: Command): void {
+    const refusal = this.#state.refuseNewWork();
+    if (refusal) {
+      endCommand(command, refusal);
+      return;
+    }
+    this.#queued++;
+    this.#enqueueWork(() => this.#executeCommand(command));
+  }
+
+  lose(error: Error): void {
+    // Once the branch is prepared, it does not need its session. A failed step reports its own error.
+    if (this.#status !== "open" || this.#finished) return;
+    this.#state.recordError(this.resource, error);
+    this.#state.failAt(this.resource, error);
+  }
+
+  drain(): Promise<unknown> {
+    return this.#tail;
+  }
+
+  /** Without a transaction id, it only gets ready for `commitPlainly`. */
+  prepare(): Promise<void> {
+    return this.#enqueueStep(async () => {
+      const [state, xa] = [this.#state, this.#xa];
+      state.check();
+      if (state.isTest || xa?.answer.readOnly) await this.#session.refresh();
+      if (!xa || !state.id) await this.#transaction?.end();
+      else if (!xa.answer.readOnly) await state.watch(this.resource, this.#prepareXa(xa));
+    });
+  }
+
+  async commitPlainly(): Promise<void> {
+    const session = this.#session;
+    if (session.lost || !this.#transaction) throw abortedBy("", this.resource, session.lost);
+    this.#status = "unknown";
+    try {
+      const commit = session.run(this.#transaction.commitStatement);
+      if (!(await endsWithin(this.#state.left() + cleanupTimeout, commit))) throw new Error("the server did not answer");
+    } catch (cause) {
+      session.close();
+      throw new InDoubtError(
+        `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ${describeError(cause)}; check the data`,
+        { id: "", reason: "OUTCOME_UNKNOWN", cause },
+      );
+    }
+    this.#status = "clean";
+  }
+
+  commitAttached(): Promise<boolean> {
+    return this.#enqueueStep(async () => this.isAttached && (await this.#endAttached("COMMIT", text.LATE_COMMIT_MILLIS)));
+  }
+
+  /** Leaves the session clean, attached or closed. */
+  finish(): Promise<void> {
+    return (this.#finished ??= (async () => {
+      while (!(await endsWithin(killDelay, this.#tail))) {
+        if (this.#transaction && this.#session.isBusy && !this.evidence) await this.#session.kill();
+      }
+      if (this.#status === "open") await this.#cleanUp(() => this.#rollBack());
+    })());
+  }
+
+  release(outcome: Outcome): Promise<void> {
+    return (this.#released ??= (async () => {
+      await this.finish();
+      // No commit can follow: the coordinator has rolled back, or this process will never ask it for the commit.
+      if (this.isAttached && outcome.kind === "rolled back") await this.#endAttached("ROLLBACK", text.LATE_ROLLBACK_MILLIS);
+      if (this.#status !== "clean") this.#disconnect();
+      if (this.#transaction) this.#session.owner = undefined;
+      try {
+        await runOutside(() => this.lease.release?.(outcome, this.#status !== "clean"));
+      } catch (error) {
+        emitWarning(`the connection to ${this.resource} could not be released`, error);
+      }
+    })());
+  }
+
+  get #session(): Session {
+    return Session.of(this.lease.connection as Connection);
+  }
+
+  get #xa(): XaTransaction | undefined {
+    return this.#transaction instanceof XaTransaction ? this.#transaction : undefined;
+  }
+
+  #enqueueStep<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#tail.then(step);
+    this.#tail = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Adds a step whose error fails the transaction before the next step. */
+  #enqueueWork(step: () => Promise<unknown>): void {
+    this.#tail = this.#tail.then(step).catch((error: unknown) => this.#state.failAt(this.resource, error));
+  }
+
+  /** The program gets only this view, so its late statements cannot reach the connection's next user. */
+  #createView(connection: Connection): Connection {
+    const fail = () => void this.#state.failAt(this.resource, this.statementError ?? new Error("the program has closed the connection"));
+    const hasQueue = () => this.#queued > 0;
+    return overrideMembers(connection, {
+      addCommand: (command: Command) => {
+        if (isStatementClose(command) && this.#state.phase !== "open") return connection.addCommand(command);
+        this.accept(command);
+        return command;
+      },
+      prepare(this: Connection, options: unknown, callback?: Callback) {
+        return connection.prepare.call(this, options, (error, statement) =>
+          callback?.(error, statement && Object.create(statement, { _connection: { value: this } })));
+      },
+      // While a command is pending, mysql2 escapes values for each sql_mode that the command might set.
+      get _command() {
+        return connection._command ?? (hasQueue() ? {} : null);
+      },
+      // The end of the transaction releases the connection.
+      _pool: null,
+      release: () => undefined,
+      end: (callback?: () => void) => callback?.(),
+      destroy: fail,
+      close: fail,
+    });
+  }
+
+  async #openTransaction(): Promise<void> {
+    const [state, session] = [this.#state, this.#session];
+    const level = state.isolation ?? this.lease.isolation ?? (state.isIsolated ? "read committed" : undefined);
+    if (state.isIsolated && level?.toLowerCase() !== "read committed") throw new TypeError(otherLevel);
+    if (session.owner) throw new TypeError("the connection is in a transaction already; join each pool under one name");
+    const answer = state.isTest ? { ...this.#answer, branch: 0, resource: this.resource, preparedName: `${randomUUID()}.test` } : this.#answer;
+    const transaction = (this.#transaction = answer ? new XaTransaction(session, answer, () => state.left()) : new OrdinaryTransaction(session));
+    const modes = [level && `ISOLATION LEVEL ${level}`, answer?.readOnly && "READ ONLY"].filter(Boolean);
+    session.owner = this;
+    this.#status = "unknown";
+    try {
+      await transaction.admit(!state.id);
+      if (modes.length > 0) await session.run(`SET TRANSACTION ${modes.join(", ")}`);
+      await session.run(transaction.startStatement);
+    } catch (cause) {
+      if (![text.IN_TRANSACTION, text.OUTSIDE_XA, text.WRONG_XA_STATE].includes(errorNumber(cause))) throw cause;
+      // The transaction belongs to the program, so it is neither committed nor rolled back.
+      await this.#cleanUp();
+      throw new TypeError(
+        `the connection for ${this.resource} has an open transaction, but a branch must join before the first statement; end each ` +
+          "transaction before you release its connection",
+        { cause },
+      );
+    }
+    if (!answer) await session.run(text.SET_GUARD);
+    this.#status = "open";
+    state.sessions.push({ resource: this.resource, session: session.server.session, joinedAt: this.#joinedAt });
+    if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
+  }
+
+  async #executeCommand(command: Command): Promise<void> {
+    const state = this.#state;
+    const statements = split(textOf(command) ?? "");
+    try {
+      this.#checkCommand(command, statements);
+      if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
+    } catch (error) {
+      state.failAt(this.resource, error);
+    }
+    this.#queued--;
+    const refusal = state.copyFailure();
+    if (refusal || isSkipped(command)) {
+      this.#barrier?.endStatement();
+      endCommand(command, refusal ?? null);
+      return;
+    }
+    // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
+    if (this.#barrier) command.once("end", () => this.#barrier?.endStatement());
+    this.statementError = undefined;
+    await state.watch(this.resource, this.#session.send(command, (error) => this.#recordError(error)));
+    await this.#checkResult(statements);
+  }
+
+  /** Fails the transaction for a command that could end the branch. */
+  #checkCommand(command: Command, statements: string[]): void {
+    if (!hasText(command) && !isStatementClose(command) && !("pingResponse" in command)) this.#failByStray("changeUser or reset");
+    if (statements.some((statement) => /^XA\b/i.test(statement))) this.#failByStray("an XA statement");
+    if (this.#xa) return;
+    if (statements.some(mayCommit)) this.#state.failWithoutName("run a statement that might commit");
+    this.#mayHaveCommitted ||= statements.some((statement) => statement.includes(";") && statement.includes("\\"));
+  }
+
+  #failByStray(what: string): void {
+    this.#state.failWithAdvice(`the function has sent ${what} at ${this.resource}, but only the end of the function may end the transaction`);
+  }
+
+  /** Returns the error for the program, which can react before `#checkResult` has run. */
+  #recordError(error: Error): Error {
+    const [state, number] = [this.#state, errorNumber(error)];
+    if (number === text.WRONG_XA_STATE) this.#failByStray(strayEnd);
+    if (number === text.IN_TRANSACTION) state.failWithAdvice(this.#barrier ? otherLevel : lateMode);
+    const result = state.copyFailure() ?? error;
+    this.statementError = error;
+    this.#mayBeRolledBack = true;
+    if (number > 0) state.recordError(this.resource, error);
+    // After the end of the function, the program can no longer handle the error.
+    if (text.FATAL.includes(number) || state.phase !== "open") state.failAt(this.resource, error);
+    else if (!state.failure) state.databaseErrors.recordSuccess(this.resource);
+    return result;
+  }
+
+  /** Throws if the transaction is no longer whole. */
+  async #checkResult(statements: string[]): Promise<void> {
+    const [error, commands] = [this.statementError, statements.map(parseSavepoint)];
+    if (this.#state.failure) return;
+    if (error) {
+      // The work that the program wants undone would commit. Knex even ignores this error.
+      if (commands.some((command) => command?.tag === "ROLLBACK")) throw error;
+      if (await this.#session.tryRun(text.CHECK_IDLE, text.IN_TRANSACTION).catch(() => true)) throw error;
+      this.#mayBeRolledBack = false;
+    }
+    if (this.#state.policy.checksSavepoints) for (const command of commands) this.#savepoints.record(error ? undefined : command);
+  }
+
+  async #prepareXa(xa: XaTransaction): Promise<void> {
+    this.working = formatDuration(performance.now() - this.#joinedAt);
+    await xa.lock();
+    const evidence = await xa.insertRow();
+    await xa.end();
+    // After an error the branch may be prepared. Without a vote, the coordinator rolls it back.
+    this.#status = "unknown";
+    this.#preparedAt = performance.now();
+    await xa.run("PREPARE");
+    this.evidence = evidence;
+    if (this.#session.server.detaches) await this.#cleanUp();
+    else if (xa.answer.mayStayAttached) this.#status = "attached";
+    else this.#disconnect(); // No other session can finish the branch while this session exists.
+  }
+
+  async #endAttached(verb: "COMMIT" | "ROLLBACK", limit: number): Promise<boolean> {
+    const hasEnded = await this.#cleanUp(() => this.#xa?.run(verb));
+    // The adapter may have seen the user lock, and its KILL would hit the connection's next user.
+    if (performance.now() - this.#preparedAt >= limit) this.#disconnect();
+    return hasEnded;
+  }
+
+  async #rollBack(): Promise<void> {
+    const wasOpen = await this.#transaction?.rollBack();
+    if (!wasOpen && (!this.#mayBeRolledBack || this.#mayHaveCommitted)) this.#state.failHeuristically(this.resource, this.#state.failure);
+    // Another transaction may be open, or CHECK_IDLE may have set the level of the next transaction.
+    if (!wasOpen || this.#mayBeRolledBack) await this.#session.run(text.ROLLBACK);
+  }
+
+  /** Runs the last step of the server's transaction, and resets the session. After an error it disconnects, and reports false. */
+  async #cleanUp(end?: () => unknown): Promise<boolean> {
+    this.#status = "unknown";
+    try {
+      if (!(await endsWithin(cleanupTimeout, Promise.resolve(end?.()).then(() => this.#xa?.unlock())))) throw new Error("the server did not answer");
+      this.#status = "clean";
+      return true;
+    } catch (error) {
+      if (!this.#session.lost) emitWarning(`the session at ${this.resource} could not be reset, so its connection was closed`, error);
+      this.#disconnect();
+      return false;
+    }
+  }
+
+  #disconnect(): void {
+    this.#status = "unknown";
+    this.#session.close();
+  }
+}

@@ -1,0 +1,98 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+// listMySQLEnv returns the variables of a program whose banks are both at MySQL or MariaDB.
+func (w *world) listMySQLEnv() []string {
+	address := func(bank string) string {
+		return "mysql://app@" + w.mysql[bank].Addr() + "/" + bank
+	}
+	return []string{"GAVEL_URL=" + w.URL(), "BANK_A=" + address(bankA), "BANK_B=" + address(bankB)}
+}
+
+// mysqlNodeCommand prepares a copy of the client, and returns the command for its tests at MySQL.
+func (w *world) mysqlNodeCommand(t *testing.T, dir string, flags ...string) []string {
+	t.Helper()
+	languages.LinkNodeLibraries(t, root, dir)
+	return slices.Concat([]string{"env"}, w.listMySQLEnv(), []string{"node"}, flags,
+		[]string{"--test-reporter=spec", dir + "/driver/mysql.test.js"})
+}
+
+func nodeMutant(behaviour, file, old, new, says string) mutant {
+	return mutant{behaviour: behaviour, library: "pg", file: "dist/" + file + ".js",
+		old: old, new: new, says: says}
+}
+
+// nodeMySQLMutants are for the layout mariadb-mysql.
+func nodeMySQLMutants() []mutant {
+	const branch, xa, attached = "mysql/branch", "mysql/transactions", "core/attached"
+	const service, moved = "transport/service", "changed by -30 and +30"
+	m := nodeMutant
+	return []mutant{
+		m("error-ignored", branch, "text.FATAL.includes(number)", "false", moved),
+		m("late-statement", branch, "this.accept(command);", "connection.addCommand(command);",
+			"+5000"),
+		m("paused-process", xa, "text.IDLE_MARGIN_SECONDS", "600", "stays locked"),
+		m("retries", "mysql/session", `error.sqlState = "40001"`, "", "led to 1 attempts"),
+		m("mysql-timeout", branch, "#session.kill()", "#session.close()", "stays locked"),
+		m("mysql-hidden-commit", branch, "!wasOpen && ", "false && ", "whose update remains"),
+		m("mysql-addresses", "mysql/server", "!registered?.system", "true", "is registered"),
+		m("mysql-refusals", branch, "state.locks.length > 0", "false", moved),
+		m("mysql-session", branch, "this.#xa?.unlock()", "0", "the session after a rollback"),
+		m("mysql-settings", "mysql/server", `this.#readColumn(3) !== "1"`, "false",
+			"a crash could lose"),
+		m("mysql-barrier-waits", branch, "await this.#barrier.beginStatement()", "", "22012"),
+		m("mysql-reused-deadlock", branch, "state.sessions.push", "void ", "deadline exceeded"),
+
+		m("attached-metadata-lock", branch, "xa.answer.mayStayAttached", "false",
+			"no metadata lock"),
+		m("attached-old-begin", branch, "xa.answer.mayStayAttached", "true", "without support"),
+		m("attached-visible", attached, "others.length === 0", "true", "did not wait"),
+		m("attached-no-release", attached, " && at.released", "", "a commit without a release"),
+		m("attached-lost-reply", branch, ` && outcome.kind === "rolled back"`, "",
+			"changed by +0 and +30"),
+		m("attached-rollback", branch, `outcome.kind === "rolled back"`, "false", "not rolled"),
+		m("attached-late", branch, ">= limit", "< 0", "reused after a late commit"),
+		m("attached-service", attached, "void branch.release(detached);", "",
+			"more calls than connections"),
+
+		m("native-lock-timeout", branch, "if (await this.#session.tryRun(", "if (false && void (",
+			"want SQLSTATE 40001"),
+		m("native-implicit-commit", "mysql/text", "!plainStart.test(statement)", "false",
+			"changed by +1"),
+		m("native-no-coordinator", xa, "await this.session.run(text.CHECK_GUARD);", "",
+			"a hidden commit"),
+		m("native-no-coordinator", service, "this.#availability.isDown()", "false", "has waited"),
+		m("native-alone", branch, "InDoubtError(", "AbortedError(", "without a reply"),
+		m("native-alone", "core/attempt", "branches[0]?.needsTwoPhases", "false",
+			"one phase is unsafe: true"),
+		m("native-draining", service, `"RESOURCE_UNAVAILABLE"`, `"OTHER"`, "one database"),
+		m("native-retry", "gavel", "attempt.state.needsCoordinator", "false",
+			"no coordinator was available"),
+	}
+}
+
+// nodeMySQLProgramMutants name a test of driver/mysql.test.js in place of a behaviour.
+func nodeMySQLProgramMutants() []mutant {
+	const branch, pool, commits = "mysql/branch", "libraries/mysql2", "Missing expected rejection"
+	m := nodeMutant
+	return []mutant{
+		m("taken earlier", "mysql/session", "this.checkUnjoined?.(command)", "undefined", commits),
+		m("changeUser", branch, `!("pingResponse" in command)`, "false", "did not match"),
+		m("SAVEPOINT missing", branch, `command?.tag === "ROLLBACK"`, "false", commits),
+		m("Duplicate entry", branch, `|| state.phase !== "open"`, "", commits),
+		m("concurrent work", branch, "this.#state.policy.checksSavepoints", "false", commits),
+		m("callbacks", branch, "{ value: this }", "{ value: connection }", commits),
+		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", "deep-equal"),
+		m("a waiter", pool, `(pool, "releaseConnection"`, `({ f() {} }, "f"`, "deep-equal"),
+		m("pg: an inner", "libraries/route", "begin(strictLevel.exec(text)?.[0]).then",
+			"begin().then", commits),
+	}
+}
