@@ -49,5 +49,5 @@ func (w *world) nodeTestCommand(t *testing.T, dir string) []string {
 	t.Helper()
 	languages.LinkNodeLibraries(t, root, dir)
 	return w.withEnv("EXPRESS="+languages.NodeModules(t, root, "stock")+"/express",
-		"node", "--test-reporter=spec")
+		"GRPC="+w.GRPC(), "node", "--test-reporter=spec")
 }

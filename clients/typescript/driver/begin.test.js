@@ -37,6 +37,12 @@ for (const mode of ["coordinator", "localCommits", "begin"]) {
   });
 }
 
+test("the gRPC port is refused for good, unless another address is right", async () => {
+  const wrong = String(process.env.GRPC).split(",").map((address) => `http://${address}`);
+  await assert.rejects(new Gavel({ url: wrong }).transaction(banks, fail), { retryable: false, message: /gRPC port.*HTTP address/ });
+  await new Gavel({ url: `${wrong[0]},${process.env.GAVEL_URL}` }).transaction(banks, async () => undefined);
+});
+
 test("a key commits once without a write", async (t) => {
   const { gavel, id } = await openBank(t);
   const run = () => gavel.transaction([], async () => "ran", { idempotencyKey: id });

@@ -53,6 +53,7 @@ export class Coordinators {
   readonly #plain = new http.Agent({ keepAlive: true });
   readonly #secure: SecurePool;
   readonly #keepAlive = new KeepAlive((route, request, timeout) => this.#sendKeepAlive(route, request, timeout));
+  readonly #grpcOrigins = new Set<string>();
   #current = 0;
   #isClosed = false;
 
@@ -193,6 +194,14 @@ export class Coordinators {
       };
       const onError = (cause: NodeJS.ErrnoException) => {
         clearTimeout(timer);
+        if (isHttp2Greeting(cause)) {
+          this.#grpcOrigins.add(origin);
+          // Another address may still be right.
+          const isFinal = this.#addresses.every((address) => this.#grpcOrigins.has(address.origin));
+          const advice = `${origin} is a gRPC port: use the coordinator's HTTP address, whose default port is 7441`;
+          reject(new CallError(advice, isFinal ? "failed_precondition" : "", { isUnsent: true, cause }));
+          return;
+        }
         const code = /CERT|UNKNOWN_CA|SIGNATURE/.test(cause.code ?? "") ? "unauthenticated" : "";
         const text = `${isConnected ? "no answer from" : "no connection to"} ${origin}: ${cause.message || String(cause.code)}`;
         reject(new CallError(text, code, { isUnsent: !isConnected, isTimeout, cause }));
@@ -231,6 +240,11 @@ function isDefinite(method: Method, error: CallError): boolean {
   if (error.isOutcome || (isolationMethods.includes(method) && isolationRefusals.includes(error.reason))) return true;
   // A refusal does not show whether an earlier attempt has run the statements.
   return error.isFinal && !(method === "ExecuteTransaction" && error.mayHaveEffect);
+}
+
+/** Reports whether a response could not be parsed because it is a SETTINGS frame of HTTP/2. */
+function isHttp2Greeting({ rawPacket }: Error & { rawPacket?: Buffer }): boolean {
+  return rawPacket?.subarray(3, 9).equals(Buffer.of(4, 0, 0, 0, 0, 0)) === true;
 }
 
 function parseAddress(url: URL): Address {
