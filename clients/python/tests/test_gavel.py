@@ -400,6 +400,18 @@ class TestPrefetch(unittest.TestCase):
         with mock.patch("os.getpid", return_value=-1):
             self.assertEqual(_tasks.run_in_thread(int).result(60), 0)
 
+    def test_grpc_port_is_refused_with_the_cure(self) -> None:
+        def answer() -> None:
+            with server.accept()[0] as connection:
+                connection.recv(65536)
+                connection.sendall(bytes.fromhex("000000040000000000"))
+
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            _tasks.run_in_thread(answer)
+            with self.assertRaisesRegex(gavel.Refused, "HTTP address") as caught:
+                gavel.Client(f"http://127.0.0.1:{server.getsockname()[1]}").run(lambda _: None, "bank_a")
+        self.assertFalse(caught.exception.retryable)
+
     def test_child_of_a_fork_needs_no_mutex_of_its_parent(self) -> None:
         coordinators = gavel.Client("http://unused.invalid")._coordinators
         _tasks.run_in_thread(coordinators._mutex.get().acquire).result(60)

@@ -31,11 +31,17 @@ _MAX_HOLD = 2
 _CERTIFICATE_ALERTS = ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")
 
 _READ_SIZE = 8192
+# A server of HTTP/2 starts with a SETTINGS frame.
+_SETTINGS_FRAME = re.compile(rb"\x00..\x04\x00{5}", re.S)
 _OTHER_HEADERS = rb"(?:(?!Content-Length|Transfer-Encoding|Connection)[^\r\n]+\r\n)*"
 # The head of a coordinator's usual response. http.client parses all others, which takes several times as long.
 _SIMPLE_HEAD = re.compile(
     rb"HTTP/1\.1 200 OK\r\n%bContent-Length: (\d{1,9})\r\n%b\r\n" % (_OTHER_HEADERS, _OTHER_HEADERS), re.I
 )
+
+
+class _GRPCPortError(Exception):
+    pass
 
 
 class Cancellation:
@@ -110,6 +116,8 @@ class Endpoint:
     def __init__(self, url: str, tls: TLS | None) -> None:
         parts = _parse_url(url)
         self.url = parts.geturl()
+        #: The last attempt has reached a gRPC server.
+        self.is_grpc = False
         if tls and parts.scheme != "https":
             raise ValueError(f"url must begin with https:// if tls is set (got {self.url!r})")
         self._certificates = Certificates(tls) if parts.scheme == "https" else None
@@ -133,6 +141,7 @@ class Endpoint:
             f"POST {self._prefix}{path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Type: application/json\r\n"
             f"Content-Length: {len(body)}\r\n{headers}\r\n{body}"
         ).encode("ascii")
+        self.is_grpc = False
         sock, is_reusable = self._take_idle() or self._open_socket(), False
         try:
             attempt.set_socket(sock)
@@ -142,6 +151,10 @@ class Endpoint:
                 sock.sendall(request)
                 status, content, is_reusable = _read_response(sock, attempt)
             return status, content
+        except _GRPCPortError:
+            self.is_grpc = True
+            text = f"{self.url} is a gRPC port: use the coordinator's HTTP address (--http, port 7441 by default)"
+            raise CallError(text, unsent=True) from None
         except (OSError, http.client.HTTPException) as error:
             if isinstance(error, ssl.SSLError) and any(alert in str(error.reason) for alert in _CERTIFICATE_ALERTS):
                 text = f"{self.url} does not accept this client's certificate, or wants one: {error}"
@@ -269,6 +282,8 @@ def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple
     head = _SIMPLE_HEAD.match(received)
     if head and head.end() + int(head[1]) == len(received):
         return 200, received[head.end() :], True
+    if _SETTINGS_FRAME.match(received):
+        raise _GRPCPortError
     with http.client.HTTPResponse(cast(socket.socket, _StartedResponse(sock, received))) as response:
         response.begin()
         # After an interim response, the next call would read the final response to this call.
