@@ -19,6 +19,7 @@ import importlib
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
+from ._branch.enlistment import Isolation
 from ._client import Client, default_client
 from ._core.lock import Lock
 from ._core.options import GlobalIsolation
@@ -36,7 +37,6 @@ from ._errors import (
     retryable,
 )
 from ._execute import Executed, Result, Statement, Value
-from ._postgres.statements import Isolation
 from ._scope import detached
 from ._transport.credentials import TLS
 

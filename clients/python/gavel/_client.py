@@ -9,6 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
+from ._branch.enlistment import Isolation
 from ._core.lock import LocalLock, Lock
 from ._core.options import SNAPSHOT_LEVELS, GlobalIsolation, Options, validate_level
 from ._core.retries import retry, retry_async
@@ -20,7 +21,6 @@ from ._legacy import LegacyPolicy
 from ._libraries.find_adapter import find_adapter
 from ._libraries.pools import find_source
 from ._policy import Policy
-from ._postgres.statements import Isolation
 from ._scope import current_scope
 from ._tasks import run_blocking
 from ._transport.coordinators import Coordinators

@@ -11,9 +11,9 @@ import contextvars
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from ._branch.enlistment import Isolation
 from ._client import Client
 from ._core.part import Part, Rejected, Verdict, check_response_size, read_part
-from ._postgres.statements import Isolation
 from ._scope import detached
 from ._tasks import run_blocking, run_in_thread, run_to_end
 from ._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from typing import Any
 
+from ._branch.enlistment import Isolation
 from ._client import Client
 from ._core.part import Rejected, Verdict, check_response_size, read_part
 from ._errors import log
-from ._postgres.statements import Isolation
 from ._tasks import run_blocking
 from ._transport.votes import VOTES_HEADER
 

@@ -20,6 +20,7 @@ from coordinator import ABORTED, COMMITTED, FORBIDDEN, HEURISTIC, ID, LOST, STAN
 
 import gavel
 from gavel import _tasks
+from gavel._branch.enlistment import Enlistment
 from gavel._postgres import quoting, statements
 from gavel._transport import failures, http, responses
 from gavel._transport.failures import Failure
@@ -268,7 +269,7 @@ class TestLock(unittest.TestCase):
     def test_wait_for_a_fence_has_the_tag_and_the_time_limit(self) -> None:
         scope = mock.Mock(id=ID, deadline=0, locks=[mock.Mock(token=7)])
         scope.locks[0].name = "report"
-        guard = "; ".join(statements.Statements(scope, {}, None).set_guard())
+        guard = "; ".join(statements.Statements(scope, Enlistment({}, None)).set_guard())
         self.assertRegex(guard, "statement_timeout.*pg_advisory_xact_lock_shared.*check_fence")
 
     def test_refuses_to_wait_for_itself(self) -> None:

@@ -9,10 +9,10 @@ import time
 from collections.abc import Coroutine, Iterator
 from typing import Any
 
+from .._branch.barrier import Barrier
+from .._branch.branch import Branch
+from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
-from .._postgres.barrier import Barrier
-from .._postgres.branch import Branch
-from .._postgres.statements import Statements
 from .._scope import NOT_OPEN, Scope, detached
 from .._tasks import run_interleaved
 from .._transport.prefetch import TTL, BeginRequest
@@ -70,7 +70,7 @@ class Committer:
         self.options = options
         self.pool_user = PoolUser(options.registry.get_pool_gate())
         self._begun_at = time.monotonic()
-        self._statements: dict[str, Statements] = {}
+        self._enlistments: dict[str, Enlistment] = {}
         self._adapters: list[Adapter] = []
         self._unreleased: list[Adapter] = []
         self._barriers: list[Barrier] = []
@@ -116,7 +116,7 @@ class Committer:
             response, start = prefetched.response, prefetched.sent_at
             scope.deadline = min(scope.deadline, time.monotonic() + request.timeout)
         else:
-            response = await scope.call(self._service.begin, request, bool(self._statements), list(self._joined))
+            response = await scope.call(self._service.begin, request, bool(self._enlistments), list(self._joined))
             start = time.monotonic()
         timeout = parse_seconds(response["timeout"]) if "timeout" in response else request.timeout
         scope.deadline = min(scope.deadline, start + timeout)
@@ -129,7 +129,7 @@ class Committer:
         resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
-        begun = list(self._statements)
+        begun = list(self._enlistments)
         await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
         self._check_open()
         for branch in self._list_branches():
@@ -225,7 +225,7 @@ class Committer:
     def _find_outage(self, resource: str) -> Refused | None:
         if not self._may_hold_rows(resource):
             return None
-        is_enlisted = self.scope.id and resource in self._statements
+        is_enlisted = self.scope.id and resource in self._enlistments
         enlistment = {"transactionId": self.scope.id, **self._part_fields} if is_enlisted else None
         return self._service.find_outage(resource, enlistment)
 
@@ -269,9 +269,9 @@ class Committer:
         self.add_adapter(adapter)
         if source:
             self._leases[source.factory or source] = source, handle
-        self._statements[resource] = Statements(self.scope, {}, None)
+        self._enlistments[resource] = Enlistment({}, None)
         branch = await adapter.attach(self.scope, resource, None)
-        await branch.adopt(self._statements[resource])
+        await branch.adopt(self._enlistments[resource])
 
     def add_adapter(self, adapter: Adapter) -> None:
         """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
@@ -289,30 +289,30 @@ class Committer:
 
     async def _attach_adapter(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
-            statements = await self._enlist_resource(
+            enlistment = await self._enlist_resource(
                 resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode
             )
             with self._watch_connect(resource):
                 branch = await adapter.attach(self.scope, resource, bind)
-            await branch.begin(statements, self._barriers)
+            await branch.begin(enlistment, self._barriers)
             await adapter.after_begin()
         except BaseException as error:
             self._fail_join(error, resource)
             raise
 
-    async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Statements:
-        """Returns the statements of a branch that the program runs itself."""
+    async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Enlistment:
+        """Returns the enlistment of a branch that the program runs itself."""
         if self.scope.is_test_mode:
             raise RuntimeError("the test mode has no coordinator to finish a prepared branch: use tx.join")
         if self.scope.locks:
             raise RuntimeError("only connections that join check the token of a lock: use tx.join")
         if self.scope.is_isolated:
             raise RuntimeError('global_isolation must see every statement: use tx.join, or global_isolation="none"')
-        statements = await self._enlist_resource(resource, can_be_plain=False)
+        enlistment = await self._enlist_resource(resource, can_be_plain=False)
         self._manual.add(resource)
         if preparing:
             await self._await_slots([resource])
-        return statements
+        return enlistment
 
     async def submit(self, resource: str, statement: str) -> None:
         """Runs a statement in the branch of a connection that has joined."""
@@ -454,7 +454,7 @@ class Committer:
         votes = [*votes, *self.remote_votes.values()] if votes else []
         reason = report_failure(self._service, scope, error) or reason
         if scope.id:
-            writers = {known.number for known in self._statements.values() if not known.read_only}
+            writers = {known.number for known in self._enlistments.values() if not known.read_only}
             outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)
             scope.hazard = outcome or scope.hazard
         self._log_outcome()
@@ -586,26 +586,26 @@ class Committer:
     def _list_branches(self) -> list[Branch]:
         return [claim for claim in self.scope.claims.values() if isinstance(claim, Branch)]
 
-    async def _enlist_resource(self, resource: str, *, can_be_plain: bool) -> Statements:
+    async def _enlist_resource(self, resource: str, *, can_be_plain: bool) -> Enlistment:
         scope = self.scope
-        if scope.id and resource in self._statements:
-            return self._statements[resource]
+        if scope.id and resource in self._enlistments:
+            return self._enlistments[resource]
         self._check_open()
         await scope.acquire(self._enlist_mutex)  # Concurrent joins must not promote the transaction twice.
         try:
             if not scope.id and can_be_plain:
-                self._statements[resource] = Statements(scope, {}, self.options.isolation)
+                self._enlistments[resource] = Enlistment({}, self.options.isolation)
             elif not scope.id:
                 await self._promote_transaction(resource)
-            if resource not in self._statements:
+            if resource not in self._enlistments:
                 await self._call_enlist({"resources": [resource]})
         finally:
             self._enlist_mutex.release()
-        return self._statements[resource]
+        return self._enlistments[resource]
 
     async def _await_slots(self, resources: list[str]) -> None:
         """Waits until the servers can hold the prepared branches, if the coordinator wants to be asked."""
-        writing = [name for name, known in self._statements.items() if name in resources and not known.read_only]
+        writing = [name for name, known in self._enlistments.items() if name in resources and not known.read_only]
         if self._needs_slots and writing:
             await self._call_enlist({"resources": writing, "preparing": True})
 
@@ -615,9 +615,9 @@ class Committer:
 
     def _record_branches(self, response: dict[str, Any]) -> None:
         for branch in response.get("branches", ()):
-            known = self._statements.get(branch["resource"])
+            known = self._enlistments.get(branch["resource"])
             if known is None:
-                self._statements[branch["resource"]] = Statements(self.scope, branch, self.options.isolation)
+                self._enlistments[branch["resource"]] = Enlistment(branch, self.options.isolation)
             elif not known.number:
                 known.assign(branch)
         self._needs_slots = self._needs_slots or bool(response.get("ask"))
@@ -625,7 +625,7 @@ class Committer:
     def _list_other_votes(self) -> list[Vote]:
         """Returns the votes of called services and of branches that have not joined."""
         votes = list(self.remote_votes.values())
-        for resource, known in self._statements.items():
+        for resource, known in self._enlistments.items():
             if resource in self._joined:
                 continue
             if known.read_only or resource not in self._manual:

@@ -9,8 +9,8 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
+from .._branch.watchdog import watchdog
 from .._errors import log
-from .._postgres.watchdog import watchdog
 from .._scope import Scope, detached
 from .._tasks import bind_context, run_blocking, run_in_thread
 from .commit import MAX_TIMEOUT, Committer

@@ -6,7 +6,7 @@ import inspect
 import threading
 from typing import get_args
 
-from .._postgres.statements import Isolation
+from .._branch.enlistment import Isolation
 from .._scope import current_scope
 from .commit import Committer
 from .options import Options

@@ -5,8 +5,8 @@ from __future__ import annotations
 import functools
 from typing import Literal, NamedTuple, get_args
 
+from .._branch.enlistment import Isolation
 from .._errors import log
-from .._postgres.statements import Isolation
 from .source import Registry
 
 #: The isolation of a transaction over all of its databases.

@@ -7,21 +7,14 @@ subclass adopts it: a Committer continues the same Scope, and applies all the us
 from __future__ import annotations
 
 import threading
-from typing import Any, Protocol
+from typing import Any
 
+from .._branch.branch import OrdinaryBranch
 from .._errors import Aborted, Error, is_statement_error
 from .._scope import Scope
 from .lock import held_locks
 from .native_errors import combine_errors
 from .outcome import describe_interruption, log_outcome, report_failure
-
-
-class UnguardedBranch(Protocol):
-    resource: str
-
-    def is_intact(self) -> bool: ...
-    def release(self) -> None: ...
-    async def commit(self) -> None: ...
 
 
 def can_be_ordinary(client: Any) -> bool:
@@ -31,7 +24,7 @@ def can_be_ordinary(client: Any) -> bool:
 
 
 class OrdinaryTransaction:
-    branch: UnguardedBranch | None = None
+    branch: OrdinaryBranch | None = None
     committed = False
 
     def __init__(self, client: Any, asynchronous: bool) -> None:

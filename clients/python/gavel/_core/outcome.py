@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 import time
 
+from .._branch.branch import Branch, OrdinaryBranch
 from .._errors import Committed, Error, InDoubt, log
-from .._postgres.branch_sql import AWAIT_WRITERS
 from .._scope import Scope
 from .._transport.service import TransactionService
 from .retries import will_retry
@@ -28,7 +28,9 @@ def describe_interruption(scope: Scope, error: BaseException, *, committed: bool
         message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
         return Committed(message, id=scope.id, reason="HOOK_FAILED")
     message = f"the commit of {scope} was interrupted, and it may have committed: {error!r}"
-    return InDoubt(message, id=scope.id) if scope.id else InDoubt(message + _WAIT_ADVICE, wait_sql=AWAIT_WRITERS)
+    branches = (claim for claim in scope.claims.values() if isinstance(claim, (Branch, OrdinaryBranch)))
+    wait_sql = None if scope.id else next((branch.driver.wait_sql for branch in branches), None)
+    return InDoubt(message + _WAIT_ADVICE, wait_sql=wait_sql) if wait_sql else InDoubt(message, id=scope.id)
 
 
 def describe_hook_failure(scope: Scope, error: Exception) -> Committed:

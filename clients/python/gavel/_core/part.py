@@ -9,9 +9,9 @@ import uuid
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
+from .._branch.enlistment import Isolation
 from .._errors import Aborted, Error, Refused, is_retryable, log, sqlstate
 from .._policy import Policy
-from .._postgres.statements import Isolation
 from .._scope import current_scope
 from .._tasks import bind_context, run_blocking, run_in_thread
 from .._transport.prefetch import BeginRequest
@@ -172,7 +172,7 @@ class Part(Committer):
         # A framework may have turned the database's error into a response.
         no = {"vote": "VOTE_NO", "reason": str(failure), "sqlstate": sqlstate(failure) or self.scope.last_sqlstate}
         voted = {vote["branch"] for vote in votes}
-        refusals = [{"branch": known.number, **no} for known in self._statements.values() if known.number not in voted]
+        refusals = [{"branch": known.number, **no} for known in self._enlistments.values() if known.number not in voted]
         if failure.retryable and not sqlstate(failure):
             # Only the SQLSTATE of a vote makes the caller retry, and a refused branch has no number.
             refusals = [{**vote, "sqlstate": "40001"} for vote in refusals or [{"branch": MAX_BRANCHES, **no}]]

@@ -11,9 +11,9 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
+from .._branch.branch import Branch
+from .._branch.watchdog import watchdog
 from .._errors import Refused
-from .._postgres.guard import Guard
-from .._postgres.watchdog import watchdog
 from .._scope import Scope
 from .._tasks import bind_context, run_in_thread
 
@@ -95,6 +95,6 @@ class PoolWait:
     def _disconnect_branches(self) -> None:
         with self._mutex:
             for claim in list(self._scope.claims.values()):
-                if not self._has_ended and self._scope.open and isinstance(claim, Guard):
+                if not self._has_ended and self._scope.open and isinstance(claim, Branch):
                     self._scope.has_outage = True
                     claim.driver.disconnect()

@@ -7,10 +7,10 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+from .._branch.barrier import TOO_OLD, fail_isolation
+from .._branch.branch import Branch
+from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Error, log
-from .._postgres.barrier import TOO_OLD, fail_isolation
-from .._postgres.branch import Branch
-from .._postgres.statements import Statements
 from .._tasks import bind_context, run_in_thread, run_to_end
 from .._transport.coordinators import Timeouts
 from .._transport.responses import CallError, seconds
@@ -93,10 +93,10 @@ class SnapshotCommitter(Committer):
             await super()._attach_adapter(adapter, resource, bind)
             return
         with self._watch_join(resource):
-            statements = await self._enlist_resource(resource, can_be_plain=False)
+            enlistment = await self._enlist_resource(resource, can_be_plain=False)
             with self._watch_connect(resource):
                 branch = await adapter.attach(scope, resource, bind)
-            await branch.before_snapshot(statements)
+            await branch.before_snapshot(enlistment)
         if not self._is_connecting:
             await self._begin_branches([branch])
 
@@ -120,22 +120,22 @@ class SnapshotCommitter(Committer):
                 self._fail_join(error, resource)
             raise
 
-    async def _enlist_resource(self, resource: str, *, can_be_plain: bool) -> Statements:
+    async def _enlist_resource(self, resource: str, *, can_be_plain: bool) -> Enlistment:
         if resource not in self._names:
             raise self._refuse_use(f"{resource}, which has no snapshot: name it in the outermost block")
-        statements = await super()._enlist_resource(resource, can_be_plain=can_be_plain)
-        if statements.read_only and self._needs_marks:
+        enlistment = await super()._enlist_resource(resource, can_be_plain=can_be_plain)
+        if enlistment.read_only and self._needs_marks:
             raise self._refuse_use(f"the read-only resource {resource}, whose reads cannot be validated")
-        statements.needs_mark = self._needs_marks
+        enlistment.needs_mark = self._needs_marks
         if self.options.read_only:
-            statements.restrict_to_reads()
-        return statements
+            enlistment.restrict_to_reads()
+        return enlistment
 
     def _record_branches(self, response: dict[str, Any]) -> None:
         self._is_validated = response.get("validates") is True
         super()._record_branches(response)
 
-    async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Statements:
+    async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Enlistment:
         raise self._refuse_use("a branch that the program prepares: use tx.join")
 
     async def begin_call(self) -> None:

@@ -9,10 +9,12 @@ from collections.abc import Coroutine, Iterable, Mapping
 from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
+from .._branch.branch import STRAY_COMMIT
+from .._branch.enlistment import Isolation
 from .._errors import Aborted, log
-from .._postgres.guard import STRAY_COMMIT, is_stray_commit
+from .._postgres.guard import is_stray_commit
 from .._postgres.message import insert_message
-from .._postgres.statements import Isolation, Statements
+from .._postgres.statements import Statements
 from .._scope import NOT_OPEN, current_scope
 from .._tasks import run_blocking, run_to_end
 from .._transport.prefetch import BeginRequest
@@ -164,16 +166,18 @@ class Transaction:
 
         They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
         """
-        statements = run_blocking(self._require_blocking().enlist_manual(resource))
+        statements = run_blocking(_enlist_manual(self._require_blocking(), resource))
         return [*statements.modes(), *map(str, statements.set_guard())]
 
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
-        return run_blocking(self._require_blocking().enlist_manual(resource, preparing=True)).prepare_manually()
+        return run_blocking(_enlist_manual(self._require_blocking(), resource, preparing=True)).prepare_manually()
 
     def begin_sql(self, resource: str) -> str:
         """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
-        return _build_begin_sql(run_blocking(self._require_blocking().enlist_manual(resource)), self._options.isolation)
+        return _build_begin_sql(
+            run_blocking(_enlist_manual(self._require_blocking(), resource)), self._options.isolation
+        )
 
     def prepare_sql(self, resource: str) -> str:
         """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
@@ -311,16 +315,16 @@ class AsyncTransaction:
 
     async def begin_statements(self, resource: str) -> list[str]:
         """Is `Transaction.begin_statements`."""
-        statements = await self._committer.enlist_manual(resource)
+        statements = await _enlist_manual(self._committer, resource)
         return [*statements.modes(), *map(str, statements.set_guard())]
 
     async def prepare_statements(self, resource: str) -> list[str]:
         """Is `Transaction.prepare_statements`."""
-        return (await self._committer.enlist_manual(resource, preparing=True)).prepare_manually()
+        return (await _enlist_manual(self._committer, resource, preparing=True)).prepare_manually()
 
     async def begin_sql(self, resource: str) -> str:
         """Is `Transaction.begin_sql`."""
-        return _build_begin_sql(await self._committer.enlist_manual(resource), self._isolation)
+        return _build_begin_sql(await _enlist_manual(self._committer, resource), self._isolation)
 
     async def prepare_sql(self, resource: str) -> str:
         """Is `Transaction.prepare_sql`."""
@@ -382,6 +386,10 @@ class AsyncTransaction:
             raise
         finally:
             scope.leave()  # The ending has run in a copy of this context.
+
+
+async def _enlist_manual(committer: Committer, resource: str, *, preparing: bool = False) -> Statements:
+    return Statements(committer.scope, await committer.enlist_manual(resource, preparing=preparing))
 
 
 async def _roll_back_after(committer: Committer, error: BaseException) -> None:

@@ -11,16 +11,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from .._branch.driver import Status
 from .._errors import Aborted, is_from_function
 from .._postgres.branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT, STANDBY_WAIT_ROUTINE
-from .._postgres.driver import (
-    Driver,
-    NotReplicatedError,
-    PrepareRequest,
-    PrepareResult,
-    Row,
-    Status,
-)
+from .._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from .._postgres.guard import Send, intercept
 from .._postgres.opening import Lead, read_lead
 from .._postgres.plans import PlanCache
@@ -39,7 +33,7 @@ _PROXY = PrivateNames("asyncpg", "_con")
 POOL = PrivateNames("asyncpg", "_acquire")
 
 
-class AsyncpgDriver(Driver):
+class AsyncpgDriver(PostgresDriver):
     asynchronous = True
     trusts_rollback_tag = True
 

@@ -21,19 +21,20 @@ from django import db
 from django.apps import apps
 from django.db import connections, transaction
 
-from .._core.adapter import Adapter, DriverAdapter
+from .._branch.branch import Branch, WriteDetector
+from .._branch.driver import ENDED, Driver, Status
+from .._core.adapter import Adapter
 from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
 from .._errors import Aborted, sqlstate
 from .._fork import ProcessMutex
 from .._legacy import Takeover
 from .._policy import Policy
-from .._postgres.branch import Branch
-from .._postgres.driver import ENDED, Driver, Status
-from .._postgres.writes import WriteDetector
 from .._scope import Scope, current_scope, detached, is_claimed, list_entered
 from .._tasks import run_blocking
+from .branches import create_branch, create_write_detector
 from .compatibility import PrivateNames, require_version
+from .driver_adapter import DriverAdapter
 from .find_driver import MYSQL, find_driver, unwrap
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
@@ -396,9 +397,9 @@ class DatabaseAdapter(Adapter):
         if self._adopted_driver is None:
             self._check_unused()
         self._driver = self._adopted_driver or find_driver(self.database.connection)
-        branch = Branch(scope, resource, self._driver)
+        branch = create_branch(scope, resource, self._driver)
         branch.is_enclosed, self._has_joined = self._is_enclosed, True
-        self._writes = WriteDetector(branch)
+        self._writes = create_write_detector(branch)
         return branch
 
     async def after_begin(self) -> None:

@@ -17,7 +17,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.utils import load_backend
 
-from .._postgres.branch import Branch
+from .._branch.branch import Branch
 from .._scope import Scope, detached
 from .._tasks import run_blocking
 from .compatibility import PrivateNames

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from .._core.adapter import Adapter, DriverAdapter, SavepointAdapter
-from .._postgres.driver import Status
+from .._branch.driver import Status
+from .._core.adapter import Adapter
 from .._scope import OUTER_BLOCK, Scope
+from .driver_adapter import DriverAdapter, SavepointAdapter
 from .find_driver import find_driver, is_instance
 
 

@@ -6,7 +6,7 @@ import inspect
 import sys
 from typing import Any
 
-from .._postgres.driver import Driver
+from .._branch.driver import Driver
 
 MYSQL = "MariaDB and MySQL cannot join from Python: use the SDK for Go"
 

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from typing import Any
 
+from .._branch.driver import unjoined_checks
 from .._core.pool_gate import PoolLimit
 from .._core.pool_wait import current_wait
 from .._core.source import Source
-from .._postgres.guard import unjoined_checks
 from . import asyncpg
 from .find_driver import find_driver, is_instance, unwrap
 

@@ -16,17 +16,10 @@ from typing import Any
 import psycopg2
 from psycopg2 import Error, extensions
 
+from .._branch.driver import Status, shut_down
 from .._errors import Aborted
 from .._postgres.branch_sql import AWAIT_STANDBY, CLOSE_GUARD
-from .._postgres.driver import (
-    Driver,
-    NotReplicatedError,
-    PrepareRequest,
-    PrepareResult,
-    Row,
-    Status,
-    shut_down,
-)
+from .._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from .._postgres.guard import Kind, intercept, note_hidden_reads
 from .._postgres.opening import Lead, read_lead
 from .._postgres.plans import PlanCache
@@ -72,7 +65,7 @@ class GuardedConnection:
     """Marks gavel.psycopg2.Connection."""
 
 
-class Psycopg2Driver(Driver):
+class Psycopg2Driver(PostgresDriver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_version("psycopg2", psycopg2.__version__.split()[0], "2.8")  # type: ignore[attr-defined]

@@ -10,17 +10,19 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Mapping
 from typing import Any
 
+from .._branch.barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
+from .._branch.driver import ENDED, Status
+from .._branch.enlistment import Enlistment
+from .._branch.watchdog import watchdog
 from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate
 from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
-from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
-from .driver import ENDED, Driver, PrepareResult, Row, Status
+from .driver import PostgresDriver, PrepareResult, Row
 from .guard import Guard
 from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
-from .ordinary import OrdinaryBranch
+from .ordinary import UnguardedBranch
 from .quoting import fill
 from .statements import RESTORE_IDLE_LIMIT, SAVE_IDLE_LIMIT, History, Statements, encode_evidence
-from .watchdog import watchdog
 
 # The error of a SET TRANSACTION that comes too late.
 _SNAPSHOT_TAKEN = "25001"
@@ -43,7 +45,7 @@ _READ_MARKER_AND_START = f"{sql.READ_MARKER}, EXTRACT(epoch FROM pg_catalog.now(
 _can_write_elsewhere: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
 
 
-class Branch(Guard):
+class PostgresBranch(Guard):
     """A branch has its connection from its creation until `end`.
 
     The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
@@ -52,12 +54,8 @@ class Branch(Guard):
     """
 
     statements: Statements
-    #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
-    is_enclosed = False
-    #: The branch has taken over an outer block that had written or locked a row. It is known with the cursor.
-    has_outer_work = False
 
-    def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
+    def __init__(self, scope: Scope, resource: str, driver: PostgresDriver) -> None:
         if driver.asynchronous != scope.asynchronous:
             raise TypeError(
                 "a connection for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
@@ -65,7 +63,7 @@ class Branch(Guard):
                 else "a blocking connection would block the event loop: use one for asyncio, or `with` in a thread"
             )
         self._ordinary = scope.claims.get(id(driver.key))
-        if isinstance(self._ordinary, OrdinaryBranch):
+        if isinstance(self._ordinary, UnguardedBranch):
             driver = copy.copy(driver)  # The connection's later transactions use the original.
         elif driver.status() is Status.ACTIVE:
             raise ValueError("the connection is running a statement: join it when that has ended")
@@ -85,9 +83,9 @@ class Branch(Guard):
         scope.blocks_greenlets |= driver.blocks_greenlets()
         watchdog.add(self)
 
-    async def begin(self, statements: Statements, barriers: list[Barrier]) -> None:
+    async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
         """Begins the branch. The guard's cursor is the proof that it has opened a transaction."""
-        self.statements = statements
+        statements = self.statements = Statements(self.scope, enlistment)
         driver = self.driver
         fresh = driver.status() is Status.IDLE
         if self.is_enclosed:
@@ -121,15 +119,15 @@ class Branch(Guard):
         self.opening = Opening(can_restart=fresh, has_only_leads=fresh)
         self.is_open = True
 
-    async def adopt(self, statements: Statements) -> None:
+    async def adopt(self, enlistment: Enlistment) -> None:
         """Replaces `begin` for an ordinary transaction. A database's error makes the transaction fail."""
         ordinary, driver = self._ordinary, self.driver
-        assert isinstance(ordinary, OrdinaryBranch)
-        self.statements, self.has_written = statements, ordinary.has_written
+        assert isinstance(ordinary, UnguardedBranch)
+        self.statements, self.has_written = Statements(self.scope, enlistment), ordinary.has_written
         try:
             if not ordinary.has_begun and driver.status() is Status.IDLE:
                 driver.renew()
-                await self.begin(statements, [])
+                await self.begin(enlistment, [])
                 return
             self.is_open = self.has_cursor = self._lacks_marker = True
             self.is_nested = self.may_lose_marker = ordinary.may_have_savepoint
@@ -148,6 +146,9 @@ class Branch(Guard):
             if not isinstance(error, Exception):
                 raise
 
+    async def execute(self, statement: str) -> None:
+        await self.run_internal(lambda: self.driver.execute([statement]))
+
     async def has_only_read(self) -> bool:
         """Asks the server, because a query can write or lock rows."""
         self.scope.check()
@@ -161,11 +162,11 @@ class Branch(Guard):
         self.scope.check()
         await self.run_internal(lambda: self.driver.execute([RESTORE_IDLE_LIMIT]))
         self._is_suspended = True
-        self.statements.assign({})
+        self.statements.enlistment.assign({})
 
-    async def before_snapshot(self, statements: Statements) -> None:
+    async def before_snapshot(self, enlistment: Enlistment) -> None:
         """Together with `import_snapshot`, it replaces `begin`."""
-        self.statements, self.is_enclosed = statements, self.driver.is_enclosed
+        self.statements, self.is_enclosed = Statements(self.scope, enlistment), self.driver.is_enclosed
         if self.is_enclosed:
             raise ValueError(OUTER_BLOCK)
         if self.driver.status() not in ENDED:
@@ -207,7 +208,7 @@ class Branch(Guard):
             (level,) = await self.run_internal(lambda: self.driver.fetch(["SHOW transaction_isolation"]))
             if not level.startswith("read "):
                 raise ValueError(OTHER_LEVEL)
-        self.barrier = Barrier(self.scope, self.resource, self.statements, self.driver, barriers)
+        self.barrier = Barrier(self.scope, self.resource, self.statements.enlistment, self.driver, barriers)
 
     async def before_opening_text(self, opening: Opening, lead: Lead) -> None:
         if self.driver.has_hidden_calls():
@@ -425,7 +426,7 @@ class Branch(Guard):
         await self.run_internal(lambda: self.driver.execute([sql.RUN_TRIGGERS, "SET CONSTRAINTS ALL DEFERRED"]))
 
     async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
-        """Prepares the branch and returns its vote. See `Driver.prepare` for `should_pause`."""
+        """Prepares the branch and returns its vote. See `PostgresDriver.prepare` for `should_pause`."""
         scope, statements = self.scope, self.statements
         # A part returns its connections before the commit, so only PREPARE can keep a reader's locks.
         must_prepare = self.has_written or statements.needs_mark or scope.locks or scope.is_isolated or scope.is_part
@@ -433,7 +434,7 @@ class Branch(Guard):
             self._is_reader = await self.run_internal(self._seal_if_reader)
         if statements.read_only or self._is_reader:
             self.is_open = False
-            return {"branch": statements.number, "vote": "VOTE_READ_ONLY"}
+            return {"branch": statements.enlistment.number, "vote": "VOTE_READ_ONLY"}
 
         def send() -> Awaitable[PrepareResult]:
             self.is_open = False
@@ -449,7 +450,11 @@ class Branch(Guard):
                 f"PostgreSQL prepared the branch with a warning, so a failover may lose it: {warnings[0].strip()}",
                 resource=self.resource, reason="VOTE_UNKNOWN", retryable=True,
             )  # fmt: skip
-        vote = {"branch": statements.number, "vote": "VOTE_YES", "evidence": encode_evidence(check, position)}
+        vote = {
+            "branch": statements.enlistment.number,
+            "vote": "VOTE_YES",
+            "evidence": encode_evidence(check, position),
+        }
         return {**vote, "mark": mark} if statements.needs_mark else vote
 
     async def commit(self) -> None:

@@ -7,21 +7,22 @@ from __future__ import annotations
 import abc
 import enum
 import threading
-import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
 from functools import partial
 from typing import TypeVar
 
+from .._branch.barrier import Barrier
+from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch
+from .._branch.driver import ENDED, Status, unjoined_checks
 from .._errors import Error, log, sqlstate
-from .._scope import Claim, Scope, find_claim
+from .._scope import Scope, find_claim
 from .._tasks import run_in_thread
-from .barrier import Barrier
 from .branch_sql import STATE_STRAY_COMMIT
-from .driver import ENDED, Driver, Status
+from .driver import PostgresDriver
 from .opening import Lead, Opening
-from .ordinary import INTERRUPTED, WRITE_TAG, OrdinaryBranch, is_interruption, record_database_error
+from .ordinary import INTERRUPTED, WRITE_TAG, UnguardedBranch, is_interruption, record_database_error
 
 T = TypeVar("T")
 Send = Callable[[], Awaitable[T]]
@@ -31,11 +32,6 @@ _CANCEL_LIMIT = 5.0
 
 # The guard whose own statements the current code sends.
 _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
-#: For each connection that the program has taken from a registered pool: the check of its unjoined statements.
-unjoined_checks: weakref.WeakKeyDictionary[object, Callable[[object], None]] = weakref.WeakKeyDictionary()
-
-STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
-STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
 
 
 def is_stray_commit(error: BaseException) -> bool:
@@ -71,7 +67,7 @@ async def intercept(
     if sender is not None and sender.target is connection and sender.is_held():
         return await send()
     guard = find_claim(connection)
-    if isinstance(guard, OrdinaryBranch):
+    if isinstance(guard, UnguardedBranch):
         with guard.mutex:
             text = lead() if lead else None
             if kind is Kind.STATEMENT and guard.admit(text):
@@ -100,16 +96,16 @@ def note_hidden_reads(connection: object) -> None:
         guard.barrier.note_hidden_reads()
 
 
-class Guard(Claim, abc.ABC):
+class Guard(Branch):
     """The guard of one connection, for the time of one branch."""
 
-    def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
+    driver: PostgresDriver
+
+    def __init__(self, scope: Scope, resource: str, driver: PostgresDriver) -> None:
         self.resource = resource
         self.driver = driver
         #: The branch has begun at the database, and is not known to have ended.
         self.is_open = False
-        #: The connection is committing or being cleaned up, so its statements must not be cancelled.
-        self.is_ending = False
         #: The cursor that makes a COMMIT fail is declared. The opening does not end without it.
         self.has_cursor = False
         #: The level is above READ COMMITTED. It is known once the cursor is declared.
@@ -138,9 +134,6 @@ class Guard(Claim, abc.ABC):
         self._started = 0
         self._cancel: Future[None] | None = None
         super().__init__(scope, driver.key)
-
-    def is_returned(self) -> bool:
-        return self.driver.is_returned()
 
     @abc.abstractmethod
     async def before_opening_text(self, opening: Opening, lead: Lead) -> None:

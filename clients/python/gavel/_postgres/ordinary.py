@@ -8,9 +8,11 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from .._branch.branch import OrdinaryBranch
+from .._branch.driver import Status
 from .._errors import Error, sqlstate
 from .._scope import Claim, Scope
-from .driver import Driver, Status
+from .driver import PostgresDriver
 from .opening import QUERY_STARTS, Lead, Opening
 
 #: The command tag of a statement that has changed rows.
@@ -20,7 +22,7 @@ INTERRUPTED = "a statement was interrupted, so its effect is unknown"
 _IDLE, _OPEN = Status.IDLE, Status.OPEN
 
 
-def record_database_error(scope: Scope, resource: str, driver: Driver, error: BaseException) -> None:
+def record_database_error(scope: Scope, resource: str, driver: PostgresDriver, error: BaseException) -> None:
     """Records an error for the failure report, if the database has caused it."""
     is_from_database = sqlstate(error) or driver.status() is Status.CLOSED
     if is_from_database and not isinstance(error, Error) and not scope.has_failed():
@@ -31,17 +33,15 @@ def is_interruption(error: BaseException) -> bool:
     return not isinstance(error, Exception) or isinstance(error, asyncio.TimeoutError)
 
 
-class OrdinaryBranch(Claim):
+class UnguardedBranch(OrdinaryBranch):
     """Records what a Branch must know to continue the transaction. A call that it does not admit needs `adopt`."""
 
-    is_provisional = True
+    driver: PostgresDriver
     #: The server has had an open transaction, so an idle connection shows that a hidden call has ended it.
     has_begun = False
     has_queried = False
     has_written = False
     may_have_savepoint = False
-    #: Only the library can start a pipeline, so no code of the program runs within it.
-    allows_pipelines = False
     #: The statements before the first query, if there were any.
     opening: Opening | None = None
 
@@ -49,7 +49,7 @@ class OrdinaryBranch(Claim):
         self,
         scope: Scope,
         resource: str,
-        driver: Driver,
+        driver: PostgresDriver,
         mutex: threading.RLock,
         adopt: Callable[[], Coroutine[Any, Any, None]],
     ) -> None:
@@ -100,12 +100,10 @@ class OrdinaryBranch(Claim):
         record_database_error(self.scope, self.resource, self.driver, error)
 
     def is_intact(self) -> bool:
-        """Reports whether a COMMIT would commit all of the transaction's work."""
         has_failed = self.scope.last_sqlstate and self.scope.database_errors.is_unrecovered(self.resource)
         return not has_failed and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
 
     async def commit(self) -> None:
-        """Commits an intact transaction. After an error, the connection is idle or closed."""
         try:
             if self.has_begun:
                 await self.driver.commit(())

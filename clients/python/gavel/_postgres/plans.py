@@ -12,9 +12,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
+from .._branch.driver import Status
 from .._errors import is_from_function, sqlstate
 from .branch_sql import CHECK, RECHECK
-from .driver import Driver, PrepareRequest, Status
+from .driver import PostgresDriver, PrepareRequest
 from .quoting import Filled, fill, literal
 
 T = TypeVar("T")
@@ -50,9 +51,9 @@ class PlanCache:
         self._verified: str | None = None
 
     async def open_branch(
-        self, driver: Driver, statements: Sequence[str], send: Callable[[Sequence[str]], Awaitable[bool]]
+        self, driver: PostgresDriver, statements: Sequence[str], send: Callable[[Sequence[str]], Awaitable[bool]]
     ) -> bool:
-        """Sends the statements of `Driver.set_guard`. It uses a plan only if the branch can begin again without it."""
+        """Sends the statements of `set_guard`. It uses a plan only if the branch can begin again without it."""
         last, opening, self.was_used = statements[-1], None, False
         if isinstance(last, Filled) and driver.status() is Status.IDLE:
             opening = self._build_execute(last.template, last.literals)
@@ -125,7 +126,7 @@ class PlanCache:
         self._uses[template] += 1
         return None
 
-    async def _prepare_due(self, driver: Driver) -> None:
+    async def _prepare_due(self, driver: PostgresDriver) -> None:
         due = {text: f"gavel_{secrets.token_hex(6)}" for text, uses in self._uses.items() if self._is_due(uses)}
         if not due:
             return

@@ -7,14 +7,13 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
+from .._branch.enlistment import Enlistment
 from .._scope import Scope
 from . import branch_sql as sql
 from .driver import PrepareRequest
 from .prepare_message import SAVE_MARK
 from .quoting import expression, fill, substitute
 
-#: An isolation level of PostgreSQL.
-Isolation = Literal["read committed", "repeatable read", "serializable"]
 #: What the program may have run that no guard has checked.
 History = Literal["nothing", "leads", "queries"]
 
@@ -69,29 +68,28 @@ def _to_signed(number: int, bits: int) -> int:
 
 
 class Statements:
-    """The statements of one branch. `branch` is the coordinator's description, or empty if there is none yet."""
+    """The statements of one branch. They follow the changes of its enlistment."""
 
-    def __init__(self, scope: Scope, branch: Mapping[str, Any], isolation: Isolation | None) -> None:
-        self._scope = scope
-        self._isolation = isolation
-        #: The coordinator validates the branch, so the vote needs a mark.
-        self.needs_mark = False
-        self.assign(branch)
+    def __init__(self, scope: Scope, enlistment: Enlistment) -> None:
+        self._scope, self.enlistment, self._isolation = scope, enlistment, enlistment.isolation
         #: The value of gavel.branch. It identifies the database transaction, and never changes.
-        self.marker = self.name or f"local.{next(_local_markers)}"
+        self.marker = enlistment.name or f"local.{next(_local_markers)}"
 
-    def assign(self, branch: Mapping[str, Any]) -> None:
-        self.number: int = branch.get("branch", 0)
-        self.name: str = branch.get("preparedName", "")
-        self.read_only = bool(branch.get("readOnly"))
-        self.registered = registered_identity(branch)
-        owner = branch.get("owner") or {}
-        self.finisher: str = owner.get("finisher", "")
-        self._owner: str = owner.get("role", "")
+    @property
+    def read_only(self) -> bool:
+        return self.enlistment.read_only
 
-    def restrict_to_reads(self) -> None:
-        """Makes the branch a reader of an imported snapshot. It takes no predicate lock, and always rolls back."""
-        self.read_only, self._isolation = True, "repeatable read"
+    @property
+    def needs_mark(self) -> bool:
+        return self.enlistment.needs_mark
+
+    @property
+    def registered(self) -> str:
+        return registered_identity(self.enlistment.description)
+
+    @property
+    def finisher(self) -> str:
+        return self._get_owner("finisher")
 
     @property
     def tag(self) -> str:
@@ -161,10 +159,10 @@ class Statements:
         mark_index = len(setup) if self.needs_mark else None
         if self.needs_mark:
             setup.append(SAVE_MARK)
-        if self._owner:
-            setup.append(fill(sql.SET_OWNER, self._owner))
+        if owner := self._get_owner("role"):
+            setup.append(fill(sql.SET_OWNER, owner))
         arguments = (self.marker, self.registered, self.finisher)
-        return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.name), mark_index)
+        return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.enlistment.name), mark_index)
 
     def prepare_manually(self) -> list[str]:
         """Returns statements for the program to run. They work after `set_guard` and after `mark`."""
@@ -174,6 +172,9 @@ class Statements:
         check = f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$"
         # Some drivers reject subclasses of str.
         return list(map(str, [*request.setup, check, request.statement]))
+
+    def _get_owner(self, field: str) -> str:
+        return str((self.enlistment.description.get("owner") or {}).get(field, ""))
 
     def _for_each_lock(self, template: str) -> list[str]:
         return [substitute(template, expression(lock.name), str(lock.token)) for lock in self._scope.locks]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from .branch import Branch
-from .driver import Status
+from .._branch.driver import Status
+from .branch import PostgresBranch
 
 # Each write holds one of these locks, and a row lock does not. A further write to a locked table raises its row
 # counters. Sequences are left out, because no rollback undoes them. Without track_counts, the sum is unknown.
@@ -24,7 +24,7 @@ WHERE pid = pg_catalog.pg_backend_pid() AND locktype = 'relation'
 class WriteDetector:
     """A rollback to a savepoint releases locks, so the first result after such a rollback has no meaning."""
 
-    def __init__(self, branch: Branch) -> None:
+    def __init__(self, branch: PostgresBranch) -> None:
         self._branch = branch
         self._table_count = self._catalog_count = "0"
 

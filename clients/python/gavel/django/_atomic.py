@@ -13,6 +13,7 @@ from typing import Any, TypeVar, cast, overload
 from django import db
 from django.db import connections, transaction
 
+from .._branch.enlistment import Isolation
 from .._client import Client
 from .._core.native_errors import combine_errors
 from .._core.options import GlobalIsolation
@@ -30,7 +31,6 @@ from .._libraries.django import (
     list_adapters,
     list_aliases,
 )
-from .._postgres.statements import Isolation
 from .._scope import Scope
 from .._transport.failures import Failure
 from .._transport.idempotency import create_key

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from django.db import connections, transaction
 
+from .._branch.driver import Driver, Status, unjoined_checks
 from .._client import Client
 from .._core.commit import Committer
 from .._core.ordinary import OrdinaryTransaction
@@ -20,12 +21,10 @@ from .._core.outcome import describe_hook_failure
 from .._core.retries import mark_conflict
 from .._core.transaction import Transaction
 from .._errors import Aborted, Error
+from .._libraries.branches import create_ordinary_branch
 from .._libraries.django import Savepoints, fail_as_unjoined, get_resource, watch_statements, wrap_native_error
 from .._libraries.django_engine import EngineAdapter, cover_databases
 from .._libraries.find_driver import find_driver
-from .._postgres.driver import Driver, Status
-from .._postgres.guard import unjoined_checks
-from .._postgres.ordinary import OrdinaryBranch
 from .._tasks import run_blocking
 from ._atomic import add_hook_class, run_outermost
 
@@ -143,7 +142,9 @@ class OrdinaryBlock(OrdinaryTransaction):
                 database = self._database
                 if database.needs_rollback:
                     database.validate_no_broken_transaction()
-                self.branch = OrdinaryBranch(self.scope, get_resource(database), self._driver, self.mutex, self._adopt)
+                self.branch = create_ordinary_branch(
+                    self.scope, get_resource(database), self._driver, self.mutex, self._adopt
+                )
                 self._driver.watch_raw_access(True)
                 for name in filter(None, database.savepoint_ids):
                     database._savepoint(name)

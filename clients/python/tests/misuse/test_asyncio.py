@@ -18,7 +18,7 @@ from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 import gavel
-from gavel._postgres.branch import Branch
+from gavel._postgres.branch import PostgresBranch
 from gavel._postgres.statements import tag_keys
 
 LIBRARIES = ("psycopg", "asyncpg", "sqlalchemy")
@@ -96,7 +96,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         self.assertGreaterEqual(moved, 90)
 
     async def test_cancellation_during_the_prepare_rolls_back(self) -> None:
-        async def cancel_after(branch: Branch, **options: bool) -> object:
+        async def cancel_after(branch: PostgresBranch, **options: bool) -> object:
             votes.append(vote := await prepare(branch, **options))
             if len(votes) == 2:
                 task.cancel()
@@ -104,9 +104,9 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
             return vote
 
         votes: list[object] = []
-        prepare = Branch.prepare
+        prepare = PostgresBranch.prepare
         async with self.pair("psycopg") as (a, b):
-            with mock.patch.object(Branch, "prepare", cancel_after), self.assertRaises(asyncio.CancelledError):
+            with mock.patch.object(PostgresBranch, "prepare", cancel_after), self.assertRaises(asyncio.CancelledError):
                 task = asyncio.create_task(self.transfer(a, b))
                 await task
         self.assertEqual(self.changes(), (0, 0))

@@ -17,7 +17,7 @@ from sqlalchemy import event, exc, insert, text, util
 from wire import Wire
 
 import gavel
-from gavel._postgres.watchdog import watchdog
+from gavel._branch.watchdog import watchdog
 
 IDLE_LIMIT = "idle_in_transaction_session_timeout"
 

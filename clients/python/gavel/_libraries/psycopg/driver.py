@@ -14,22 +14,14 @@ from typing import Any
 import psycopg
 from psycopg import AsyncConnection, Error, errors, generators, pq, sql, waiting
 
+from ..._branch.driver import ENDED, Status, shut_down, unjoined_checks
 from ..._errors import Aborted
 from ..._legacy import Takeover, find_takeover
 from ..._postgres.branch_sql import CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
-from ..._postgres.driver import (
-    ENDED,
-    Driver,
-    NotReplicatedError,
-    PrepareRequest,
-    PrepareResult,
-    Row,
-    Status,
-    shut_down,
-)
-from ..._postgres.guard import Kind, intercept, unjoined_checks
+from ..._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
+from ..._postgres.guard import Kind, intercept
 from ..._postgres.opening import Lead, read_lead
-from ..._postgres.ordinary import OrdinaryBranch
+from ..._postgres.ordinary import UnguardedBranch
 from ..._scope import get_claim_by_id, list_entered
 from ..._tasks import pause, run_blocking
 from ..._threads import has_greenlets
@@ -65,7 +57,7 @@ _MODE_OPERATIONS = ("_commit_gen", "_rollback_gen", "_set_autocommit_gen")
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
 
 
-class PsycopgDriver(Driver):
+class PsycopgDriver(PostgresDriver):
     can_adopt_block = True
 
     def __init__(self, connection: Any) -> None:
@@ -259,7 +251,7 @@ def _derive_watched_class(base: Any) -> Any:
         caller = sys._getframe(1)
         if caller.f_globals.get("__package__") != "psycopg" and is_called_by_program(caller):
             claim = get_claim_by_id(id(connection))
-            if isinstance(claim, OrdinaryBranch):
+            if isinstance(claim, UnguardedBranch):
                 run_blocking(claim.adopt())
         return connection.__dict__["pgconn"]
 
@@ -294,7 +286,7 @@ class _Wait:
         if kind is Kind.STATEMENT and is_busy and name not in _OPERATIONS_WITH_TEXT:
             return await intercept(connection, send, Kind.CLEANUP, lead=None)  # It is the rest of a COPY or stream.
         is_pipeline = "Pipeline." in getattr(operation, "__qualname__", "")
-        if name != "_execute_gen" and isinstance(claim := get_claim_by_id(id(connection)), OrdinaryBranch):
+        if name != "_execute_gen" and isinstance(claim := get_claim_by_id(id(connection)), UnguardedBranch):
             is_batch = claim.allows_pipelines and (is_pipeline or name.startswith("_executemany"))
             if is_batch:
                 kind = Kind.STATEMENT
@@ -358,7 +350,7 @@ class _BlockingWait(_Wait):
         if claim is None and not entered:
             if name in _MODE_OPERATIONS or (name == "_execute_gen" and connection not in unjoined_checks):
                 return type(connection).wait(connection, operation, *args, **kwargs)
-        elif name == "_execute_gen" and type(claim) is OrdinaryBranch and (not entered or entered == (claim.scope,)):
+        elif name == "_execute_gen" and type(claim) is UnguardedBranch and (not entered or entered == (claim.scope,)):
             arguments = operation.gi_frame.f_locals
             cursor, text = arguments["self"], arguments["query"]
             with claim.mutex:

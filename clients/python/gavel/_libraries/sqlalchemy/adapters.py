@@ -19,13 +19,13 @@ from sqlalchemy.engine import Connection, Engine
 from sqlalchemy.orm import Session
 from sqlalchemy.orm import session as session_module
 
+from ..._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch
+from ..._branch.driver import Driver, Status
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
-from ..._postgres.branch import Branch
-from ..._postgres.driver import Driver, Status
-from ..._postgres.guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
 from ..asyncpg import AsyncpgDriver
+from ..branches import create_branch
 from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, unwrap
 from . import private_names
@@ -464,7 +464,8 @@ class _Link:
         self.connection = connection
         #: The connection's transaction, if a session has joined that does not own it.
         self.outer_transaction: Any = None
-        self.branch: Branch = _PooledBranch(scope, resource, driver, connection)
+        self.branch = create_branch(scope, resource, driver)
+        self.branch.check_returned = lambda: connection.closed
         self._announcing = False
         event.listen(connection, "commit", self._on_commit)
         event.listen(connection, "rollback", self._on_rollback)
@@ -496,15 +497,6 @@ class _Link:
         scope = self.branch.scope
         scope.fail(why, resource=self.branch.resource)
         run_from_library(self.branch.end(), scope.asynchronous)
-
-
-class _PooledBranch(Branch):
-    def __init__(self, scope: Scope, resource: str, driver: Driver, connection: Any) -> None:
-        self._connection = connection
-        super().__init__(scope, resource, driver)
-
-    def is_returned(self) -> bool:
-        return bool(self._connection.closed)
 
 
 class _AdaptedAsyncpg(AsyncpgDriver):

@@ -7,7 +7,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ..._postgres.guard import STRAY_COMMIT
+from ..._branch.branch import STRAY_COMMIT
 from ..._scope import find_claim
 
 

@@ -9,9 +9,9 @@ from typing import Any
 from sqlalchemy import util
 from sqlalchemy.orm import Session, make_transient
 
+from ..._branch.branch import Branch
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
-from ..._postgres.branch import Branch
 from ..._scope import Claim, Scope
 from .adapters import ConnectionAdapter, has_changes
 

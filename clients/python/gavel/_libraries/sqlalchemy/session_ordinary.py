@@ -10,14 +10,14 @@ from typing import Any
 
 from sqlalchemy import util
 
+from ..._branch.driver import Status
 from ..._core.implicit import ImplicitCommitter, await_admission, roll_back_abandoned
 from ..._core.ordinary import OrdinaryTransaction
 from ..._core.outcome import report_failure
 from ..._core.pool_gate import PoolLimit, PoolUser
 from ..._errors import Aborted, log
-from ..._postgres.driver import Status
-from ..._postgres.ordinary import OrdinaryBranch
 from ..._tasks import run_to_end
+from ..branches import create_ordinary_branch
 from ..compatibility import is_called_by_program
 from .adapters import AdoptingAdapter, check_not_autocommit, wrap_native_error
 from .pools import run_from_library
@@ -52,7 +52,7 @@ class OrdinarySession(OrdinaryTransaction):
                 self._pool_user.connect(resource, limit)
             pooled = connection.connection
             check_not_autocommit(pooled)
-            self.branch = OrdinaryBranch(scope, resource, get_pooled_driver(pooled), self.mutex, self.adopt)
+            self.branch = create_ordinary_branch(scope, resource, get_pooled_driver(pooled), self.mutex, self.adopt)
             self.branch.allows_pipelines = True
             if not hasattr(connection, "_gavel_ordinary"):  # It is cheaper if the engine creates the next ones.
                 connection.__class__ = bind._connection_cls = _derive_watched_class(connection.__class__)

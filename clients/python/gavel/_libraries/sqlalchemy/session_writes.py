@@ -12,8 +12,9 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import functions, visitors
 from sqlalchemy.sql.expression import TextClause
 
+from ..._branch.branch import WriteDetector
 from ..._errors import sqlstate
-from ..._postgres.writes import WriteDetector
+from ..branches import create_write_detector
 from .adapters import find_branch
 from .pools import run_from_library
 from .session_block import BlockSession
@@ -45,7 +46,7 @@ class StatementWatch:
         elif (branch := find_branch(connection)) and block.scope.database_errors.is_unrecovered(branch.resource):
             block.record_write()  # The check would fail, and a rollback to a savepoint resets this record.
         elif branch:
-            self._detectors[connection] = WriteDetector(branch)
+            self._detectors[connection] = create_write_detector(branch)
             run_from_library(self._detectors[connection].poll(), block.scope.asynchronous)
 
     @contextlib.contextmanager

@@ -12,10 +12,9 @@ from sqlalchemy import event
 from sqlalchemy.orm import Session
 from sqlalchemy.orm.state import InstanceState
 
+from ..._branch.driver import Driver, unjoined_checks
 from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
-from ..._postgres.driver import Driver
-from ..._postgres.guard import unjoined_checks
 from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..compatibility import require_version
 from ..find_driver import unwrap

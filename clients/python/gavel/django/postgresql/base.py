@@ -13,10 +13,10 @@ from django.core import checks
 from django.db import connections
 from django.db.backends.postgresql import base
 
+from ..._branch.driver import Driver
 from ..._libraries.compatibility import require_version
 from ..._libraries.django import exempt_aliases, get_adapter
 from ..._libraries.django_engine import BACKEND, BACKEND_CLASS, EngineAdapter, cover_databases, is_free
-from ..._postgres.driver import Driver
 from ..._scope import current_scope, detached
 from ...testing import local_commits
 from .._blocks import can_manage, find_view_exemptions, open_block, patch_atomic

@@ -12,7 +12,7 @@ from .._scope import Scope
 from .._transport.coordinators import Timeouts
 from .._transport.responses import LAG_REASONS, CallError
 from .driver import Driver, Status
-from .statements import Statements
+from .enlistment import Enlistment
 
 TOO_OLD = "the coordinator is too old for global_isolation: update it"
 HIDDEN_CALLS = (
@@ -44,11 +44,11 @@ class Barrier:
     """Counts the statements of one branch, and lets them wait. Any thread may use it."""
 
     def __init__(
-        self, scope: Scope, resource: str, statements: Statements, driver: Driver, barriers: list[Barrier]
+        self, scope: Scope, resource: str, enlistment: Enlistment, driver: Driver, barriers: list[Barrier]
     ) -> None:
         self._scope = scope
         self._resource = resource
-        self._statements = statements
+        self._enlistment = enlistment
         # The barriers of all branches of the transaction.
         self._barriers = barriers
         self._driver = driver
@@ -103,5 +103,5 @@ class Barrier:
     def _await_commits(self) -> None:
         scope = self._scope
         limit = min(scope.deadline - time.monotonic(), scope.connect_timeout)
-        request = {"transactionId": scope.id, "branch": self._statements.number}
+        request = {"transactionId": scope.id, "branch": self._enlistment.number}
         scope.coordinators.call("AwaitCommits", request, Timeouts(_ATTEMPT, limit, limit, scope.deadline))

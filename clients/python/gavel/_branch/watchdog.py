@@ -14,7 +14,7 @@ from .._threads import start_thread
 from .._transport.coordinators import HAS_WORK, Timeouts
 from .._transport.http import Cancellation
 from .._transport.responses import CallError
-from .guard import Guard
+from .branch import Branch
 
 # In seconds: the pause between two checks, the time after which a statement counts as waiting, and the time for which a
 # statement of a failed transaction may go on before its connection is cut.
@@ -24,31 +24,31 @@ _TICK, _SLOW, _GRACE = 0.1, 0.2, 10.0
 class _Wait:
     """A statement that the watchdog has seen running."""
 
-    def __init__(self, guard: Guard, statement: int) -> None:
+    def __init__(self, branch: Branch, statement: int) -> None:
         self.statement = statement
         self.cancellation = Cancellation()
-        self._guard = guard
+        self._branch = branch
         self._since = time.monotonic()
         self._failed_since: float | None = None
         self._reported = False
         self._is_database_silent = False
 
     def advance(self) -> None:
-        guard, now = self._guard, time.monotonic()
-        if guard.scope.has_failed():
+        branch, now = self._branch, time.monotonic()
+        if branch.scope.has_failed():
             self._failed_since = self._failed_since or now
             if now - self._failed_since > _GRACE or self._is_database_silent:
-                guard.driver.disconnect()
+                branch.driver.disconnect()
             else:
                 # It is repeated, because a request that arrives before the statement has no effect.
-                guard.cancel(self.statement)
-        elif now - self._since >= _SLOW and not self._reported and not guard.is_ending and guard.scope.id:
+                branch.cancel(self.statement)
+        elif now - self._since >= _SLOW and not self._reported and not branch.is_ending and branch.scope.id:
             self._reported = True
             run_in_thread(bind_context(self._await_deadlock))
 
     def _await_deadlock(self) -> None:
-        guard, scope = self._guard, self._guard.scope
-        request = {"wait": {"transactionId": scope.id, "resource": guard.resource}}
+        branch, scope = self._branch, self._branch.scope
+        request = {"wait": {"transactionId": scope.id, "resource": branch.resource}}
         left = max(scope.deadline - time.monotonic(), _TICK)
         try:
             answer = scope.coordinators.call(
@@ -56,16 +56,16 @@ class _Wait:
             )
         except CallError as failure:
             log.debug("no answer about a deadlock of %s: %s", scope.id, failure)
-            if failure.is_outage and guard.running_statement() == self.statement:
+            if failure.is_outage and branch.running_statement() == self.statement:
                 self._is_database_silent = scope.has_outage = True
                 why = failure.metadata.get("message", str(failure))
-                scope.fail(why, resource=guard.resource, reason=failure.reason, retryable=True)
+                scope.fail(why, resource=branch.resource, reason=failure.reason, retryable=True)
             return
         # The wait may have ended while the answer was on its way.
-        if answer.get("cycle") and guard.running_statement() == self.statement:
+        if answer.get("cycle") and branch.running_statement() == self.statement:
             cycle = ", ".join(f"{w.get('transactionId')} waits at {w.get('resource')}" for w in answer["cycle"])
             scope.fail(
-                f"deadlock over several databases ({cycle})", resource=guard.resource, sqlstate="40P01", retryable=True
+                f"deadlock over several databases ({cycle})", resource=branch.resource, sqlstate="40P01", retryable=True
             )
 
 
@@ -77,19 +77,19 @@ class _Watchdog:
 
     def reset(self) -> None:
         self._mutex = threading.Lock()
-        self._guards: dict[Guard, contextvars.Context] = {}
+        self._branches: dict[Branch, contextvars.Context] = {}
         self._scheduled: dict[Callable[[], None], tuple[float, contextvars.Context]] = {}
         self._running = False
 
-    def add(self, guard: Guard) -> None:
+    def add(self, branch: Branch) -> None:
         reset_if_forked()
         with self._mutex:
-            self._guards[guard] = contextvars.copy_context()
+            self._branches[branch] = contextvars.copy_context()
             self._ensure_thread()
 
-    def remove(self, guard: Guard) -> None:
+    def remove(self, branch: Branch) -> None:
         with self._mutex:
-            self._guards.pop(guard, None)
+            self._branches.pop(branch, None)
 
     def schedule(self, call: Callable[[], None], delay: float) -> None:
         """Makes a call in another thread after a delay in seconds, unless `unschedule` comes first."""
@@ -103,7 +103,7 @@ class _Watchdog:
 
     def _ensure_thread(self) -> None:
         if not self._running:
-            start_thread("gavel-watchdog", self._watch_guards)
+            start_thread("gavel-watchdog", self._watch_branches)
             self._running = True
 
     def _start_due_calls(self) -> None:
@@ -114,25 +114,25 @@ class _Watchdog:
                 except RuntimeError:
                     log.exception("no thread could be started to watch a wait")
 
-    def _watch_guards(self) -> None:
-        waits: dict[Guard, _Wait] = {}
+    def _watch_branches(self) -> None:
+        waits: dict[Branch, _Wait] = {}
         running = True
         while running:
             time.sleep(_TICK)
             with self._mutex:
-                guards = dict(self._guards)
-                running = self._running = bool(guards or self._scheduled)
+                branches = dict(self._branches)
+                running = self._running = bool(branches or self._scheduled)
             self._start_due_calls()
             before, waits = waits, {}
-            for guard, context in guards.items():
+            for branch, context in branches.items():
                 try:
-                    statement = guard.running_statement()
+                    statement = branch.running_statement()
                     if statement is not None:
-                        same = guard in before and before[guard].statement == statement
-                        waits[guard] = before.pop(guard) if same else _Wait(guard, statement)
-                        context.run(waits[guard].advance)
+                        same = branch in before and before[branch].statement == statement
+                        waits[branch] = before.pop(branch) if same else _Wait(branch, statement)
+                        context.run(waits[branch].advance)
                 except Exception:
-                    log.exception("the wait at %s could not be watched", guard.resource)
+                    log.exception("the wait at %s could not be watched", branch.resource)
             for wait in before.values():
                 wait.cancellation.cancel()
 

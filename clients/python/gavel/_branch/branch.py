@@ -1,0 +1,127 @@
+"""What the core and the adapters need of a branch."""
+
+from __future__ import annotations
+
+import abc
+from collections.abc import Callable, Mapping
+from typing import Any, Protocol
+
+from .._scope import Claim
+from .barrier import Barrier
+from .driver import Driver
+from .enlistment import Enlistment
+
+STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
+STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
+
+
+class WriteDetector(Protocol):
+    async def poll(self) -> bool:
+        """Reports whether the branch may have written since the last call."""
+
+
+class Branch(Claim, abc.ABC):
+    """The work of a transaction on one connection. It has the connection from its creation until `end`."""
+
+    resource: str
+    driver: Driver
+    #: The connection is committing or being cleaned up, so its statements must not be cancelled.
+    is_ending = False
+    #: Replaces `Driver.is_returned` if a library has the pool.
+    check_returned: Callable[[], bool] | None = None
+    #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
+    is_enclosed = False
+    #: The branch has taken over an outer block that had written or locked a row.
+    has_outer_work = False
+
+    def is_returned(self) -> bool:
+        return (self.check_returned or self.driver.is_returned)()
+
+    @abc.abstractmethod
+    async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
+        """Begins and guards the branch. With global isolation, it adds its barrier."""
+
+    @abc.abstractmethod
+    async def promote(self) -> None:
+        """Runs when the transaction of an open branch has received its id."""
+
+    @abc.abstractmethod
+    async def execute(self, statement: str) -> None:
+        """Runs a statement of this package."""
+
+    @abc.abstractmethod
+    def check_finished(self) -> None:
+        """Raises unless the branch is open and the program has no statement under way."""
+
+    @abc.abstractmethod
+    async def finish_work(self) -> None:
+        """Must come before `prepare` or `commit`."""
+
+    @abc.abstractmethod
+    async def check_constraints(self) -> None:
+        """Takes the place of `prepare` in test mode."""
+
+    @abc.abstractmethod
+    async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
+        """Returns the vote. With `should_pause`, a blocking driver may call `pause` while the server works."""
+
+    @abc.abstractmethod
+    async def commit(self) -> None:
+        """Commits without the coordinator."""
+
+    @abc.abstractmethod
+    async def end(self, committed: bool = False) -> None:
+        """Ends what is not prepared, and gives the connection back. It may be repeated."""
+
+    @abc.abstractmethod
+    def record_hidden_error(self, error: BaseException | None) -> None:
+        """Records the block's error if a call that the guard did not see has failed the branch."""
+
+    @abc.abstractmethod
+    def running_statement(self) -> int | None:
+        """For the watchdog: returns a number that identifies the running statement, if there is one."""
+
+    @abc.abstractmethod
+    def cancel(self, statement: int) -> None:
+        """For the watchdog: starts to cancel a statement, if that still runs."""
+
+    # The remaining methods are optional.
+
+    async def adopt(self, enlistment: Enlistment) -> None:
+        """Replaces `begin` for a kind of database that has an `OrdinaryBranch`."""
+        raise NotImplementedError
+
+    def is_idle(self) -> bool:
+        """Reports whether `has_only_read` and `suspend` can run now."""
+        return False
+
+    async def has_only_read(self) -> bool:
+        return False
+
+    async def suspend(self) -> None:
+        """Lets the branch wait without a limit and without the coordinator, until `promote`."""
+
+    async def before_snapshot(self, enlistment: Enlistment) -> None:
+        """Together with `import_snapshot`, it replaces `begin`."""
+        raise TypeError(f"{self.resource} cannot import a snapshot: global_isolation needs PostgreSQL")
+
+    async def import_snapshot(self, snapshot: Mapping[str, str]) -> None:
+        raise NotImplementedError
+
+
+class OrdinaryBranch(Claim, abc.ABC):
+    """A library's own transaction, which a Branch can adopt."""
+
+    resource: str
+    driver: Driver
+    is_provisional = True
+    #: Only the library can start a pipeline, so no code of the program runs within it.
+    allows_pipelines = False
+
+    @abc.abstractmethod
+    def is_intact(self) -> bool:
+        """Reports whether a COMMIT would commit all of the transaction's work."""
+
+    @abc.abstractmethod
+    async def commit(self) -> None:
+        """Commits an intact transaction. After an error, the connection is idle or closed."""

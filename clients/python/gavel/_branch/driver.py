@@ -1,0 +1,99 @@
+"""What the core and the adapters need of a database driver."""
+
+from __future__ import annotations
+
+import abc
+import enum
+import socket
+import weakref
+from collections.abc import Callable, Sequence
+
+from .._errors import Aborted
+
+#: For each connection that the program has taken from a registered pool: the check of its unjoined statements.
+unjoined_checks: weakref.WeakKeyDictionary[object, Callable[[object], None]] = weakref.WeakKeyDictionary()
+
+
+class Status(enum.IntEnum):
+    """The transaction status of a connection, with the numbers of libpq."""
+
+    IDLE = 0
+    ACTIVE = 1
+    OPEN = 2
+    FAILED = 3
+    CLOSED = 4
+
+
+#: The statuses of a connection without a transaction.
+ENDED = (Status.IDLE, Status.CLOSED)
+
+
+class Driver(abc.ABC):
+    """One connection. Creating it installs the guard."""
+
+    #: Is `InDoubt.wait_sql`.
+    wait_sql: str | None = None
+    #: Whether the connection belongs to an event loop.
+    asynchronous = False
+    #: Whether the program can send statements that the guard does not see.
+    allows_hidden_calls = False
+    #: Whether a transaction block of the library encloses the join.
+    is_enclosed = False
+    #: Whether that block is known to have a savepoint, which it could not release after a commit.
+    is_in_savepoint = False
+    #: Whether version 0.3.0 could join within such a block.
+    can_adopt_block = False
+
+    def __init__(self, connection: object) -> None:
+        self.key = connection
+
+    @abc.abstractmethod
+    def status(self) -> Status:
+        """Returns the status without asking the server."""
+
+    @abc.abstractmethod
+    async def begin(self) -> list[str]:
+        """Returns the statements that begin a transaction with the connection's settings. The caller must send them."""
+
+    @abc.abstractmethod
+    async def execute(self, statements: Sequence[str]) -> str:
+        """Runs statements without parameters, and returns the command tag of the last one."""
+
+    async def submit(self, statement: str) -> None:
+        """Runs a statement as the program would, so other threads may use the connection at the same time."""
+        await self.execute([statement])
+
+    @abc.abstractmethod
+    async def reset(self) -> None:
+        """Rolls back what is open, and makes the library's state agree with the server's."""
+
+    @abc.abstractmethod
+    def disconnect(self) -> None:
+        """Makes the running statement fail at once. Any thread may call it, and it does not block."""
+
+    @abc.abstractmethod
+    def native_error(self, aborted: Aborted) -> Exception:
+        """Returns the error that the library would raise for the same cause."""
+
+    def blocks_greenlets(self) -> bool:
+        """Reports whether the process uses gevent, and no other greenlet can run during a statement."""
+        return False
+
+    def renew(self) -> None:
+        """Must come before the object serves another transaction, because the program may change its connection."""
+
+    def watch_raw_access(self, is_watched: bool) -> None:
+        """While watched, adopts an ordinary transaction before the program gets a handle below the guard."""
+
+    def is_returned(self) -> bool:
+        """Reports whether the connection went back to its pool since it has joined."""
+        return False
+
+
+def shut_down(descriptor: int) -> None:
+    """Ends the traffic of a socket, and leaves it to its owner to close it."""
+    borrowed = socket.socket(fileno=descriptor)
+    try:
+        borrowed.shutdown(socket.SHUT_RDWR)
+    finally:
+        borrowed.detach()
