@@ -4,8 +4,8 @@ set -euo pipefail
 cd "$(dirname "$0")"
 environment=$(./environment.sh)
 
-"$environment/bin/ruff" check --quiet --no-cache .
-"$environment/bin/ruff" format --quiet --no-cache --diff .
+"$environment/bin/ruff" check --quiet --no-cache . ../../benchmarks/overhead
+"$environment/bin/ruff" format --quiet --no-cache --diff . ../../benchmarks/overhead
 if ! report=$("$environment/bin/lint-imports" --no-cache); then
   echo "$report" >&2
   exit 1

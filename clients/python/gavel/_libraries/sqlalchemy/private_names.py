@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 
-from sqlalchemy.engine import Connection, Transaction
+from sqlalchemy.engine import Connection, Engine, Transaction
 from sqlalchemy.orm import Session, SessionTransaction
 from sqlalchemy.orm import session as session_module
 from sqlalchemy.orm.state import InstanceState
@@ -12,6 +12,7 @@ from sqlalchemy.orm.state import InstanceState
 from ..compatibility import PrivateNames
 
 _CONNECTION = PrivateNames("SQLAlchemy", "_commit_impl", "_rollback_impl", "_trans_context_manager")
+_ENGINE = PrivateNames("SQLAlchemy", "_has_events", optional=["_connection_cls"])
 _SESSION = PrivateNames("SQLAlchemy", "_delete_impl", "_trans_context_manager")
 _SESSION_MODULE = PrivateNames("SQLAlchemy", "PREPARED")
 _OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event", "_expire")
@@ -25,7 +26,6 @@ SESSION_TRANSACTION = PrivateNames(
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
-ENGINE = PrivateNames("SQLAlchemy", "_has_events", optional=["_connection_cls"])
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")
 ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
 
@@ -33,6 +33,7 @@ ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
 @functools.cache
 def check_classes() -> None:
     _CONNECTION.require(Connection)
+    _ENGINE.require(Engine)
     _SESSION.require(Session)
     _SESSION_MODULE.require(session_module)
     _OBJECT_STATE.require(InstanceState)

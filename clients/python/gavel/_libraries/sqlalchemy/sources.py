@@ -18,7 +18,6 @@ from ..._core.source import Source, session_sources
 from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..compatibility import require_version
 from ..find_driver import unwrap
-from . import private_names
 from .adapters import (
     check_bind_type,
     create_pooled_driver,
@@ -45,7 +44,6 @@ class EngineSource(Source):
         self.last_candidates: tuple[object, list[str]] = None, []
         self.asynchronous = hasattr(engine, "sync_engine")
         blocking = engine.sync_engine if self.asynchronous else engine
-        private_names.ENGINE.require(blocking)
         # Any connection event slows each statement down. The dialect's events do not.
         for name in "do_execute", "do_executemany", "do_execute_no_params":
             event.listen(blocking, name, self._check_statement)
