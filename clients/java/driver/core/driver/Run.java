@@ -110,7 +110,8 @@ final class Run {
         return "heuristic";
       }
     }
-    String kind = KINDS.get(error.getClass().getSimpleName());
+    String kind = KINDS.getOrDefault(error.getClass().getSimpleName(),
+        KINDS.get(error.getClass().getSuperclass().getSimpleName()));
     return kind == null ? kind(error.getCause()) : kind;
   }
 

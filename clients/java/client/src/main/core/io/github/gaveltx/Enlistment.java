@@ -256,7 +256,8 @@ final class Enlistment {
           withinTimeout(attempt), Deadline.after(total), isOptional);
     } catch (AbortedException e) {
       throw !id.isEmpty() && e.reason().equals("ROLLED_BACK")
-          ? new AbortedException(e.getMessage(), id, e.reason(), e.getSQLState(), canRetry())
+          ? new TransactionAbortedException(
+              e.getMessage(), id, e.reason(), e.getSQLState(), canRetry())
           : e;
     }
   }
@@ -580,7 +581,8 @@ final class Enlistment {
           return known;
         } else if (outcome.equals("OUTCOME_ROLLED_BACK")) {
           throw Outcomes.aborted(
-              id, known.text("reason"), known.text("cause"), known.text("sqlstate"));
+              id, known.text("reason"), known.text("cause"), known.text("sqlstate"))
+              .causedBy(null);
         } else if (outcome.startsWith("OUTCOME_HEURISTIC")) {
           throw new HeuristicException(
               "transaction " + id + " ended as " + outcome + ": the databases may disagree", id);

@@ -11,7 +11,7 @@ public final class CommittedException extends GavelException {
   public CommittedException(String transactionId, Throwable cause) {
     super("the transaction is committed, but a hook after the commit failed: " + cause,
         transactionId, "", null, false);
-    initCause(cause);
+    causedBy(cause);
   }
 
   CommittedException(String transactionId) {

@@ -37,7 +37,7 @@ public abstract class GavelException extends SQLException {
 
   /** Sets the cause, which may be null, and returns this exception. */
   GavelException causedBy(Throwable cause) {
-    initCause(cause);
+    initCause(Disconnects.disguise(this, cause));
     return this;
   }
 }

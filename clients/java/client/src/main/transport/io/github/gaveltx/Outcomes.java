@@ -47,7 +47,7 @@ final class Outcomes {
   }
 
   static AbortedException aborted(String id, String why, String reason, String sqlState) {
-    return new AbortedException(rolledBack(id, why), id, reason, sqlState,
+    return new TransactionAbortedException(rolledBack(id, why), id, reason, sqlState,
         TRANSIENT.contains(reason) || isConflict(sqlState));
   }
 
@@ -58,7 +58,8 @@ final class Outcomes {
     String reason = error instanceof GavelException known ? known.reason() : "PARTICIPANT_VOTED_NO";
     GavelException outcome = LockLostException.isTokenRefused(sqlState)
         ? new LockLostException(rolledBack(id, why), id, sqlState)
-        : new AbortedException(rolledBack(id, why), id, reason, sqlState, isRetryable(error));
+        : new TransactionAbortedException(
+            rolledBack(id, why), id, reason, sqlState, isRetryable(error));
     return outcome.causedBy(error);
   }
 
@@ -67,7 +68,7 @@ final class Outcomes {
     String why = "a statement at " + resource + " was not sent: " + (failure.isUnimplemented()
         ? "the coordinator is too old for global isolation: update it"
         : failure.getMessage());
-    return new AbortedException(rolledBack(id, why), id, failure.reason(),
+    return new TransactionAbortedException(rolledBack(id, why), id, failure.reason(),
         failure.isLag() ? "40001" : null, failure.isOutcome() || !failure.isFinal())
         .causedBy(failure.getCause());
   }
@@ -85,8 +86,8 @@ final class Outcomes {
     if (failure.reason().equals(HEURISTIC)) {
       outcome = new HeuristicException(message, id);
     } else if (failure.isOutcome()) {
-      outcome = new AbortedException(message, id, failure.reason(), about.text("sqlstate"),
-          about.text("retryable").equals("true"));
+      outcome = new TransactionAbortedException(message, id, failure.reason(),
+          about.text("sqlstate"), about.text("retryable").equals("true"));
     } else if (failure.reason().equals("LOCK_HELD")) {
       outcome = new LockHeldException(message);
     } else if (failure.reason().equals(LockLostException.REASON)) {
