@@ -119,10 +119,11 @@ func buildJava(t *testing.T, dir string) javaBuild {
 	}
 }
 
-// javaWebClient returns the class path of the client, with the libraries of a web application.
+// javaWebClient returns the class path of the client, with all optional libraries of the starter.
 func javaWebClient(t *testing.T) []string {
 	t.Helper()
-	return append(languages.JavaClient(t, root), languages.JavaLibraries(t, root, "boot3,web")...)
+	return append(languages.JavaClient(t, root),
+		languages.JavaLibraries(t, root, "boot3,jta,web")...)
 }
 
 // on returns the start of a command that runs a class with the libraries of a profile.

@@ -90,7 +90,7 @@ final class Reservations {
       gavel.coordinators.ping(ATTEMPT);
     } catch (GavelException e) {
       // The next Begin reports a lasting error.
-      isStillDown = e.isRetryable() && !probeUntil.hasPassed();
+      isStillDown = e.isRetryable() && !probeUntil.hasPassed() && !gavel.background.isClosed();
     } finally {
       isUnreachable.set(isStillDown);
     }

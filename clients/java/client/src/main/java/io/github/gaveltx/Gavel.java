@@ -1,11 +1,13 @@
 package io.github.gaveltx;
 
+import java.lang.ref.WeakReference;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.BiConsumer;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
@@ -21,7 +23,7 @@ import javax.net.ssl.SSLContext;
  * });
  * }</pre>
  */
-public final class Gavel {
+public final class Gavel implements AutoCloseable {
   /** A block of work that gets a transaction or a lock. */
   @FunctionalInterface
   public interface Block<A, T, E extends Exception> {
@@ -46,6 +48,7 @@ public final class Gavel {
   final PoolStalls poolStalls = new PoolStalls(background);
   final Prefetcher prefetcher;
   final FailureReporter reporter;
+  final OutcomeLog outcomes = new OutcomeLog();
   final Reservations reservations = new Reservations(this);
   final boolean plainCommit;
   final boolean nativeMysql;
@@ -56,8 +59,12 @@ public final class Gavel {
 
   private final TestKeys testKeys = new TestKeys();
   private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
-  /** The transactions that the thread has begun. Each begin removes those that have ended. */
-  private final ThreadLocal<List<Transaction>> begun = ThreadLocal.withInitial(ArrayList::new);
+  /**
+   * The transactions that the thread has begun. Each begin removes those that have ended. Strong
+   * references would keep an undeployed application in the threads of its container.
+   */
+  private final ThreadLocal<List<WeakReference<Transaction>>> begun =
+      ThreadLocal.withInitial(ArrayList::new);
 
   private Gavel(Builder builder) {
     this.coordinators =
@@ -186,13 +193,18 @@ public final class Gavel {
       testKeys.claim(transaction);
     }
     transaction.begin();
-    begun.get().removeIf(other -> !other.isOpen());
-    begun.get().add(transaction);
+    begun.get().removeIf(other -> !isOpen(other));
+    begun.get().add(new WeakReference<>(transaction));
     return transaction;
   }
 
   private boolean isInTransaction() {
-    return begun.get().stream().anyMatch(Transaction::isOpen);
+    return begun.get().stream().anyMatch(Gavel::isOpen);
+  }
+
+  private static boolean isOpen(WeakReference<Transaction> reference) {
+    Transaction transaction = reference.get();
+    return transaction != null && transaction.isOpen();
   }
 
   /**
@@ -217,8 +229,17 @@ public final class Gavel {
           "execute has no global isolation: use transaction, or call withoutGlobalIsolation");
     }
     Duration timeout = request.options.timeout();
-    return Executed.decode(coordinators.execute(request, timeout.plus(Enlistment.ATTEMPT),
-        Deadline.after(connectTimeout), Deadline.after(timeout.plus(patience))));
+    long startNanos = System.nanoTime();
+    try {
+      Executed executed = Executed.decode(coordinators.execute(request,
+          timeout.plus(Enlistment.ATTEMPT), Deadline.after(connectTimeout),
+          Deadline.after(timeout.plus(patience))));
+      outcomes.record(executed.id(), OutcomeLog.Outcome.COMMITTED, startNanos);
+      return executed;
+    } catch (AbortedException | InDoubtException | HeuristicException e) {
+      outcomes.record(e.transactionId(), OutcomeLog.Outcome.of(e), startNanos);
+      throw e;
+    }
   }
 
   /** Reports whether a transaction with the options has a global isolation above READ_COMMITTED. */
@@ -335,6 +356,29 @@ public final class Gavel {
    */
   public void ping() throws GavelException {
     coordinators.ping(Duration.ofSeconds(2));
+  }
+
+  /**
+   * Adds a listener for metrics. It receives "committed", "rolled_back", "unknown" or "heuristic",
+   * and the time since the begin, in the thread that ends a transaction. Its errors are logged. It
+   * is not called for a transaction without work, or for the part of a called service.
+   */
+  public void addOutcomeListener(BiConsumer<String, Duration> listener) {
+    outcomes.listeners.add(Objects.requireNonNull(listener, "listener"));
+  }
+
+  /**
+   * Closes the connections to the coordinators, and waits up to 3 seconds for the client's threads.
+   * Open and later transactions still work, but keep no thread or connection after their end.
+   */
+  @Override
+  public void close() {
+    if (!background.isClosed()) {
+      background.close();
+      prefetcher.finishBeforeExit();
+      coordinators.closeIdle();
+      background.joinThreads();
+    }
   }
 
   /** The settings of a client. */

@@ -1,5 +1,6 @@
 package io.github.gaveltx;
 
+import io.github.gaveltx.OutcomeLog.Outcome;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -44,6 +45,8 @@ public final class Transaction implements AutoCloseable {
 
   private final Background background;
   private final Duration patience;
+  private final OutcomeLog outcomes;
+  private final long startNanos = System.nanoTime();
   /** It is null unless another service has begun the transaction. */
   private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
@@ -54,10 +57,10 @@ public final class Transaction implements AutoCloseable {
   /** Makes a new exception for each call, because one instance cannot suppress itself. */
   private final AtomicReference<Supplier<GavelException>> failure = new AtomicReference<>();
 
-  /** Held by join, commit and close. It guards the enlistment, the timer, and writes of state. */
+  /** Held by join, commit and close. It guards the enlistment and writes of state. */
   private final ReentrantLock lifecycle = new ReentrantLock();
   private volatile State state = State.OPEN;
-  private Background.Task timer;
+  private volatile Background.Task timer;
   private volatile List<String> pending = List.of();
 
   Transaction(Gavel gavel, ExtendedOptions extended, List<Lock> locks, Part part) {
@@ -73,6 +76,7 @@ public final class Transaction implements AutoCloseable {
     this.enlistment = new Enlistment(gavel, extended, deadline, part, errors);
     this.snapshots = new Snapshots(gavel, extended, enlistment);
     this.patience = gavel.patience;
+    this.outcomes = gavel.outcomes;
     this.isTest = gavel.testMode;
     boolean mayStayAlone = options.resources().size() <= 1
         && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
@@ -257,32 +261,51 @@ public final class Transaction implements AutoCloseable {
         throw newEndedError();
       }
       state = State.ENDING;
-      snapshots.release();
-      pools.leave();
-      if (!enlistment.remoteVotes.isComplete()) {
-        throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
-      }
-      if (factory.isPlain() && !branches.isEmpty()) {
-        commitPlainly();
-        return;
-      }
-      List<Branch> readers = prepareOrRollBack();
-      if (part != null) { // A reader's locks would block the caller's next request.
-        readers.forEach(reader -> reader.endReader(true));
-        readers.clear();
-      }
+      Outcome outcome = Outcome.UNKNOWN;
       try {
-        pending = enlistment.commit();
-        state = State.COMMITTED;
+        commitBranches();
+        outcome = Outcome.COMMITTED;
+      } catch (GavelException e) {
+        outcome = Outcome.of(e);
+        throw e;
       } finally {
-        readers.forEach(reader -> reader.endReader(isCommitted()));
+        enlistment.attached.detachAll();
+        if (state == State.ENDING) {
+          state = State.ENDED;
+        }
+        recordOutcome(outcome);
       }
     } finally {
-      enlistment.attached.detachAll();
-      if (state == State.ENDING) {
-        state = State.ENDED;
-      }
       lifecycle.unlock();
+    }
+  }
+
+  private void recordOutcome(Outcome outcome) {
+    if (part == null && (!branches.isEmpty() || !id().isEmpty() || failure.get() != null)) {
+      outcomes.record(id(), outcome, startNanos);
+    }
+  }
+
+  private void commitBranches() throws GavelException {
+    snapshots.release();
+    pools.leave();
+    if (!enlistment.remoteVotes.isComplete()) {
+      throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
+    }
+    if (factory.isPlain() && !branches.isEmpty()) {
+      commitPlainly();
+      return;
+    }
+    List<Branch> readers = prepareOrRollBack();
+    if (part != null) { // A reader's locks would block the caller's next request.
+      readers.forEach(reader -> reader.endReader(true));
+      readers.clear();
+    }
+    try {
+      pending = enlistment.commit();
+      state = State.COMMITTED;
+    } finally {
+      readers.forEach(reader -> reader.endReader(isCommitted()));
     }
   }
 
@@ -396,7 +419,11 @@ public final class Transaction implements AutoCloseable {
         pools.leave();
         snapshots.release();
         rollBack("the client rolled back");
+        recordOutcome(Outcome.ROLLED_BACK);
       }
+    } catch (HeuristicException e) {
+      recordOutcome(Outcome.HEURISTIC);
+      throw e;
     } finally {
       lifecycle.unlock();
     }
@@ -492,8 +519,7 @@ public final class Transaction implements AutoCloseable {
   }
 
   private void handleTimeout() {
-    failByTimeout();
-    background.after(ABANDON_DELAY, () -> {
+    timer = background.after(ABANDON_DELAY, () -> {
       lifecycle.lock();
       try {
         if (isOpen()) {
@@ -503,6 +529,7 @@ public final class Transaction implements AutoCloseable {
         lifecycle.unlock();
       }
     });
+    failByTimeout();
   }
 
   private void failByTimeout() {

@@ -3,27 +3,37 @@ package io.github.gaveltx;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 
-/** Runs timers and watchers. Its threads are daemons that end when idle, so it needs no close. */
+/** Runs timers and watchers. Its threads are daemons that end when idle. */
 final class Background {
   static final System.Logger LOG = System.getLogger("io.github.gaveltx");
 
   /** It is shorter than the delays that each transaction schedules. */
   private static final long TICK_MILLIS = 100;
+  private static final long CLOSED_IDLE_MILLIS = 10;
+  /** It covers the last failure report. */
+  private static final Duration CLOSE_TIMEOUT = Duration.ofSeconds(3);
+  private static final AtomicInteger THREAD_COUNT = new AtomicInteger();
 
   private final AtomicBoolean hasTick = new AtomicBoolean();
-  private final ExecutorService workers = Executors.newCachedThreadPool(Background::newThread);
+  private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
+  private final ThreadPoolExecutor workers = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
+      1, TimeUnit.MINUTES, new SynchronousQueue<>(), work -> newThread("worker", work));
   private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, Background::newThread);
+      new ScheduledThreadPoolExecutor(1, work -> newThread("timer", work));
+  private volatile boolean isClosed;
 
   Background() {
     timer.setRemoveOnCancelPolicy(true);
@@ -31,10 +41,37 @@ final class Background {
     timer.allowCoreThreadTimeOut(true);
   }
 
-  private static Thread newThread(Runnable work) {
-    Thread thread = new Thread(work, "gavel");
+  private Thread newThread(String role, Runnable work) {
+    Thread thread = new Thread(work, "gavel-" + role + "-" + THREAD_COUNT.incrementAndGet());
     thread.setDaemon(true);
+    threads.removeIf(other -> other.getState() == Thread.State.TERMINATED);
+    threads.add(thread);
     return thread;
+  }
+
+  /** Ends each thread as soon as it is idle. Work is still accepted, so no commit is cut short. */
+  void close() {
+    isClosed = true;
+    timer.setKeepAliveTime(CLOSED_IDLE_MILLIS, TimeUnit.MILLISECONDS);
+    workers.setKeepAliveTime(CLOSED_IDLE_MILLIS, TimeUnit.MILLISECONDS);
+  }
+
+  boolean isClosed() {
+    return isClosed;
+  }
+
+  /** Waits for the threads after {@link #close}. An interrupt ends the wait, and stays set. */
+  void joinThreads() {
+    Deadline end = Deadline.after(CLOSE_TIMEOUT);
+    try {
+      while (!end.hasPassed() && threads.stream().anyMatch(Thread::isAlive)) {
+        for (Thread thread : threads) {
+          thread.join(end.left().toMillis());
+        }
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
   }
 
   void run(Runnable work) {

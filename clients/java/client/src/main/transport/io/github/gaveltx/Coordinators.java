@@ -38,6 +38,11 @@ final class Coordinators {
     this.keepAlive = new KeepAlive(this::sendKeepAlive, background);
   }
 
+  void closeIdle() {
+    keepAlive.stopIfIdle();
+    endpoints.forEach(Endpoint::closeIdle);
+  }
+
   /** Returns the token for a header, or "" for null. The error does not reveal the token. */
   static String checkToken(String token) {
     String text = token == null ? "" : token.strip();

@@ -122,7 +122,7 @@ final class Endpoint {
     }
   }
 
-  private void closeIdle() {
+  void closeIdle() {
     for (Idle idle; (idle = pool.poll()) != null; idle.connection().close()) {
       idle.expiry().cancel();
     }
@@ -166,5 +166,8 @@ final class Endpoint {
       pool.removeIf(idle -> idle.connection() == connection);
       connection.close();
     })));
+    if (background.isClosed()) {
+      closeIdle();
+    }
   }
 }

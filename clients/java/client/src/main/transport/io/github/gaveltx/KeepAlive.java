@@ -116,6 +116,12 @@ final class KeepAlive {
     }
   }
 
+  /** Makes no further call unless a transaction is open. The current call ends within a second. */
+  synchronized void stopIfIdle() {
+    wasUsed = false;
+    notifyAll();
+  }
+
   private void ensureThread() {
     if (!isRunning) {
       background.run(this::run);
@@ -156,7 +162,9 @@ final class KeepAlive {
   private Background.Task scheduleOverlap(Route to) {
     return background.after(OVERLAP_AFTER, () -> {
       try {
-        sender.send(to, Map.of("client", id, "wait", WAIT), TIMEOUT);
+        if (!background.isClosed()) {
+          sender.send(to, Map.of("client", id, "wait", WAIT), TIMEOUT);
+        }
       } catch (CallFailure e) {
         Background.LOG.log(System.Logger.Level.DEBUG, "a KeepAlive call failed", e);
       } catch (InterruptedException e) {
@@ -175,7 +183,7 @@ final class KeepAlive {
         wasUsed = false;
         return new Work(route, overdue);
       }
-      if (hasWaited && attempts.isEmpty()) {
+      if ((hasWaited || background.isClosed()) && attempts.isEmpty()) {
         isRunning = false;
         return null;
       }

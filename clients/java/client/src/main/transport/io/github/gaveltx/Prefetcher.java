@@ -48,7 +48,7 @@ final class Prefetcher {
 
   private final Coordinators coordinators;
   private final Background background;
-  private final Thread exitHook = new Thread(this::finishBeforeExit, "gavel");
+  private final Thread exitHook = new Thread(this::finishBeforeExit, "gavel-exit");
   private final Set<CompletableFuture<Void>> calls = ConcurrentHashMap.newKeySet();
 
   /** The newest entry is first. The monitor guards this field and the next three. */
@@ -144,7 +144,7 @@ final class Prefetcher {
     });
   }
 
-  private void finishBeforeExit() {
+  void finishBeforeExit() {
     List.copyOf(calls).forEach(CompletableFuture::join);
     returnUnused(true);
   }

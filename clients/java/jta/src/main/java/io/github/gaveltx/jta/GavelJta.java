@@ -39,7 +39,8 @@ import javax.sql.DataSource;
  * or a rollback by another thread, its statements therefore fail instead of committing alone.
  */
 public final class GavelJta
-    implements TransactionManager, UserTransaction, TransactionSynchronizationRegistry {
+    implements TransactionManager, UserTransaction, TransactionSynchronizationRegistry,
+        AutoCloseable {
   private static final String IN_TRANSACTION =
       "this thread already has a transaction: end or suspend it first";
 
@@ -47,8 +48,9 @@ public final class GavelJta
   private final ExtendedOptions defaults;
   private final Map<String, EnlistingDataSource> sources = new ConcurrentHashMap<>();
   private final ThreadLocal<JtaTransaction> current = new ThreadLocal<>();
-  /** The defaults with the thread's own timeout, if it has set one. */
-  private final ThreadLocal<Options> options = new ThreadLocal<>();
+  private final ThreadLocal<Duration> timeout = new ThreadLocal<>();
+  /** The client of a constructor. It is null if a supplier owns the client. */
+  private Gavel owned;
   private volatile boolean strictPools;
 
   /** Creates a manager whose transactions time out after 30 s. */
@@ -59,6 +61,7 @@ public final class GavelJta
   /** Creates a manager whose transactions have these options. It does not retry. */
   public GavelJta(Gavel gavel, Options defaults) {
     this(() -> gavel, defaults);
+    this.owned = gavel;
   }
 
   /** Asks for the client at each begin, for a container that creates the pools first. */
@@ -133,7 +136,8 @@ public final class GavelJta
       throw new NotSupportedException(IN_TRANSACTION);
     }
     try {
-      begin(defaults.withBase(Objects.requireNonNullElse(options.get(), defaults.base())));
+      Duration own = timeout.get();
+      begin(own == null ? defaults : defaults.withBase(defaults.base().withTimeout(own)));
     } catch (SQLException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }
@@ -250,7 +254,8 @@ public final class GavelJta
   @Override
   public void setTransactionTimeout(int seconds) throws SystemException {
     try {
-      options.set(seconds == 0 ? null : defaults.base().withTimeout(Duration.ofSeconds(seconds)));
+      timeout.set(
+          seconds == 0 ? null : defaults.base().withTimeout(Duration.ofSeconds(seconds)).timeout());
     } catch (IllegalArgumentException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }
@@ -295,6 +300,18 @@ public final class GavelJta
   @Override
   public void registerInterposedSynchronization(Synchronization synchronization) {
     requireTransaction().register(synchronization, true);
+  }
+
+  /**
+   * Ends this manager's threads, and calls {@link Gavel#close}, unless the client comes from a
+   * supplier. The pools stay open.
+   */
+  @Override
+  public void close() {
+    sources.values().forEach(source -> source.routes.interruptProbes());
+    if (owned != null) {
+      owned.close();
+    }
   }
 
   private JtaTransaction requireTransaction() {

@@ -69,7 +69,7 @@ final class Routes {
   };
 
   /** A background attempt to identify a target. Queries wait for it until the deadline. */
-  private record Probe(FutureTask<Database> result, long deadlineNanos) {}
+  private record Probe(FutureTask<Database> result, Thread thread, long deadlineNanos) {}
 
   private final GavelJta manager;
   private final String resource;
@@ -273,10 +273,15 @@ final class Routes {
       return last;
     }
     FutureTask<Database> result = new FutureTask<>(() -> identifyTarget(target));
-    Thread thread = new Thread(result, "gavel");
+    Thread thread = new Thread(result, "gavel-probe-" + resource);
     thread.setDaemon(true);
     thread.start();
-    return new Probe(result, last == null ? System.nanoTime() + PROBE_NANOS : last.deadlineNanos());
+    return new Probe(
+        result, thread, last == null ? System.nanoTime() + PROBE_NANOS : last.deadlineNanos());
+  }
+
+  void interruptProbes() {
+    probes.forEach((target, probe) -> probe.thread().interrupt());
   }
 
   private Database identifyTarget(DataSource target) throws SQLException {
