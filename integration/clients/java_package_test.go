@@ -46,8 +46,8 @@ func runJavaChecks(t *testing.T, boot, arguments string) {
 	logJUnitCount(t, out)
 }
 
-// TestJavaPackage builds the packages with their unit tests, and an application that depends on the
-// starter alone. Maven cannot install from a git URL.
+// TestJavaPackage runs the unit tests, and builds the packages and an application that depends on
+// the starter alone. Maven cannot install from a git URL.
 func TestJavaPackage(t *testing.T) {
 	dir, home := t.TempDir(), filepath.Join(root, "clients", "java")
 	text, err := os.ReadFile(filepath.Join(root, "cmd/gavel/internal/packaging/build/VERSION"))
@@ -60,13 +60,24 @@ func TestJavaPackage(t *testing.T) {
 	}
 	options := "MAVEN_OPTS=" + languages.QuickJVM + " -XX:+UseSerialGC -Dmaven.repo.local=" +
 		takeMavenRepository(t)
+	languages.Output(t, "env", options, "sh", "-ec", `cp -r "$0" "$0/../testdata" "$1"
+		mvn --batch-mode --quiet -f "$1/java" -DforkCount=0 -Dtestdata="$1/testdata" test`,
+		home, t.TempDir())
 	languages.Output(t, "env", options, filepath.Join(home, "package.sh"), dir)
 	languages.Output(t, "tar", "-xf", dir+"/gavel-maven-"+version+".tar.gz", "-C", dir)
 	group := filepath.Join(dir, "gavel-maven", "io", "github", "gavel-tx")
-	for _, name := range []string{"gavel-client", "gavel-jta", "gavel-spring-boot-starter"} {
+	modules := map[string]string{"gavel-client": "io.github.gaveltx",
+		"gavel-jta":                 "io.github.gaveltx.jta",
+		"gavel-spring-boot-starter": "io.github.gaveltx.spring"}
+	for name, module := range modules {
 		base := filepath.Join(group, name, version, name+"-"+version)
 		expectInJar(t, base+".jar", "META-INF/LICENSE", "META-INF/README.md")
 		expectInJar(t, base+"-sources.jar", "io/github/gaveltx")
+		expectInJar(t, base+"-javadoc.jar", "index.html")
+		described := languages.Output(t, "jar", "--describe-module", "--file", base+".jar")
+		if !strings.Contains(described, module+"@") {
+			t.Errorf("%s is not the module %s:\n%s", name, module, described)
+		}
 	}
 	languages.Output(t, "env", options, "mvn", "--batch-mode", "--quiet", "-f", dir,
 		"-Dgavel.version="+version, "-Dmaven.test.skip", "package", "spring-boot:repackage")

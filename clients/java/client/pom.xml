@@ -10,6 +10,10 @@
   <artifactId>gavel-client</artifactId>
   <name>gavel client</name>
 
+  <properties>
+    <module.name>io.github.gaveltx</module.name>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>

@@ -10,6 +10,10 @@
   <artifactId>gavel-jta</artifactId>
   <name>gavel for Jakarta Transactions</name>
 
+  <properties>
+    <module.name>io.github.gaveltx.jta</module.name>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>io.github.gavel-tx</groupId>

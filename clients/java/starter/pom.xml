@@ -10,6 +10,10 @@
   <artifactId>gavel-spring-boot-starter</artifactId>
   <name>gavel starter for Spring Boot</name>
 
+  <properties>
+    <module.name>io.github.gaveltx.spring</module.name>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>io.github.gavel-tx</groupId>
