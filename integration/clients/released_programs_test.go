@@ -25,8 +25,10 @@ func exemptTests() map[string][]string {
 			// The test counts the client's cached plans, and SET_OWNER no longer needs a plan.
 			"test_cached_plans_survive_their_deallocation",
 		},
-		// The refusal of MySQL is lifted.
-		"0.3.0/SpringChecks": {"wrongSettingsStopTheStart"},
+		// The refusals of MySQL and of a JdbcTransactionManager that joins are lifted.
+		"0.3.0/SpringChecks": {"wrongSettingsStopTheStart", "otherManagersCannotCommitAlone"},
+		"0.4.0/SpringChecks": {"otherManagersCannotCommitAlone"},
+		"0.5.0/SpringChecks": {"otherManagersCannotCommitAlone"},
 		// The test replaces a private method.
 		"0.3.0/python": {"test_interrupted_commit_is_in_doubt"},
 		// These tests join imitations of connections, which 0.3.0 already refused.

@@ -317,8 +317,7 @@ final class SpringChecks extends Checks {
     TransactionTemplate jdbc =
         new TransactionTemplate(new JdbcTransactionManager(b.getDataSource()));
     TransactionTemplate jpa = new TransactionTemplate(new JpaTransactionManager(factory));
-    expectAdvice("only the end of the block", () -> in(REQUIRED,
-        () -> jdbc.executeWithoutResult(status -> write(b, entry))));
+    failIn(REQUIRED, () -> jdbc.executeWithoutResult(status -> write(b, entry)));
     expectAdvice("would commit alone",
         () -> jdbc.executeWithoutResult(status -> in(REQUIRED, () -> writeBoth(entry))));
     if (JTA_MODE) { // A JpaTransactionManager then begins its transactions through JTA.

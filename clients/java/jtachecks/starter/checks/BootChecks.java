@@ -154,14 +154,11 @@ final class BootChecks extends Checks {
   void secondManagerCannotCommitAloneWithoutJta() {
     runner.withBean("other", DataSource.class, () -> new DriverManagerDataSource(B))
         .run(context -> {
-          for (String pool : List.of("bank_b", "other")) {
-            JdbcTemplate jdbc = jdbc(context, pool);
-            var second = new TransactionTemplate(new JdbcTransactionManager(jdbc.getDataSource()));
-            expectAdvice(pool.equals("other") ? "gavel.independent" : "only the end of the block",
-                () -> template(context).execute(outer -> second.execute(
-                    inner -> jdbc.update("INSERT INTO ledger VALUES (?)", entry))));
-            assertEquals("", where(entry));
-          }
+          JdbcTemplate jdbc = jdbc(context, "other");
+          var second = new TransactionTemplate(new JdbcTransactionManager(jdbc.getDataSource()));
+          expectAdvice("gavel.independent", () -> template(context).execute(outer -> second.execute(
+              inner -> jdbc.update("INSERT INTO ledger VALUES (?)", entry))));
+          assertEquals("", where(entry));
         });
   }
 

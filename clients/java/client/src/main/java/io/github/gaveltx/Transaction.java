@@ -554,7 +554,8 @@ public final class Transaction implements AutoCloseable {
 
   GavelException strayEnd(String resource, String verb) {
     return Outcomes.aborted(id(), "the program sent " + verb + " at " + resource
-        + ", but only the end of the block may do that", "ROLLED_BACK_BY_CLIENT", "2D000");
+        + ", but only the end of the block may do that; if a second transaction manager sent it, "
+        + "use gavel's manager instead", "ROLLED_BACK_BY_CLIENT", "2D000");
   }
 
   /** Handles commit on a joined connection. Libraries call it when the outcome is known, too. */

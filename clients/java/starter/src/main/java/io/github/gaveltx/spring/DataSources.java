@@ -14,6 +14,7 @@ import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.scope.ScopedObject;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.beans.factory.config.BeanPostProcessor;
@@ -32,6 +33,8 @@ final class DataSources
   private interface Intercepted {}
 
   BoundConnections boundConnections;
+  /** The beans of gavel.resources by their names, once the application has started. */
+  final Map<String, DataSource> resourceBeans = new ConcurrentHashMap<>();
 
   private GavelProperties properties;
   private ConfigurableListableBeanFactory beans;
@@ -118,6 +121,10 @@ final class DataSources
     resourceOfBean.forEach((bean, name) -> {
       try {
         resource(name);
+        DataSource source = beans.getBean(bean, DataSource.class);
+        if (!(source instanceof ScopedObject)) {
+          resourceBeans.put(bean, source);
+        }
       } catch (SQLException e) {
         throw new IllegalStateException("gavel.resources." + name + " must be a bean's name, and "
             + "not an alias, and the bean must not be created before the post-processors", e);
@@ -187,7 +194,7 @@ final class DataSources
 
     private Object getConnection(MethodInvocation call) throws Throwable {
       if (resource != null && call.getArguments().length == 0) {
-        return resource.getConnection();
+        return OtherManagers.getConnection(jta, bean, resource);
       }
       Connection connection = (Connection) call.proceed();
       Connection guarded = isIndependent ? connection : jta.guard(connection, advice);

@@ -107,8 +107,8 @@ public final class GavelAutoConfiguration {
   GavelTransactionManager transactionManager(Gavel gavel, GavelJta jta, Environment environment,
       DataSources dataSources, ObjectProvider<Sessions.Provider> orm,
       ObjectProvider<TransactionExecutionListener> listeners) {
-    Workflow workflow = new Workflow(
-        gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE), readDefaults(environment));
+    Workflow workflow = new Workflow(gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE),
+        readDefaults(environment), dataSources);
     listeners.orderedStream().forEach(workflow::addListener);
     return new GavelTransactionManager(workflow, dataSources.boundConnections);
   }

@@ -35,12 +35,15 @@ final class Workflow extends AbstractPlatformTransactionManager {
   private final transient GavelJta jta;
   private final transient Sessions.Provider orm;
   private final transient ExtendedOptions defaults;
+  private final transient DataSources sources;
 
-  Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, ExtendedOptions defaults) {
+  Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, ExtendedOptions defaults,
+      DataSources sources) {
     this.gavel = gavel;
     this.jta = jta;
     this.orm = orm;
     this.defaults = defaults;
+    this.sources = sources;
     setNestedTransactionAllowed(true);
   }
 
@@ -122,6 +125,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
       TransactionSynchronizationManager.registerSynchronization(new DeferredHooks(jta));
     }
     try {
+      OtherManagers.register(jta, sources.resourceBeans);
       scope(status).sessions.joinExisting();
     } catch (RuntimeException | Error e) {
       rollback(status);

@@ -57,6 +57,20 @@ final class JpaFactories
     return bean;
   }
 
+  @Override
+  public Object postProcessAfterInitialization(Object bean, String name) {
+    var factory = HAS_HIBERNATE ? DialectInterceptor.findFactory(bean) : null;
+    if (factory != null && !isIndependent(name, factory)) {
+      new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)))
+          .addTo(factory);
+    }
+    return bean;
+  }
+
+  private boolean isIndependent(String name, Object factory) {
+    return properties.independent().contains(name) || wraps(factory, DataSources.Independent.class);
+  }
+
   /** A transaction that is begun through JTA does not ask for the factories. */
   @Override
   public void afterSingletonsInstantiated() {
@@ -82,7 +96,7 @@ final class JpaFactories
   }
 
   private Mode trackFactory(String name, EntityManagerFactory factory) {
-    if (properties.independent().contains(name) || wraps(factory, DataSources.Independent.class)) {
+    if (isIndependent(name, factory)) {
       if (HAS_HIBERNATE) {
         tracker.obtain().trackIndependent(name, factory);
       }

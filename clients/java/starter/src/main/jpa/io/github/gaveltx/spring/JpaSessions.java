@@ -200,7 +200,7 @@ final class JpaSessions implements Sessions {
   }
 
   /** It counts as active, so a JpaTransactionManager takes part instead of committing alone. */
-  private static final class Holder extends EntityManagerHolder {
+  private static final class Holder extends EntityManagerHolder implements Suspension.Owned {
     Holder(EntityManager entityManager) {
       super(entityManager);
       setSynchronizedWithTransaction(true);
