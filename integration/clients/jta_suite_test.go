@@ -16,7 +16,8 @@ import (
 func TestSampledJTA(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
-	s.mustRun(t, s.shop(t, "boot3"), junit("JtaModeChecks", "BootChecks")...)
+	s.mustRun(t, s.shop(t, "boot3"),
+		junit("JtaModeChecks", "BootChecks", "ManagerChecks", "RuntimeChecks")...)
 }
 
 // TestJavaSeams checks the client's layers, and its use of wrappers and of other libraries' names.

@@ -33,7 +33,8 @@ func TestJTA(t *testing.T) {
 		})
 		t.Run("shop-"+boot, func(t *testing.T) {
 			s.mustRun(t, s.shop(t, boot),
-				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")...)
+				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
+					"ManagerChecks", "RuntimeChecks")...)
 		})
 		t.Run("factories-"+boot, func(t *testing.T) {
 			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)

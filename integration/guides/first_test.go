@@ -96,7 +96,7 @@ func (r *reader) buildJava(profile string) {
 	r.Helper()
 	home, client := r.env["CLONE"]+"/clients/java", languages.JavaClient(r, root)
 	starter := languages.Javac(r, root,
-		slices.Concat(client, languages.JavaLibraries(r, root, "boot3,web")),
+		slices.Concat(client, languages.JavaLibraries(r, root, "boot3,jta,web")),
 		home+"/jta/src/main", home+"/starter/src/main")
 	path := append([]string{"classes", client[0], starter, home + "/starter/src/main/resources",
 		home + "/jta/src/main/resources"}, languages.JavaLibraries(r, root, profile)...)
