@@ -49,7 +49,7 @@ final class DriverChecks extends Checks {
         }));
   }
 
-  private static HikariDataSource newPool(String url) {
+  static HikariDataSource newPool(String url) {
     HikariDataSource pool = new HikariDataSource();
     pool.setJdbcUrl(url);
     pool.setMaximumPoolSize(1);

@@ -136,6 +136,14 @@ abstract class Branch {
   /** Runs a call of the program, and fails the transaction if its texts have ended the branch. */
   abstract <T> T runStatement(List<String> texts, Call<T> call) throws SQLException;
 
+  /** Reports whether a COMMIT that bypasses the client would succeed, until {@link #addGuard}. */
+  boolean lacksGuard() {
+    return false;
+  }
+
+  /** Makes a stray COMMIT fail from now on. */
+  void addGuard() throws SQLException {}
+
   /** Lets the coordinator map the session to the transaction, unless it can already. */
   void sendTag() throws SQLException {}
 
@@ -217,6 +225,16 @@ abstract class Branch {
     }
   }
 
+  /** Must come before the program gets an object that leads to the driver's connection. */
+  void ensureGuard() throws SQLException {
+    if (lacksGuard() && transaction.isOpen()) {
+      runExclusively(true, () -> {
+        addGuard();
+        return null;
+      });
+    }
+  }
+
   private void openIfDeferred() throws SQLException {
     try {
       if (isDeferred()) {
@@ -281,6 +299,9 @@ abstract class Branch {
   }
 
   private <T> T openAndRun(List<String> texts, Call<T> call) throws SQLException {
+    if (lacksGuard() && !texts.stream().allMatch(FirstStatement::isQuery)) {
+      addGuard();
+    }
     openIfDeferred();
     return runStatement(texts, call);
   }

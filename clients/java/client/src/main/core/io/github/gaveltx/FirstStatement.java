@@ -24,9 +24,8 @@ import java.util.regex.Pattern;
  * the text.
  */
 final class FirstStatement {
-  /** A single statement that takes the snapshot, and cannot end the transaction. */
   private static final Pattern QUERY =
-      Pattern.compile("\\s*(?:SELECT|INSERT|UPDATE|DELETE|WITH)\\s", Pattern.CASE_INSENSITIVE);
+      Pattern.compile("\\s*(?:SELECT|INSERT|UPDATE|DELETE|WITH)\\b", Pattern.CASE_INSENSITIVE);
   /** The program cannot change such a value after it has set it. */
   private static final Set<Class<?>> IMMUTABLE = Set.of(String.class, Boolean.class, Short.class,
       Integer.class, Long.class, Float.class, Double.class, BigDecimal.class, UUID.class,
@@ -50,11 +49,15 @@ final class FirstStatement {
 
   /** Takes the arguments of prepareStatement. Hibernate names the default type of the results. */
   static boolean canCombine(Object[] args) {
-    String text = (String) args[0];
     boolean hasDefaults = args.length == 1 || args.length == 3
         && args[1].equals(ResultSet.TYPE_FORWARD_ONLY)
         && args[2].equals(ResultSet.CONCUR_READ_ONLY);
-    return hasDefaults && text.indexOf(';') < 0 && QUERY.matcher(text).lookingAt();
+    return hasDefaults && isQuery((String) args[0]);
+  }
+
+  /** Reports whether a text is one statement that takes the snapshot, and cannot commit. */
+  static boolean isQuery(String text) {
+    return text.indexOf(';') < 0 && QUERY.matcher(text).lookingAt();
   }
 
   /** Reports whether a call sets a parameter in a way that can be repeated. */

@@ -4,6 +4,7 @@ import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
+import java.sql.Array;
 import java.sql.CallableStatement;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
@@ -149,6 +150,10 @@ final class Guard implements InvocationHandler {
     }
     Class<?> type = method.getReturnType();
     if (result == null || !GUARDED.contains(type)) {
+      if (method.getName().equals("unwrap") || result instanceof ResultSet
+          || result instanceof Array) {
+        branch.ensureGuard();
+      }
       return result;
     }
     Guard guard = new Guard(transaction, branch, result, proxy, textOf(method, args));

@@ -112,8 +112,7 @@ final class BranchFactory {
       Slot slot = assignSlot(resource);
       return gavel.testMode && !"PostgreSQL".equalsIgnoreCase(product)
           ? new TestBranch(transaction, gavel.background, slot, source, connection)
-          : new PostgresBranch(
-              transaction, gavel.background, slot, source, Session.of(connection, product));
+          : new PostgresBranch(gavel, transaction, slot, source, Session.of(connection, product));
     }
     transaction.snapshots.refuse(Snapshots.NO_MYSQL);
     Wrapped wrapped = MysqlBranch.admit(connection, transaction.locks);

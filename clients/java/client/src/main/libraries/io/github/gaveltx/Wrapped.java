@@ -91,8 +91,12 @@ record Wrapped(Connection outer, Class<? extends Connection> driverType, Connect
    * only HikariCP directly above the driver is known not to read them.
    */
   boolean isObserved() throws SQLException {
-    return HAS_AGENT || outer != driver
-        && !(Eviction.isFromHikari(outer) && outer.unwrap(Connection.class) == driver);
+    return HAS_AGENT || outer != driver && !isOnlyHikari();
+  }
+
+  /** Reports whether HikariCP is the only wrapper. */
+  boolean isOnlyHikari() throws SQLException {
+    return Eviction.isFromHikari(outer) && outer.unwrap(Connection.class) == driver;
   }
 
   /** An agent instruments the classes of the driver itself. */

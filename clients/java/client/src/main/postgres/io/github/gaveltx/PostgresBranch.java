@@ -14,6 +14,10 @@ import java.util.regex.Pattern;
  * <p>The opening of a pooled connection is deferred, so it can travel with the {@link
  * FirstStatement}. Any other call that may reach the server sends the opening first.
  *
+ * <p>With plain commit, a branch without an id omits the guard's cursor while the client sees every
+ * call, and each text is a single query. Any other text declares the cursor first. That includes
+ * SAVEPOINT, so no rollback to a savepoint can drop the cursor.
+ *
  * <p>A branch that opened before its transaction had an id lacks the tag for deadlock detection.
  * The tag only matters while the transaction waits. It is therefore sent before the branch's next
  * statement, or when another branch has waited for a while.
@@ -43,12 +47,14 @@ final class PostgresBranch extends Branch {
   private SQLException firstError;
   private boolean openedWithoutId;
   private boolean hasTag;
+  private volatile boolean lacksGuard;
 
-  PostgresBranch(Transaction transaction, Background background, Slot slot, Object source,
-      Session session) throws SQLException {
-    super(transaction, background, slot, source, session.wrapped);
+  PostgresBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Session session)
+      throws SQLException {
+    super(transaction, gavel.background, slot, source, session.wrapped);
     this.session = session;
     this.marker = slot.name();
+    this.lacksGuard = gavel.plainCommit && transaction.id().isEmpty();
     // A second guard would fail, and take the transaction of the first one along.
     String other = session.isIdle() ? null : session.query(BranchSql.READ_MARKER).get(0);
     if (other != null && !other.isEmpty()) {
@@ -70,6 +76,10 @@ final class PostgresBranch extends Branch {
   @Override
   void start() throws SQLException {
     connection.setAutoCommit(false);
+    // Any other DataSource may have given the program a second way to the connection.
+    lacksGuard = lacksGuard && pool != null && pool.size() > 0 && wrapped.isOnlyHikari()
+        && session.canCombine() && transaction.locks.isEmpty()
+        && transaction.globalLevel() == GlobalLevel.NONE;
     if (!transaction.locks.isEmpty()) {
       raiseFences();
     }
@@ -159,7 +169,26 @@ final class PostgresBranch extends Branch {
     String id = transaction.id();
     openedWithoutId = id.isEmpty();
     hasTag = !openedWithoutId;
-    return Sql.guard(id, marker, transaction.deadline.left());
+    return Sql.open(id, marker, transaction.deadline.left())
+        .after(lacksGuard ? List.of() : List.of(BranchSql.DECLARE_GUARD));
+  }
+
+  @Override
+  boolean lacksGuard() {
+    return lacksGuard;
+  }
+
+  @Override
+  void addGuard() throws SQLException {
+    // A failed transaction has no savepoint yet. If the program replaces it, CLOSE_GUARD fails.
+    if (lacksGuard && state == State.OPEN && !session.hasFailed() && !session.isIdle()) {
+      try {
+        session.query(BranchSql.DECLARE_GUARD);
+      } catch (SQLException e) {
+        throw failBy(e);
+      }
+    }
+    lacksGuard = false;
   }
 
   @Override
@@ -281,7 +310,7 @@ final class PostgresBranch extends Branch {
     try {
       List<List<String>> rows = transaction.snapshots.needsMarks()
           ? prepareWithMark()
-          : session.plans().prepareBranch(session, tag, slot, marker);
+          : session.plans().prepareBranch(session, tag, slot, marker, !lacksGuard);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
       if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
@@ -294,7 +323,7 @@ final class PostgresBranch extends Branch {
 
   private List<List<String>> prepareWithMark() throws SQLException {
     List<String> texts = new ArrayList<>(List.of(BranchSql.RUN_TRIGGERS, BranchSql.INSERT_MARK));
-    texts.addAll(Sql.prepare(slot, marker));
+    texts.addAll(Sql.prepare(slot, marker, !lacksGuard));
     try {
       List<List<String>> rows = session.queryDurably(texts);
       mark = rows.get(0).get(0);
@@ -335,7 +364,8 @@ final class PostgresBranch extends Branch {
   }
 
   private boolean hasMarker() throws SQLException {
-    return !session.isIdle() && marker.equals(session.query(BranchSql.READ_MARKER).get(0));
+    return !session.isIdle()
+        && (lacksGuard || marker.equals(session.query(BranchSql.READ_MARKER).get(0)));
   }
 
   /** The program has bypassed the guard, and ended the server's transaction. */
@@ -364,7 +394,7 @@ final class PostgresBranch extends Branch {
     checkCanCommit();
     state = State.ENDED;
     try {
-      session.commit();
+      session.commit(!lacksGuard);
     } catch (SQLException | RuntimeException | Error e) {
       if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
         throw explainCheck(refusal);

@@ -9,19 +9,21 @@ import java.util.Map;
 final class Sql {
   /** Its parameters occur once each, in order. */
   static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
+  private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
+
+  private Sql() {}
+
   /**
    * Deferred triggers run first, because the statement timeout does not apply during COMMIT. CLOSE
    * fails in a failed or replaced transaction, so the server skips the COMMIT.
    */
-  static final Bound COMMIT =
-      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
+  static String commit(boolean hasGuard) {
+    return BranchSql.RUN_TRIGGERS + ";" + closeGuard(hasGuard) + "COMMIT";
+  }
 
-  private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
-  private static final String OPEN_UNTAGGED =
-      BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_UNTAGGED_JDBC.text();
-  private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
-
-  private Sql() {}
+  private static String closeGuard(boolean hasGuard) {
+    return hasGuard ? BranchSql.CLOSE_GUARD + ";" : "";
+  }
 
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
   static List<String> raiseFences(List<Lock> locks, Duration left) {
@@ -33,13 +35,15 @@ final class Sql {
     return statements;
   }
 
-  /** Returns the guard, whose only row starts with the isolation level. The id may be "". */
-  static Bound guard(String id, String marker, Duration left) {
+  /** Returns the opening, whose only row starts with the isolation level. The id may be "". */
+  static Bound open(String id, String marker, Duration left) {
     if (id.isEmpty()) {
-      return new Bound(OPEN_UNTAGGED, orderArgs(BranchSql.OPEN_UNTAGGED_JDBC, marker, limit(left)));
+      return new Bound(BranchSql.OPEN_UNTAGGED_JDBC.text(),
+          orderArgs(BranchSql.OPEN_UNTAGGED_JDBC, marker, limit(left)));
     }
     String[] keys = tagKeys(id);
-    return new Bound(OPEN, orderArgs(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
+    return new Bound(BranchSql.OPEN_JDBC.text(),
+        orderArgs(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
   }
 
   /** Returns the statements that set the modes, and import an ExportedSnapshot. */
@@ -87,8 +91,8 @@ final class Sql {
   }
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
-  static List<String> prepare(Slot slot, String marker) {
-    return prepare(slot, marker, "", BranchSql.CHECK, BranchSql.POSITION);
+  static List<String> prepare(Slot slot, String marker, boolean hasGuard) {
+    return prepare(slot, marker, hasGuard, "", BranchSql.CHECK, BranchSql.POSITION);
   }
 
   /**
@@ -97,14 +101,13 @@ final class Sql {
    * @param verified is the process id of a backend in the registered database, or ""
    */
   static List<String> prepare(
-      Slot slot, String marker, String verified, String check, String position) {
+      Slot slot, String marker, boolean hasGuard, String verified, String check, String position) {
     List<String> texts = new ArrayList<>();
     if (!slot.owner().isEmpty()) {
       texts.add(inlineArgs(BranchSql.SET_OWNER, slot.owner()));
     }
     texts.add(inlineArgs(check, marker, registered(slot), slot.finisher(), verified));
-    texts.add(
-        BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
+    texts.add(closeGuard(hasGuard) + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
     return texts;
   }
 
