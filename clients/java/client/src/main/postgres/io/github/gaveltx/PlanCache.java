@@ -27,28 +27,27 @@ final class PlanCache {
 
   private long uses;
   private boolean hasPlans;
-  /** The registered identity that the prepared CHECK has last accepted, or null. */
+  /** The registered identity that the full CHECK has last accepted, or null. */
   private Json verifiedIdentity;
 
   /** Runs statements, and prepares the branch. The last two rows are for {@link Sql#evidence}. */
   List<List<String>> prepareBranch(Session session, List<String> first, Slot slot, String marker,
       boolean hasGuard) throws SQLException {
     if (++uses == MIN_USES && session.allowsPlans() && session.isDirect()) {
-      session.query("PREPARE " + CHECK + " AS " + BranchSql.CHECK
+      session.query("PREPARE " + CHECK + " AS " + BranchSql.RECHECK
           + ";PREPARE " + POSITION + " AS " + BranchSql.POSITION);
       hasPlans = true;
     }
     List<String> texts = new ArrayList<>(first);
     texts.add(BranchSql.RUN_TRIGGERS);
-    if (hasPlans && session.allowsPlans()) {
-      String verified = slot.identity().equals(verifiedIdentity) ? session.getAnnouncedPid() : "";
+    if (hasPlans && session.allowsPlans() && slot.identity().equals(verifiedIdentity)) {
+      String verified = session.getAnnouncedPid();
       texts.add(SAVEPOINT);
       texts.addAll(Sql.prepare(slot, marker, hasGuard, verified, RUN_CHECK, RUN_POSITION));
       try {
-        List<List<String>> rows = session.queryDurably(texts);
-        verifiedIdentity = slot.identity();
-        return rows;
+        return session.queryDurably(texts);
       } catch (SQLException e) {
+        hasPlans = !BranchSql.STATE_WRONG_DATABASE.equals(e.getSQLState());
         if (!UNKNOWN_STATEMENT.equals(e.getSQLState()) || Session.isFromFunction(e)) {
           throw e;
         }
@@ -60,6 +59,8 @@ final class PlanCache {
       }
     }
     texts.addAll(Sql.prepare(slot, marker, hasGuard));
-    return session.queryDurably(texts);
+    List<List<String>> rows = session.queryDurably(texts);
+    verifiedIdentity = Sql.registered(slot).isEmpty() ? null : slot.identity();
+    return rows;
   }
 }
