@@ -46,6 +46,49 @@ func TestJTA(t *testing.T) {
 	t.Run("mutants", s.checkMutants)
 }
 
+// TestJavaCheckMutants gives each mutant a JVM that runs one check.
+func TestJavaCheckMutants(t *testing.T) {
+	const guard, runtime = "GuardChecks#", "RuntimeChecks#"
+	const managers = "ManagerChecks#managersWorkInJtaMode"
+	s := newJTASuite(t)
+	path := s.shop(t, "boot3")
+	for _, m := range []struct{ class, old, new, check string }{
+		{"FirstStatement", "text.indexOf(';') < 0 && ", "", guard + "textCannotCommit"},
+		{"Guard", `method.getName().equals("unwrap") || `, "",
+			guard + "unwrappedObjectCannotCommit"},
+		{"Guard", "|| result instanceof Array", "", guard + "arrayCannotCommit"},
+		{"Guard", "|| result instanceof ResultSet", "", guard + "refcursorCannotCommit"},
+		{"FirstStatement", "|WITH", "|WITH|SAVEPOINT", guard + "guardSurvivesASavepoint"},
+		{"PostgresBranch", "lacksGuard = false;", "lacksGuard = session.hasFailed();",
+			guard + "replacementOfAFailedTransactionCannotCommit"},
+		{"PostgresBranch", " && pool.size() > 0", "",
+			guard + "sharedConnectionHasItsGuardFromTheStart"},
+		{"GavelException", "Disconnects.disguise(this, cause)", "cause",
+			runtime + "errorsAreNotTakenForDisconnects"},
+		{"Gavel", "background.close();", "", runtime + "threadsEndWithTheContext"},
+		{"spring/DialectInterceptor", "proxy.addAdvice(this);", "", managers},
+		{"spring/OtherManagers", "jta.getTransaction() != transaction", "false", managers},
+	} {
+		_, method, _ := strings.Cut(m.check, "#")
+		t.Run(method, func(t *testing.T) {
+			dir := t.TempDir()
+			edit := mutant{file: findJavaSource("*", m.class), old: m.old, new: m.new}
+			file, text, err := edit.apply(s.home)
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			out, err := s.run(t, append([]string{languages.Javac(t, root, path, dir)}, path...),
+				append(junit(), "--select-method=checks."+m.check)...)
+			if !regexp.MustCompile(method + junitFailed + " .*[eE]xpected").MatchString(out) {
+				t.Errorf("the check does not notice the loss of %q (%v)\n%s", m.old, err, out)
+			}
+		})
+	}
+}
+
 func TestStarterContract(t *testing.T) {
 	rows := []behaviour{
 		{name: "starter-trips", check: starterTrips, only: oneOfEachStarter},

@@ -80,8 +80,10 @@ final class BoundConnections {
     }
   }
 
+  /** Skips the holders of resources, which need no check and connect at their first use. */
   private static Connection findConnection(Object bound) {
     return bound instanceof ConnectionHolder holder && holder.getConnectionHandle() != null
+        && !(bound instanceof OtherManagers.Holder)
         ? holder.getConnection()
         : null;
   }

@@ -115,13 +115,13 @@ final class OtherManagers implements TransactionSynchronization {
     }
   }
 
-  private final class Holder extends ConnectionHolder {
+  final class Holder extends ConnectionHolder {
     private final Handle handle;
     private final Object key;
     /** The thread that has this holder, even if a manager has suspended it, or null. */
     private Thread owner;
 
-    Holder(Handle handle) {
+    private Holder(Handle handle) {
       super(handle);
       this.handle = handle;
       this.key = TransactionSynchronizationUtils.unwrapResourceIfNecessary(handle.source);
