@@ -32,6 +32,7 @@ var frameworks = []framework{
 	{"Django", "python django"},
 	{"SQLAlchemy", "python sqlalchemy"},
 	{"SQLAlchemy, two binds", "python sqlalchemy-binds"},
+	{"Spring with JPA", "spring/run"},
 }
 
 func main() { section.Main(run) }

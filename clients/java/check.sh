@@ -17,4 +17,4 @@ lint() {
 
 lint boot3,jta,web,wrappers client/src jta/src starter/src driver jtachecks/{starter,boot3} frozen ../../examples/java
 lint boot4,jta,web,slices,narayana,atomikos {client,jta,starter}/src/main driver/checks jtachecks/{starter,boot4,peers} \
-  frozen ../../examples/java
+  frozen ../../examples/java ../../benchmarks/overhead/spring
