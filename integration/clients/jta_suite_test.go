@@ -27,8 +27,8 @@ func TestJavaSeams(t *testing.T) {
 	path := slices.Concat(s.gavel, []string{s.base}, languages.JavaLibraries(t, root, "boot3"))
 	units := languages.Javac(t, root, path, s.home+"/client/src/test", s.home+"/starter/src/test")
 	const pkg = "io.github.gaveltx."
-	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks", "GuardChecks",
-		pkg+"LayersTest", pkg+"SessionTest", pkg+"spring.HibernateEventsTest")...)
+	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
+		"GuardChecks", pkg+"LayersTest", pkg+"SessionTest", pkg+"spring.HibernateEventsTest")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.
