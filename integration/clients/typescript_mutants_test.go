@@ -203,7 +203,7 @@ func typeScriptMutants() []mutant {
 			says: "after DISCARD ALL"},
 		{behaviour: "moved-database", library: "pg-client", file: branch,
 			old: "await this.#isDirect()", new: "true",
-			says: "SQLState:26000"},
+			says: "SQLState:3D000"},
 		{behaviour: "changed-identity", library: "pg-client", file: "dist/postgres/plans.js",
 			old: " && this.#verifiedIdentity === registered", new: "",
 			says: "another identity was accepted"},

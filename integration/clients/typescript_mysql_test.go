@@ -82,16 +82,18 @@ func nodeMySQLMutants() []mutant {
 // nodeMySQLProgramMutants name a test of driver/mysql.test.js in place of a behaviour.
 func nodeMySQLProgramMutants() []mutant {
 	const branch, pool, commits = "mysql/branch", "libraries/mysql2", "Missing expected rejection"
+	// The statement runs on the wrong connection, and waits for its own transaction.
+	const blocks = "rolled back at its timeout"
 	m := nodeMutant
 	return []mutant{
-		m("taken earlier", "mysql/session", "this.checkUnjoined?.(command)", "undefined", commits),
+		m("taken earlier", "mysql/session", "this.checkUnjoined?.(command)", "undefined", blocks),
 		m("changeUser", branch, `!("pingResponse" in command)`, "false", "did not match"),
 		m("SAVEPOINT missing", branch, `command?.tag === "ROLLBACK"`, "false", commits),
 		m("Duplicate entry", branch, `|| state.phase !== "open"`, "", commits),
 		m("concurrent work", branch, "this.#state.policy.checksSavepoints", "false", commits),
 		m("callbacks", branch, "{ value: this }", "{ value: connection }", commits),
-		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", "deep-equal"),
-		m("a waiter", pool, `(pool, "releaseConnection"`, `({ f() {} }, "f"`, "deep-equal"),
+		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", blocks),
+		m("a waiter", pool, `(pool, "releaseConnection"`, `({ f() {} }, "f"`, blocks),
 		m("pg: an inner", "libraries/route", "begin(strictLevel.exec(text)?.[0]).then",
 			"begin().then", commits),
 	}
