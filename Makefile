@@ -230,6 +230,12 @@ bench-pglog: ## measure only the log in PostgreSQL and replicas, and replace the
 	$(RUN_PGLOG)
 	$(call publish_section,$(BENCH)/pglog.md)
 
+.PHONY: bench-overhead
+bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one database, for docs; five minutes
+	mkdir -p $(BENCH)
+	$(GO) run ./benchmarks/overhead -rounds 41 -out $(BENCH)/overhead.md
+	$(call publish_section,$(BENCH)/overhead.md)
+
 .PHONY: bench-sdk
 bench-sdk: bench-report ## run only gavel bench, and replace its report in docs; 80 seconds a round
 	cp $(BENCH)/report.svg docs/bench.svg
@@ -282,7 +288,7 @@ cross: ## compile for Windows and macOS
 .PHONY: scripts
 scripts:
 	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,run-test-binary,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
-		$(PEERS)/workers/{*.sh,run}
+		$(PEERS)/workers/{*.sh,run} benchmarks/overhead/{python,spring/run}
 
 .PHONY: workflows
 workflows:

@@ -1,6 +1,6 @@
 // Command overhead measures what gavel costs a framework's transactions that use one database.
 //
-//	go run ./benchmarks/overhead -gavel bin/gavel -out build/bench/overhead.md
+//	make bench-overhead
 //
 // It starts two workers for each framework, with the last argument "own" or "gavel", and measures
 // them in turn. For each input line, "write" or "read", a worker runs a batch of transactions. It
@@ -63,7 +63,18 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return b.Run(ctx, b.measureAll, config)
 }
 
+const introduction = `
+## One database under a framework
+
+The table has the CPU time of one transaction with gavel, as a multiple of the time with the
+framework's own engine, session class or JpaTransactionManager. **Above 1, gavel costs more.** Plain
+commit is on, and one caller uses one PostgreSQL. Each figure is the median of %d rounds in which
+both programs ran in turn, with minimum and maximum in brackets.
+
+`
+
 func (b *benchmark) measureAll(ctx context.Context) error {
+	fmt.Fprintf(b.Report, introduction, b.Rounds)
 	b.AddRow("one database", "application", "without gavel", "PostgreSQL", "without gavel")
 	b.AddRow("---", "---", "---", "---", "---")
 	for _, f := range frameworks {
