@@ -82,8 +82,12 @@ class Driver(abc.ABC):
     def renew(self) -> None:
         """Must come before the object serves another transaction, because the program may change its connection."""
 
-    def watch_raw_access(self, is_watched: bool) -> None:
-        """While watched, adopts an ordinary transaction before the program gets a handle below the guard."""
+    def needs_guard_from_begin(self) -> bool:
+        """Reports whether the program may hold a handle whose calls gavel cannot see.
+
+        After False, an ordinary transaction gets its guard before the program gets such a handle.
+        """
+        return self.allows_hidden_calls
 
     def is_returned(self) -> bool:
         """Reports whether the connection went back to its pool since it has joined."""

@@ -75,8 +75,6 @@ class PostgresBranch(Guard):
         self._application: str | None = None
         # If hidden calls are possible: the row of COUNT_LOCKS after the last statement that the guard has seen.
         self._known_locks: Row = ["0", "0"]
-        # The branch is adopted, and could not set its guard. A missing marker then proves nothing.
-        self._lacks_marker = False
         self._start_time = ""
         self._is_suspended = False
         super().__init__(scope, resource, driver)
@@ -129,22 +127,37 @@ class PostgresBranch(Guard):
                 driver.renew()
                 await self.begin(enlistment, [])
                 return
-            self.is_open = self.has_cursor = self._lacks_marker = True
+            self.is_open = self.has_cursor = self.lacks_marker = True
             self.is_nested = self.may_lose_marker = ordinary.may_have_savepoint
             if not ordinary.has_queried:
                 self.opening = ordinary.opening or Opening(can_restart=True, has_only_leads=True)
             self.check_finished()
             await driver.begin()  # It sends nothing within a transaction.
-            # A failed transaction cannot commit. It gets its guard after a rollback to a savepoint.
-            if not self.scope.database_errors.is_unrecovered(self.resource):
-                await self.run_internal(
-                    self._restore_marker if self.may_lose_marker else lambda: self._declare_cursor([])
-                )
-                driver.watch_hidden_calls()
+            if ordinary.has_early_guard:
+                await self.run_internal(self._close_early_guard)
+            await self.run_internal(self._guard_unless_failed)
         except BaseException as error:
             self.scope.fail(f"its guard could not be set: {error!r}", resource=self.resource, cause=error)
             if not isinstance(error, Exception):
                 raise
+
+    async def _guard_unless_failed(self) -> None:
+        """A failed transaction cannot commit. It gets its guard after a rollback to a savepoint."""
+        if self.driver.status() is Status.FAILED:
+            return
+        try:
+            await (self._restore_marker() if self.may_lose_marker else self._declare_cursor([]))
+        except Exception as error:
+            # asyncpg does not show a failure, and its own errors have a SQLSTATE too. Only the server knows.
+            if sqlstate(error) != _IN_FAILED_TRANSACTION:
+                raise
+
+    async def _close_early_guard(self) -> None:
+        try:
+            await self.driver.execute([sql.CLOSE_GUARD])
+        except Exception as error:
+            self._translate_check_error(error)
+            raise
 
     async def execute(self, statement: str) -> None:
         await self.run_internal(lambda: self.driver.execute([statement]))
@@ -152,9 +165,8 @@ class PostgresBranch(Guard):
     async def has_only_read(self) -> bool:
         """Asks the server, because a query can write or lock rows."""
         self.scope.check()
-        self.has_written = self.has_written or await self.run_internal(lambda: self.driver.fetch([sql.READ_XID])) != [
-            ""
-        ]
+        if not self.has_written:
+            self.has_written = await self.run_internal(lambda: self.driver.fetch([sql.READ_XID])) != [""]
         return not self.has_written
 
     async def suspend(self) -> None:
@@ -269,14 +281,14 @@ class PostgresBranch(Guard):
 
     async def _restore_marker(self) -> None:
         """Without its marker, only the start time distinguishes the branch from a transaction that has replaced it."""
-        self._lacks_marker = True
+        self.lacks_marker = True
         marker, start_time = await self.driver.fetch([_READ_MARKER_AND_START])
         if self._start_time not in ("", start_time):
             self.note_end(proven=False)
             raise self.scope.error()
         if marker != self.statements.marker:
             await self._declare_cursor([])
-        self._lacks_marker, self._start_time = False, start_time
+        self.lacks_marker, self._start_time = False, start_time
 
     async def set_tag(self) -> None:
         had_hidden_calls = self.driver.has_hidden_calls()
@@ -329,11 +341,11 @@ class PostgresBranch(Guard):
 
     async def _declare_cursor(self, first: list[str], *, begins: bool = False) -> None:
         guard = self.statements.set_guard(self._application, self._find_history())
-        if self._lacks_marker and not self.scope.id:  # An adopted transaction has no timeout yet.
+        if self.lacks_marker and not self.scope.id:  # An adopted transaction has no timeout yet.
             guard = [sql.DECLARE_GUARD, self.statements.set_marker(), "SHOW transaction_isolation"]
         begin = await self.driver.begin() if begins else []
         self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
-        self.has_cursor, self._lacks_marker = True, False
+        self.has_cursor, self.lacks_marker = True, False
         if self._may_have_outer_work:  # An earlier check would have taken the snapshot.
             self._may_have_outer_work = False
             self.has_outer_work = await self.driver.fetch([sql.READ_XID]) != [""]
@@ -546,7 +558,7 @@ class PostgresBranch(Guard):
             # A COPY, stream or pipeline that the program has left unfinished would take no ROLLBACK.
             self.driver.close()
             return
-        if self.is_open and status is Status.OPEN and not self._lacks_marker:
+        if self.is_open and status is Status.OPEN and not self.lacks_marker:
             try:
                 await self._check_marker()
             except Exception as error:

@@ -114,6 +114,8 @@ class Guard(Branch):
         self.is_nested = False
         #: The branch was adopted within a savepoint, so a rollback to that removes its marker too.
         self.may_lose_marker = False
+        #: The branch is adopted, and could not set its guard. A missing marker then proves nothing.
+        self.lacks_marker = False
         #: It is set until a call would have taken the snapshot.
         self.opening: Opening | None = None
         #: It is set if the transaction is read committed over databases.
@@ -325,7 +327,8 @@ class Guard(Branch):
         return result
 
     async def _run_text(self, send: Send[T], lead: Lead) -> T:
-        if self.may_lose_marker and lead.ends_transaction:  # The text could remove the guard first.
+        # Where the guard is certain, the server decides: the END of a function's BEGIN ATOMIC looks like a commit.
+        if self.may_lose_marker and (self.lacks_marker or lead.may_roll_back) and lead.ends_transaction:
             raise self.scope.fail(STRAY_ROLLBACK if lead.may_roll_back else STRAY_COMMIT, resource=self.resource)
         await self._lock_setup()
         try:

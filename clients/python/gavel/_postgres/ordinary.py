@@ -42,6 +42,8 @@ class UnguardedBranch(OrdinaryBranch):
     has_queried = False
     has_written = False
     may_have_savepoint = False
+    #: The driver has declared the guard's cursor at a time when it could not wait for the adoption.
+    has_early_guard = False
     #: The statements before the first query, if there were any.
     opening: Opening | None = None
 

@@ -137,7 +137,7 @@ class OrdinaryBlock(OrdinaryTransaction):
         """Reports whether a statement at the block's database can run without an adoption."""
         if self.branch is None:
             with self.mutex:
-                if not self.scope.is_ordinary or self._has_unseen_work():
+                if not self.scope.is_ordinary or self._has_unseen_work() or self._driver.needs_guard_from_begin():
                     return False
                 database = self._database
                 if database.needs_rollback:
@@ -145,7 +145,6 @@ class OrdinaryBlock(OrdinaryTransaction):
                 self.branch = create_ordinary_branch(
                     self.scope, get_resource(database), self._driver, self.mutex, self._adopt
                 )
-                self._driver.watch_raw_access(True)
                 for name in filter(None, database.savepoint_ids):
                     database._savepoint(name)
         return self.scope.is_ordinary
@@ -246,7 +245,6 @@ class OrdinaryBlock(OrdinaryTransaction):
         raise fail_as_unjoined(self.scope, get_resource(database))
 
     def _unmark_databases(self) -> None:
-        self._driver.watch_raw_access(False)
         for other in self._dormant:
             object.__setattr__(other, "__class__", getattr(type(other), "gavel_base", type(other)))
             other.gavel_ordinary = None

@@ -5,18 +5,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import gc
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
+import psycopg2
 from banks import A
 from shop import MODELS, Invoice, Order, Shop, clear_tables, run_in_greenlet
 from sqlalchemy import event, exc, insert, text, util
 from wire import Wire
 
 import gavel
+import gavel.psycopg2
 from gavel._branch.watchdog import watchdog
 
 IDLE_LIMIT = "idle_in_transaction_session_timeout"
@@ -26,7 +29,8 @@ def with_each_driver(test: Callable[[Any], None]) -> Callable[[Any], None]:
     def run(self: Any) -> None:
         with Wire(A) as self.wire:
             clear_tables()
-            self.connect(self.driver, first=self.wire.dsn)
+            arguments = {"connection_factory": gavel.psycopg2.Connection} if self.driver == "psycopg2" else {}
+            self.connect(self.driver, first=self.wire.dsn, connect_args=arguments)
             try:
                 test(self)
             finally:
@@ -49,6 +53,19 @@ def send(session: Any, sql: str, model: Any = Order) -> Any:
 
 def add(session: Any, model: Any, id: int = 1) -> None:
     session.execute(insert(model).values(id=id))
+
+
+def take_handle(pooled: Any) -> Any:
+    return getattr(pooled.driver_connection, "pgconn", pooled.driver_connection)
+
+
+def send_hidden(handle: Any, sql: str) -> None:
+    if hasattr(handle, "exec_"):
+        handle.exec_(sql.encode())
+    elif hasattr(handle, "execute"):
+        util.await_only(handle.execute(sql))
+    else:
+        handle.cursor(cursor_factory=psycopg2.extensions.cursor).execute(sql)
 
 
 class Drivers(Shop):
@@ -102,14 +119,79 @@ class Ordinary(Drivers):
                 session.commit()
             self.expect_rows(0, 0)
 
-    def test_commit_on_a_handle_from_before_is_loud(self) -> None:
-        self.connect()
+    @with_each_driver
+    def test_kept_handle_cannot_commit(self) -> None:
+        handles: list[Any] = []
+        event.listen(self.binds[Order], "connect", lambda _, record: handles.append(take_handle(record)))
+        for is_from_connect in True, False:
+            if not is_from_connect:
+                with self.Session() as session:
+                    add(session, Order)
+                with self.binds[Order].connect() as connection:
+                    handles.append(take_handle(connection.connection))
+            with self.assertRaises(gavel.Error), self.Session.begin() as session:
+                add(session, Order)
+                send_hidden(handles.pop(), "COMMIT; BEGIN")
+                add(session, Invoice)
+            self.expect_rows(0, 0)
+            del session
+            gc.collect()
+
+    @with_each_driver
+    def test_cursor_of_an_event_cannot_commit(self) -> None:
+        def run(sql: str) -> None:
+            def listen(_: object, cursor: Any, *__: object) -> None:
+                raw = cursor._connection if "async" in self.driver else cursor.connection
+                send_hidden(getattr(raw, "pgconn", raw), sql)
+
+            self.binds[Order].dispose()
+            with self.Session.begin() as session:
+                add(session, Order)
+                event.listen(self.binds[Order], "after_cursor_execute", listen, once=True)
+                add(session, Order, 2)
+                add(session, Invoice)
+
+        for sql in "COMMIT; BEGIN", "ROLLBACK; BEGIN":
+            self.assertRaises(gavel.Error, run, sql)
+            self.expect_rows(0, 0)
+        run("SELECT 1")
+        self.expect_rows(2, 1)
+
+    def test_plain_psycopg2_has_its_guard_from_begin(self) -> None:
+        self.connect("psycopg2")
         with self.engines[0].connect() as connection:
-            pgconn = connection.connection.pgconn
+            raw = connection.connection.driver_connection
+        for _ in range(2):
+            with self.assertRaises(gavel.Aborted), self.Session.begin() as session:
+                add(session, Order)
+                self.assertRaises(psycopg2.Error, raw.commit)
+                add(session, Invoice)
+            self.expect_rows(0, 0)
+
+    def test_unseen_end_is_loud(self) -> None:
+        self.connect("psycopg2", connect_args={"connection_factory": gavel.psycopg2.Connection})
+        with self.engines[0].connect() as connection:
+            raw = connection.connection.driver_connection
         with self.assertRaises(gavel.Heuristic), self.Session.begin() as session:
             add(session, Order)
-            pgconn.exec_(b"COMMIT")
+            raw.reset()
             add(session, Order, 2)
+        self.expect_rows(0, 0)
+
+    @with_each_driver
+    def test_rejected_parameter_does_not_fail_the_transaction(self) -> None:
+        for commits_early in True, False:
+            with self.Session() as session:
+                add(session, Order)
+                self.assertRaises(exc.DBAPIError, add, session, Order, object())
+                self.assertRaises(gavel.Aborted, send, session, "COMMIT") if commits_early else session.commit()
+        self.expect_rows(1, 0)
+
+    def test_function_body_is_no_commit(self) -> None:
+        self.connect()
+        with self.Session.begin() as session, session.begin_nested():
+            add(session, Order)
+            send(session, "CREATE FUNCTION pg_temp.one() RETURNS int BEGIN ATOMIC SELECT 1; END")
         self.expect_rows(1, 0)
 
     @with_each_driver

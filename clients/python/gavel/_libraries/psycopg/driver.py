@@ -17,7 +17,7 @@ from psycopg import AsyncConnection, Error, errors, generators, pq, sql, waiting
 from ..._branch.driver import ENDED, Status, shut_down, unjoined_checks
 from ..._errors import Aborted
 from ..._legacy import Takeover, find_takeover
-from ..._postgres.branch_sql import CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
+from ..._postgres.branch_sql import CLOSE_GUARD, DECLARE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
 from ..._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from ..._postgres.guard import Kind, intercept
 from ..._postgres.opening import Lead, read_lead
@@ -67,7 +67,8 @@ class PsycopgDriver(PostgresDriver):
             _require_private_names(connection)
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
-        self._connection, self._pgconn, self._class = connection, connection.pgconn, connection.__class__
+        # `needs_guard_from_begin` counts the references to pgconn, so no driver keeps one.
+        self._connection, self._fields = connection, vars(connection)
         self.asynchronous = isinstance(connection, AsyncConnection)
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
@@ -80,15 +81,36 @@ class PsycopgDriver(PostgresDriver):
         self._plans: PsycopgPlans = connection.wait.plans
 
     def status(self) -> Status:
-        status = _STATUSES[self._pgconn.transaction_status]
-        return Status.ACTIVE if status not in ENDED and self._pgconn.pipeline_status else status
+        pgconn = self._fields["pgconn"]
+        status = _STATUSES[pgconn.transaction_status]
+        return Status.ACTIVE if pgconn.pipeline_status and status not in ENDED else status
 
     def blocks_greenlets(self) -> bool:
         """The library chooses its wait function at its import, which may precede the patch."""
         return has_greenlets() and not self.asynchronous and waiting.wait is getattr(waiting, "wait_c", None)
 
-    def watch_raw_access(self, is_watched: bool) -> None:
-        self._connection.__class__ = _derive_watched_class(self._class) if is_watched else self._class
+    def needs_guard_from_begin(self) -> bool:
+        connection = self._connection
+        wait: _Wait = connection.wait
+        if wait.may_have_lent_pgconn:
+            if not wait.watches_pgconn:
+                connection.__class__, wait.watches_pgconn = _derive_watched_class(connection.__class__), True
+            wait.may_have_lent_pgconn = wait.has_blocked_loop or _is_pgconn_shared(self._fields)
+        return wait.may_have_lent_pgconn
+
+    def guard_before_lending(self, branch: UnguardedBranch) -> None:
+        """Guards an ordinary transaction, because the program is about to get pgconn."""
+        status = self.status()
+        if not self.asynchronous and status is not Status.ACTIVE:
+            with branch.mutex:
+                run_blocking(branch.adopt())
+            return
+        branch.scope.is_ordinary = False  # The next call adopts it.
+        if status is (Status.OPEN if branch.has_begun else Status.IDLE) and not branch.has_early_guard:
+            # An attribute cannot await. This blocks the event loop once in the life of the connection.
+            begin = [] if branch.has_begun else [self._build_begin()]
+            branch.has_begun = branch.has_early_guard = self._connection.wait.has_blocked_loop = True
+            self._fields["pgconn"].exec_("; ".join([*begin, DECLARE_GUARD]).encode())  # The adoption checks it.
 
     async def begin(self) -> list[str]:
         if self.asynchronous:
@@ -224,7 +246,7 @@ class PsycopgDriver(PostgresDriver):
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
-        pgconn, text = self._pgconn, "; ".join(statements)
+        pgconn, text = self._fields["pgconn"], "; ".join(statements)
         pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
         if should_pause:
             await pause()
@@ -245,14 +267,20 @@ def _require_private_names(connection: Any) -> None:
     _BLOCK.require(block(connection))
 
 
+def _is_pgconn_shared(fields: dict[str, Any]) -> bool:
+    """Reports whether anything except its connection may refer to a pgconn. A cursor counts too."""
+    count, unshared = getattr(sys, "getrefcount", None), {"pgconn": object()}
+    return count is None or count(fields["pgconn"]) > count(unshared["pgconn"])
+
+
 @cache
 def _derive_watched_class(base: Any) -> Any:
     def get_pgconn(connection: Any) -> Any:
-        caller = sys._getframe(1)
-        if caller.f_globals.get("__package__") != "psycopg" and is_called_by_program(caller):
+        if sys._getframe(1).f_globals.get("__package__") != "psycopg" and is_called_by_program(sys._getframe(1)):
+            connection.wait.may_have_lent_pgconn = True
             claim = get_claim_by_id(id(connection))
-            if isinstance(claim, UnguardedBranch):
-                run_blocking(claim.adopt())
+            if isinstance(claim, UnguardedBranch) and isinstance(claim.driver, PsycopgDriver):
+                claim.driver.guard_before_lending(claim)
         return connection.__dict__["pgconn"]
 
     pgconn = property(get_pgconn, lambda connection, value: vars(connection).update(pgconn=value))
@@ -265,6 +293,11 @@ def _read_row(result: Any) -> Row:
 
 class _Wait:
     """Stands for `wait` of one connection, from its first join on."""
+
+    #: The program may have taken pgconn, and kept it.
+    may_have_lent_pgconn = True
+    watches_pgconn = False
+    has_blocked_loop = False
 
     def __init__(self, connection: Any) -> None:
         # A strong reference would keep a connection open that the program has dropped.

@@ -215,7 +215,7 @@ class _Transaction(orm.SessionTransaction):
         if source is None or isinstance(bind, Connection) or not can_be_ordinary(source.client):
             return None
         options = _merge_options(bind, session, given)
-        if options.get("isolation_level") == "AUTOCOMMIT":
+        if source.allows_hidden_calls or options.get("isolation_level") == "AUTOCOMMIT":
             return None
         shared.ordinary = OrdinarySession(source, session._gavel_timeout)
         try:

@@ -52,7 +52,8 @@ class OrdinarySession(OrdinaryTransaction):
                 self._pool_user.connect(resource, limit)
             pooled = connection.connection
             check_not_autocommit(pooled)
-            self.branch = create_ordinary_branch(scope, resource, get_pooled_driver(pooled), self.mutex, self.adopt)
+            driver = get_pooled_driver(pooled)
+            self.branch = create_ordinary_branch(scope, resource, driver, self.mutex, self.adopt)
             self.branch.allows_pipelines = True
             if not hasattr(connection, "_gavel_ordinary"):  # It is cheaper if the engine creates the next ones.
                 connection.__class__ = bind._connection_cls = _derive_watched_class(connection.__class__)
@@ -65,6 +66,9 @@ class OrdinarySession(OrdinaryTransaction):
             report_failure(self.client._service, scope, error)
             self._return_connection()
             raise
+        if driver.needs_guard_from_begin():
+            self._source.allows_hidden_calls = driver.allows_hidden_calls
+            self.adopt_from_library()
         connection.begin()
         return connection
 
@@ -145,8 +149,10 @@ class OrdinarySession(OrdinaryTransaction):
             if is_lost:
                 connection.invalidate()
             connection.close()
-        except Exception:
-            log.exception("a connection to %s could not be returned to its pool", self._source.resource)
+        except Exception as error:
+            log.warning(
+                "the connection to %s could not be rolled back, and is closed: %r", self._source.resource, error
+            )
             if not connection.closed:
                 connection.invalidate()
 

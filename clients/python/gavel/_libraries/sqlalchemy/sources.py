@@ -37,6 +37,9 @@ BEGUN_OUTSIDE = (
 
 
 class EngineSource(Source):
+    #: Is `Driver.allows_hidden_calls`, once a session has connected. Such transactions cannot stay ordinary.
+    allows_hidden_calls = False
+
     def __init__(self, engine: Any) -> None:
         check_bind_type(engine)
         self._engine, self._limit = engine, PoolLimit(None, 0)

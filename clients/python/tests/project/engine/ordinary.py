@@ -96,6 +96,15 @@ class TestOrdinary(TransactionTestCase):
                 Invoice.objects.create()
             self.assertEqual(count_both(), (0, 0))
 
+    def test_kept_handle_cannot_commit(self) -> None:
+        raw = connection.cursor().connection
+        send = raw.pgconn.exec_ if hasattr(raw, "pgconn") else raw.cursor().execute
+        with self.assertRaises(gavel.Error), transaction.atomic():
+            Order.objects.create()
+            send(b"COMMIT; BEGIN")
+            Invoice.objects.create()
+        self.assertEqual(count_both(), (0, 0))
+
     def test_driver_is_refused_before_its_database_has_joined(self) -> None:
         for alias in self.databases:
             raw = connections[alias].cursor().connection
