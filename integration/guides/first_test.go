@@ -77,7 +77,7 @@ func (r *reader) checkFirstJavaPrograms() {
 	r.reserveService("http://localhost:8080")
 	r.writeSpringProgram("{{java.md: plain-commit: true}}")
 	r.write("jta/Transfer.java", "{{jta.md: class Transfer}}")
-	r.write("services/Main.java", "{{java-services.md: class Main}}")
+	r.write("services/Main.java", "{{services.md: class Main}}")
 	r.buildJava("boot4,web")
 	r.expect("$JAVA bank.Main --spring.main.web-application-type=none"+withoutUnusedLibraries,
 		transferred, "{{java.md: alice has 940}}")
@@ -85,7 +85,7 @@ func (r *reader) checkFirstJavaPrograms() {
 
 	const services = "$JAVA services.Main --server.address=127.0.0.1 --server.port=$SERVICE_PORT" +
 		withoutUnusedLibraries
-	r.expect(services, transferred, "{{java-services.md: alice has 940}}")
+	r.expect(services, transferred, "{{services.md: alice has 940}}")
 	r.exec(r.banks[0], "INSERT INTO veto DEFAULT VALUES")
 	r.expect("! "+services, "", "vetoed by the test")
 }

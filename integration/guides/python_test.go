@@ -62,13 +62,13 @@ func TestPython(t *testing.T) {
 // checkPythonServices runs the guide's caller against its service, with WSGI and with ASGI.
 func (r *reader) checkPythonServices() {
 	r.Helper()
-	r.write("service.py", "{{python-services.md: import Flask}}")
-	r.write("transfer.py", "{{python-services.md: web.post}}")
+	r.write("service.py", "{{services.md: import Flask}}")
+	r.write("transfer.py", "{{services.md: web.post}}")
 	for _, server := range []string{
-		"{{python-services.md span: flask --app}}", "uvicorn services:app",
+		"{{services.md span: flask --app}}", "uvicorn services:app",
 	} {
 		service := r.start("python -m "+server+" --port $SERVICE_PORT", "CTRL+C")
-		r.runTranscript(".", "{{python-services.md: $ python}}")
+		r.runTranscript(".", "{{services.md: $ python}}")
 		r.expectChanges(transferred)
 		r.expectAtomic("python transfer.py", transferred)
 		service.Stop(r.Context(), syscall.SIGKILL)

@@ -5,5 +5,5 @@ from fastapi import FastAPI
 from service import client, credit
 
 app = FastAPI()
-# {{python-services.md span: app.add_middleware}}
+# {{services.md span: app.add_middleware}}
 app.post("/credits")(credit)

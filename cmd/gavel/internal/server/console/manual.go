@@ -67,6 +67,10 @@ func movedPages() map[string]string {
 		"internals/glossary":           "internals/design",
 		"operations/connections":       "operations/maintenance",
 		"reference/input":              "reference/settings",
+		"guides/python-services":       "guides/services",
+		"guides/java-services":         "guides/services",
+		"internals/keepalive":          "internals/design-features",
+		"reference/typescript-hooks":   "reference/typescript-client",
 	}
 }
 
