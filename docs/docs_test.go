@@ -74,12 +74,16 @@ func listLinks(t *testing.T, page string) (targets []string) {
 	return targets
 }
 
-// listAnchors returns the ids that GitHub gives to the page's headings.
+// listAnchors returns the ids that GitHub gives to the page's headings, and those of table rows.
 func listAnchors(t *testing.T, page string) (anchors []string) {
 	t.Helper()
 	for _, m := range heading.FindAllStringSubmatch(readProse(t, page), -1) {
 		name := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
 		anchors = append(anchors, strings.ReplaceAll(name, " ", "-"))
+	}
+	for _, m := range regexp.MustCompile(`<a id="(\w+)">`).
+		FindAllStringSubmatch(readProse(t, page), -1) {
+		anchors = append(anchors, m[1])
 	}
 	return anchors
 }

@@ -121,6 +121,10 @@ func renderMarkdown(dir string, page []byte) (title string, m manualPage, err er
 			if n.Parent().Parent().Kind() == ast.KindListItem && n.PreviousSibling() == nil {
 				n.SetAttributeString("data-entry", "") // The keyboard steps through these links.
 			}
+		case *ast.RawHTML: // The renderer omits an anchor, so its table cell gets the id.
+			if id, ok := bytes.CutPrefix(n.Segments.Value(page), []byte(`<a id="`)); ok {
+				n.Parent().SetAttributeString("id", bytes.TrimSuffix(id, []byte(`">`)))
+			}
 		case *ast.Image:
 			n.Destination = []byte(rewriteLink(dir, string(n.Destination)))
 		case *ast.Heading:

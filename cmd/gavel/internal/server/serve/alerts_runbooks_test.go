@@ -51,6 +51,9 @@ func TestRunbooks(t *testing.T) {
 			t.Errorf("%s has no runbook_url of its own", name)
 		}
 		_, section, found := strings.Cut(page, "\n## "+name+"\n")
+		if strings.Contains(page, `| <a id="`+strings.ToLower(name)+`"></a>`+name+" |") {
+			_, section, found = strings.Cut(page, "\n## Alerts that doctor explains\n")
+		}
 		section, _, _ = strings.Cut(section, "\n##")
 		commands := regexp.MustCompile("(?m)(?:^    |`)(gavel [^`\n]+)").
 			FindAllStringSubmatch(section, -1)
