@@ -85,22 +85,21 @@ test("an inner transaction does not wait for the outer one", async (t) => {
   }, { timeout });
 });
 
-test("separate transactions in a full pool are reported as a cycle", async (t) => {
-  const { gavel, read } = await open(t, "pg", 2);
-  const results = await Promise.all(Array.from({ length: 5 }, () => gavel.transaction(["bank_a"], async (tx) => {
+test("a separate transaction in a full pool causes a warning, and still commits", async (t) => {
+  const { gavel, read } = await open(t, "pg", 1);
+  const warned = new Promise((resolve) => t.mock.method(process, "emitWarning", resolve));
+  const [separate] = await gavel.transaction(["bank_a"], async (tx) => {
     await read(tx, 0);
-    await gavel.transaction(["bank_a"], (inner) => read(inner, 0), { separate: true, timeout });
-  }, { timeout }).catch((error) => error)));
-  const errors = results.filter(Boolean);
-  assert.ok(errors.length > 0 && errors.length < results.length);
-  for (const { sqlstate, retryable, message } of errors) {
-    assert.deepEqual([sqlstate, retryable], ["40P01", true]);
-    assert.match(message, /pool of bank_a.*REQUIRES_NEW/);
-  }
+    const started = gavel.transaction(["bank_a"], (inner) => read(inner, 0), { separate: true, timeout });
+    assert.match(String(await Promise.race([warned, started])), /pool of bank_a.*REQUIRES_NEW/);
+    return [started];
+  }, { timeout });
+  await separate;
 });
 
-test("a separate transaction that is not awaited gets its connection later", async (t) => {
+test("a short wait of a separate transaction causes no warning", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
+  t.mock.method(process, "emitWarning", assert.fail);
   const [gate, pool] = [new PoolGate(), {}];
   const outer = { names: [], requests: [], onDeadlock: () => assert.fail() };
   await gate.request(outer, "bank_a", pool, 1, timeout);

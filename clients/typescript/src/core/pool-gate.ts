@@ -1,9 +1,10 @@
 // Keeps the transactions of one client from deadlocking on connection pools. Each request for a connection passes the gate
 // before it goes to its pool. docs/internals/pools.md has the rules, which all four clients share.
+import { emitWarning } from "../base/errors.js";
 
 // For this many milliseconds, names alone can keep a request from a free connection.
 const overdueAfter = 1000;
-// The gate cannot see whether a transaction awaits its separate transaction, so such a cycle must last this long.
+// How long a cycle with a separate transaction lasts before its warning.
 const nestedCycleDelay = 5000;
 // Limits History.unused. Above half of it, names count as mostly unused.
 const maxUnused = 16;
@@ -135,26 +136,28 @@ export class PoolGate {
     if (this.#nested.size > 0) this.#checkNestedCycle();
   }
 
-  /** Ends a lasting cycle in which transactions keep the connections that their separate transactions wait for. */
+  /**
+   * Warns if transactions keep the connections that their separate transactions wait for. None of them fails: a transaction
+   * that does not await its separate transaction ends the cycle, and the gate cannot see that.
+   */
   #checkNestedCycle(isOverdue = false): void {
-    const victim = this.#findNestedVictim();
-    if (victim && !isOverdue && !victim.pool.hadNestedCycle) {
-      this.#nestedTimer ??= setTimeout(() => this.#checkNestedCycle(true), this.#nested.get(victim));
+    const waiter = this.#findNestedWaiter();
+    if (waiter && !isOverdue) {
+      this.#nestedTimer ??= setTimeout(() => this.#checkNestedCycle(true), this.#nested.get(waiter));
       return;
     }
     clearTimeout(this.#nestedTimer);
     this.#nestedTimer = undefined;
-    if (!victim) return;
-    victim.pool.hadNestedCycle = true;
-    victim.user.onDeadlock(
-      victim.resource,
-      `deadlock in the connection pool of ${victim.resource}: transactions keep its connections while their separate ` +
-        "transactions, such as REQUIRES_NEW, wait for more; make the pool larger than the number of concurrent callers",
+    if (!waiter || waiter.pool.hadNestedCycle) return;
+    waiter.pool.hadNestedCycle = true;
+    emitWarning(
+      `probable deadlock in the connection pool of ${waiter.resource}, whose transactions keep all connections while their ` +
+        "separate transactions, such as REQUIRES_NEW, wait for more",
+      "make the pool larger than the number of concurrent callers",
     );
-    this.leave(victim.user);
   }
 
-  #findNestedVictim(): Request | undefined {
+  #findNestedWaiter(): Request | undefined {
     for (const request of this.#nested.keys()) if (isConnected(request) || !request.pool.requests.has(request)) this.#nested.delete(request);
     let cycle = [...this.#pools.values()].filter(isFull);
     for (let size = Infinity; cycle.length < size; ) {
