@@ -90,6 +90,8 @@ func nodeMySQLProgramMutants() []mutant {
 		m("changeUser", branch, `!("pingResponse" in command)`, "false", "did not match"),
 		m("SAVEPOINT missing", branch, `command?.tag === "ROLLBACK"`, "false", commits),
 		m("Duplicate entry", branch, `|| state.phase !== "open"`, "", commits),
+		m("a procedure", "mysql/session", "sum + Number(count)", "0", commits),
+		m("level to SERIALIZABLE", "libraries/route", " ?? this.#sessionLevel", "", commits),
 		m("concurrent work", branch, "this.#state.policy.checksSavepoints", "false", commits),
 		m("callbacks", branch, "{ value: this }", "{ value: connection }", commits),
 		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", blocks),

@@ -121,6 +121,8 @@ test("a waiter does not join the transaction that closes a connection", async (t
 const mistakes = {
   "taken earlier": ({ earlier, increment }) => earlier.execute(increment),
   "changeUser or reset": ({ connection }) => connection.changeUser({}),
+  "level to SERIALIZABLE": ({ connection }) =>
+    connection.query("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE").then(() => connection.beginTransaction()).then(() => connection.commit()),
   "closed the connection": async ({ connection }) => connection.destroy(),
   "SAVEPOINT missing": ({ connection }) => connection.query("ROLLBACK TO missing"),
   "Duplicate entry": async ({ connection, duplicate }) => void connection.query(duplicate).catch(() => undefined),
@@ -142,6 +144,21 @@ for (const [message, mistake] of Object.entries(mistakes)) {
     assert.deepEqual(await bank.readBalances(), [0, 0]);
   });
 }
+
+test("a procedure cannot hide that its own transaction has failed", async (t) => {
+  const { gavel, sides, id, increment, addBoth, readBalances } = await openBank(t);
+  for (const { db } of sides) {
+    await db.query(`CREATE PROCEDURE \`${id}\`(step INT) BEGIN
+      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
+      CASE step WHEN 1 THEN START TRANSACTION; WHEN 2 THEN COMMIT; WHEN 3 THEN ROLLBACK; ELSE SAVEPOINT s; ROLLBACK TO s; END CASE;
+      ${increment};
+    END`);
+    const call = (step) => db.execute(`CALL \`${id}\`(?)`, [step]);
+    for (const step of [1, 2, 3]) await assert.rejects(gavel.transaction(banks, () => call(step).then(addBoth)), /in a stored procedure/);
+    await gavel.transaction([], () => call(0).then(addBoth));
+  }
+  assert.deepEqual(await readBalances(), [3, 3]);
+});
 
 test("a registered database commits alone without plainCommit, and a key commits once", async (t) => {
   const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t), recordWarnings(t)];

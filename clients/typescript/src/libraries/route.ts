@@ -73,6 +73,7 @@ export function markLocal<A extends unknown[], R>(keys: object[], callback: (...
 const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
 const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
 const modeStatement = /^\s*SET\s+TRANSACTION\b[\w\s,]*(?:;\s*)?$/i;
+const sessionLevelStatement = /^\s*SET\s+SESSION\s+TRANSACTION\s+ISOLATION\b/i;
 const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
 /** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
@@ -80,11 +81,14 @@ export class BlockInterceptor {
   /** The block's id for `runInBlock`. */
   id: number | undefined;
   #open: Promise<Block> | undefined;
+  // The program expects this level at its next BEGIN, but the server ignores it until the branch has ended.
+  #sessionLevel: string | undefined;
 
   constructor(private readonly route: Route) {}
 
   /** Checks the level of a SET TRANSACTION that precedes BEGIN, as at MySQL. Returns undefined for any other text. */
   interceptModes(text: string): Promise<unknown> | undefined {
+    if (sessionLevelStatement.test(text)) this.#sessionLevel = strictLevel.exec(text)?.[0];
     if (this.#open || !modeStatement.test(text)) return undefined;
     return this.route.begin(strictLevel.exec(text)?.[0]).then((block) => block.commit());
   }
@@ -93,7 +97,7 @@ export class BlockInterceptor {
   intercept(text: string): Promise<unknown> | undefined {
     if (beginStatement.test(text)) {
       this.id ??= newBlockId();
-      return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0]));
+      return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0] ?? this.#sessionLevel));
     }
     const [begun, end] = [this.#open, endStatement.exec(text)];
     if (!begun || !end) return undefined;

@@ -16,7 +16,7 @@ import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, override
 import type { Callback, Command, Connection } from "./mysql2.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { mayCommit, parseSavepoint, split } from "./text.js";
+import { isCall, mayCommit, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 
 // How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
@@ -56,6 +56,7 @@ export class MysqlBranch implements Branch, Owner {
   #mayBeRolledBack = false;
   // With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT from `split`.
   #mayHaveCommitted = false;
+  #boundariesBeforeCall: number | undefined;
   #finished: Promise<void> | undefined;
   #released: Promise<void> | undefined;
 
@@ -107,7 +108,7 @@ export class MysqlBranch implements Branch, Owner {
 
   /** No constraint is deferred. */
   async checkConstraints(): Promise<void> {
-    await this.#tail;
+    await this.#enqueueStep(() => this.#checkProcedures());
     this.#state.check();
   }
 
@@ -140,6 +141,7 @@ export class MysqlBranch implements Branch, Owner {
   prepare(): Promise<void> {
     return this.#enqueueStep(async () => {
       const [state, xa] = [this.#state, this.#xa];
+      await this.#checkProcedures();
       state.check();
       if (state.isTest || xa?.answer.readOnly) await this.#session.refresh();
       if (!xa || !state.id) await this.#transaction?.end();
@@ -274,6 +276,7 @@ export class MysqlBranch implements Branch, Owner {
     const statements = split(textOf(command) ?? "");
     try {
       this.#checkCommand(command, statements);
+      if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#session.countBoundaries();
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
     } catch (error) {
       state.failAt(this.resource, error);
@@ -299,6 +302,14 @@ export class MysqlBranch implements Branch, Owner {
     if (this.#xa) return;
     if (statements.some(mayCommit)) this.#state.failWithoutName("run a statement that might commit");
     this.#mayHaveCommitted ||= statements.some((statement) => statement.includes(";") && statement.includes("\\"));
+  }
+
+  /** A procedure's handler can hide that XA has rejected its BEGIN or ROLLBACK. Its work is then skipped, or is not undone. */
+  async #checkProcedures(): Promise<void> {
+    if (this.#boundariesBeforeCall === undefined || this.#state.failure) return;
+    if ((await this.#session.countBoundaries()) !== this.#boundariesBeforeCall) {
+      this.#failByStray("START TRANSACTION, COMMIT or ROLLBACK in a stored procedure");
+    }
   }
 
   #failByStray(what: string): void {

@@ -135,6 +135,12 @@ export class Session {
     this.#server = this.server.update(await this.#readRow(text.READ_SERVER));
   }
 
+  /** Counts the session's BEGIN, COMMIT and ROLLBACK statements, including those that have failed in a procedure. */
+  async countBoundaries(): Promise<number> {
+    const rows = await this.run("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')");
+    return (rows as string[][]).reduce((sum, [, count]) => sum + Number(count), 0);
+  }
+
   /** Throws the error of a statement on gavel's tables, with the cure if the set-up is incomplete. */
   async explainSetup(error: unknown): Promise<never> {
     if (!text.NO_ACCESS.includes(errorNumber(error))) throw error;

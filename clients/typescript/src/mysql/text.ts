@@ -36,6 +36,10 @@ export function parseSavepoint(statement: string): SavepointCommand | undefined 
   return tag && name ? { tag: tag.toUpperCase(), name: name.toLowerCase() } : undefined;
 }
 
+export function isCall(statement: string): boolean {
+  return /^CALL\b/i.test(statement);
+}
+
 export function mayCommit(statement: string): boolean {
   return !plainStart.test(statement) && !parseSavepoint(statement);
 }
