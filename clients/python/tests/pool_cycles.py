@@ -56,11 +56,11 @@ def run_threads(transfer: Callable[[int, Callable[[], None]], None], callers: in
 
 
 class Cycles(unittest.TestCase):
-    def expect_victim(self, results: list[Any]) -> None:
+    def expect_victim(self, results: list[Any], pattern: str = "pools of bank_a, bank_b") -> None:
         errors = [error for error in results if error]
         self.assertEqual([gavel.retryable(error) for error in errors], [True], errors)
         self.assertEqual(errors[0].sqlstate, "40P01")
-        self.assertIn("pools of bank_a, bank_b", str(errors[0]))
+        self.assertRegex(str(errors[0]), pattern)
 
 
 class TestThreads(Cycles):
@@ -107,6 +107,19 @@ class TestThreads(Cycles):
                 threads.submit(
                     client.run, lambda tx: tx.join("bank_b"), *BOTH, separate=True, timeout=3 * TIMEOUT
                 ).result()
+
+    def test_separate_transactions_report_their_cycle(self) -> None:
+        client = self.open_pools(2)
+
+        def audit(n: int, meet: Callable[[], None], resources: Sequence[str] = ("bank_a", "bank_a")) -> None:
+            with client.transaction(timeout=TIMEOUT) as outer:
+                outer.join(resources[n % 2])
+                meet()
+                with client.transaction(separate=True, timeout=TIMEOUT) as inner:
+                    inner.join(resources[1 - n % 2])
+
+        self.expect_victim(run_threads(audit, 2, 2), "pools of bank_a: .* separate")
+        self.expect_victim(run_threads(lambda n, meet: audit(n, meet, BOTH), 4, 4))
 
     def test_unused_names_cause_no_timeout(self) -> None:
         client = self.open_pools(1)
@@ -171,6 +184,22 @@ class TestTasks(Cycles, unittest.IsolatedAsyncioTestCase):
         first, second = (asyncpg.create_pool(dsn, min_size=0, max_size=2) for dsn in DSNS)
         async with first, second:
             await self.check(register([first, second]), str)
+
+    async def test_separate_transaction_blocks_only_its_own_task(self) -> None:
+        async def audit() -> None:
+            async with client.transaction(separate=True, timeout=TIMEOUT) as inner:
+                has_begun.set()
+                await inner.join("bank_a")
+
+        async with asyncpg.create_pool(DSNS[0], min_size=0, max_size=1) as pool:
+            client, has_begun = register([pool]), asyncio.Event()
+            async with client.transaction(timeout=TIMEOUT) as outer:
+                await outer.join("bank_a")
+                background = asyncio.create_task(audit())
+                await has_begun.wait()
+                with self.assertRaisesRegex(gavel.Aborted, "deadlock"):
+                    await audit()
+            await background
 
     async def test_psycopg(self) -> None:
         first, second = (psycopg_pool.AsyncConnectionPool(dsn, min_size=2, open=False) for dsn in DSNS)

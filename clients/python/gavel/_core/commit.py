@@ -103,6 +103,7 @@ class Committer:
         else:
             await self._begin_at_coordinator(request)
         self.active = True
+        self.pool_user.record_outers(scope.asynchronous)
         scope.enter()
         # The outer transaction of a separate one may be in another thread.
         self.pool_user.enter(() if self.options.separate else request.resources)

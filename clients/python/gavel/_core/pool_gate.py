@@ -12,13 +12,13 @@ import enum
 import itertools
 import threading
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from .._scope import Scope
+from .._scope import Scope, list_entered
 
 # The outermost transaction around the code. Unlike the current scope, it stays set within detached().
 _outermost: ContextVar[PoolUser | None] = ContextVar("gavel_pool_user", default=None)
@@ -29,6 +29,11 @@ _OVERDUE_AFTER = 1.0
 _MAX_UNUSED = 16
 # It is subtracted from _History.unused for a user without an unused name.
 _USED_WEIGHT = 3
+
+_ORDER_ADVICE = "another of these pools; name all databases in the outermost block, or use them in a fixed order"
+_SEPARATE_ADVICE = (
+    "a further connection; run each separate transaction after its outer block, or have more connections than callers"
+)
 
 
 class PoolLimit(NamedTuple):
@@ -115,14 +120,26 @@ async def _await_admission(scope: Scope, admission: concurrent.futures.Future[No
 class PoolUser:
     """One transaction at a gate. Threads may share it."""
 
+    names: Sequence[str] = ()
+    has_left = False
+    #: The thread or task of a block, and the enclosing blocks in it. They cannot end while this user waits.
+    runner: object = None
+    outers: Sequence[PoolUser] = ()
+    #: For a victim, the resources of the cycle, and the advice.
+    cycle: Sequence[str] = ()
+    advice = _ORDER_ADVICE
+
     def __init__(self, gate: PoolGate) -> None:
-        self.names: Sequence[str] = ()
         self.requests: dict[str, _Request] = {}
         self.held: set[_Pool] = set()
-        self.has_left = False
-        #: For a victim, the resources of the cycle.
-        self.cycle: list[str] = []
         self._gate = gate
+
+    def record_outers(self, asynchronous: bool) -> None:
+        """Must come before a block enters the context. An outer block need not wait for another thread or task."""
+        self.runner = asyncio.current_task() if asynchronous else threading.get_ident()
+        if entered := list_entered():
+            users = (scope.committer.pool_user for scope in entered if scope.committer)
+            self.outers = [user for user in users if user.runner == self.runner]
 
     def enter(self, names: Sequence[str]) -> None:
         """Records the named resources. An inner transaction has none, because it must not wait for the outer one."""
@@ -143,8 +160,7 @@ class PoolUser:
         if self.cycle:
             raise scope.fail(
                 f"deadlock between the connection pools of {', '.join(self.cycle)}: each connection belongs to a "
-                "transaction that waits for another of these pools; name all databases in the outermost block, or use "
-                "them in a fixed order",
+                f"transaction that waits for {self.advice}",
                 resource=resource, reason="ROLLED_BACK_BY_CLIENT", sqlstate="40P01", retryable=True,
             )  # fmt: skip
         if admission:
@@ -198,6 +214,10 @@ class PoolGate:
             if user.has_left or resource in user.requests:
                 return None
             request = self._create_request(user, resource, limit)
+            if (user.outers or user.held) and (cycle := self._find_nested_cycle(request)):
+                user.cycle, user.advice = sorted(pool.resource for pool in cycle), _SEPARATE_ADVICE
+                self.leave(user)
+                return None
             self._delayed[request] = None
             self._admit_all()
             if request.state is _State.DELAYED:
@@ -233,6 +253,8 @@ class PoolGate:
             if self._lone_users.pop(user, None) is not None:
                 history = self._histories[self._lone_pool[0]]
                 history.unused = min(history.unused + (len(user.names) > 1), _MAX_UNUSED)
+                return
+            if not user.requests:
                 return
             if len(user.names) > 1 and (first := user.find_first_pool()):
                 change = 1 if len(user.requests) < len(user.names) else -_USED_WEIGHT
@@ -327,6 +349,24 @@ class PoolGate:
             victim = next((r for r in reversed(members) if r.pool.resource not in r.user.names), members[0])
             victim.user.cycle = sorted(pool.resource for pool in cycle)
             self.leave(victim.user)
+
+    def _find_nested_cycle(self, new: _Request) -> set[_Pool]:
+        """Returns the pools of a proven cycle that a new request closes, if a separate transaction waits in it."""
+        if not new.pool.is_full():
+            return set()
+        cycle = set(self._pools.values())
+        while new.pool in cycle:
+            waiting = {r.user for pool in cycle for r in pool.requests if r.state is not _State.CONNECTED}
+            outers = {outer for user in waiting for outer in user.outers if outer.held & cycle}
+            if not outers:
+                break
+            blocked = (r for user in waiting | outers for r in user.requests.values())
+            held = Counter(r.pool for r in blocked if r.state is _State.CONNECTED)
+            filled = {pool for pool in cycle if 0 < pool.limit.size <= held[pool]}
+            if filled == cycle:
+                return cycle
+            cycle = filled
+        return set()
 
     def _find_possible_cycle(self, *assumed: _Request) -> set[_Pool]:
         """Returns the pools that could deadlock if these requests were admitted."""
