@@ -117,6 +117,8 @@ class OrdinaryBranch(Claim, abc.ABC):
     is_provisional = True
     #: Only the library can start a pipeline, so no code of the program runs within it.
     allows_pipelines = False
+    #: For asyncio, where a mutex of the thread does not keep an adoption from a running call.
+    running_calls = 0
 
     @abc.abstractmethod
     def is_intact(self) -> bool:

@@ -71,11 +71,14 @@ async def intercept(
         with guard.mutex:
             text = lead() if lead else None
             if kind is Kind.STATEMENT and guard.admit(text):
+                guard.running_calls += 1
                 try:
                     result = await send()
                 except BaseException as error:
                     guard.record_failure(text, error)
                     raise
+                finally:
+                    guard.running_calls -= 1
                 guard.record_success(text, read_tag(result))
                 return result
             await guard.adopt()

@@ -103,7 +103,7 @@ class UnguardedBranch(OrdinaryBranch):
 
     def is_intact(self) -> bool:
         has_failed = self.scope.last_sqlstate and self.scope.database_errors.is_unrecovered(self.resource)
-        return not has_failed and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
+        return not (has_failed or self.running_calls) and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
 
     async def commit(self) -> None:
         try:

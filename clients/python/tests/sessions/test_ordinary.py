@@ -187,6 +187,23 @@ class Ordinary(Drivers):
                 self.assertRaises(gavel.Aborted, send, session, "COMMIT") if commits_early else session.commit()
         self.expect_rows(1, 0)
 
+    @with_each_driver
+    def test_adoption_waits_for_concurrent_statements(self) -> None:
+        if "async" not in self.driver:
+            return
+        for id, has_begun in (1, False), (3, True):
+            with self.Session.begin() as session:
+                if has_begun:
+                    send(session, "SELECT 1")
+                rows = (Order, id), (Invoice, id), (Order, id + 1), (Invoice, id + 1)
+                util.await_only(asyncio.gather(*(util.greenlet_spawn(add, session, *row) for row in rows)))
+        with self.Session() as session:
+            add(session, Order, 5)
+            calls = util.greenlet_spawn(add, session, Order, 5), util.greenlet_spawn(session.commit)
+            _, outcome = util.await_only(asyncio.gather(*calls, return_exceptions=True))
+            self.assertIsInstance(outcome, gavel.Aborted)
+        self.expect_rows(4, 4)
+
     def test_function_body_is_no_commit(self) -> None:
         self.connect()
         with self.Session.begin() as session, session.begin_nested():

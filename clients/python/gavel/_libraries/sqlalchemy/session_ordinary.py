@@ -14,7 +14,7 @@ from ..._branch.driver import Status
 from ..._core.implicit import ImplicitCommitter, await_admission, roll_back_abandoned
 from ..._core.ordinary import OrdinaryTransaction
 from ..._core.outcome import report_failure
-from ..._core.pool_gate import PoolLimit, PoolUser
+from ..._core.pool_gate import PoolUser
 from ..._errors import Aborted, log
 from ..._tasks import run_to_end
 from ..branches import create_ordinary_branch
@@ -32,6 +32,7 @@ class OrdinarySession(OrdinaryTransaction):
     connection: Any = None
     #: It is set by the adoption.
     committer: ImplicitCommitter | None = None
+    _is_adopting = False
     _pool_user: PoolUser | None = None
     _loop: asyncio.AbstractEventLoop | None = None
 
@@ -46,10 +47,15 @@ class OrdinarySession(OrdinaryTransaction):
         scope, resource = self.scope, self._source.resource
         try:
             if len(candidates) > 1:  # Otherwise the gate would delay no request because of this transaction.
-                limit = self._pass_gate(candidates)
+                registry, limit = self.client._registry, self._source.get_pool_limit()
+                gate = registry.pool_gates.get(self._process) or registry.get_pool_gate()
+                user = self._pool_user = PoolUser(gate)
+                user.enter(candidates)
+                if not gate.try_admit(user, resource, limit):
+                    run_from_library(await_admission(user, scope, resource, limit, self._timeout), scope.asynchronous)
             connection = self.connection = connect_bind(bind, options) if options else bind.connect()
             if self._pool_user:
-                self._pool_user.connect(resource, limit)
+                gate.connect(user, resource, limit)
             pooled = connection.connection
             check_not_autocommit(pooled)
             driver = get_pooled_driver(pooled)
@@ -72,20 +78,24 @@ class OrdinarySession(OrdinaryTransaction):
         connection.begin()
         return connection
 
-    def _pass_gate(self, candidates: list[str]) -> PoolLimit:
-        source, gate = self._source, self.client._registry.get_pool_gate()
-        user = self._pool_user = PoolUser(gate)
-        user.enter(candidates)
-        limit = source.get_pool_limit()
-        if not gate.try_admit(user, source.resource, limit):
-            run_from_library(
-                await_admission(user, self.scope, source.resource, limit, self._timeout), source.asynchronous
-            )
-        return limit
-
     async def adopt(self) -> None:
-        if self.committer or not self.scope.open:
-            return
+        """Other tasks may use the session, as in asyncio.gather. Their calls run before or after the adoption."""
+        scope = self.scope
+        if scope.asynchronous:
+            await scope.wait_until(lambda: not (scope.open and self._is_busy()))
+        with self.mutex:
+            if self.committer or not scope.open:
+                return
+            try:
+                self._is_adopting, scope.resume = True, lambda: scope.wait_until(lambda: not self._is_adopting)
+                await self._create_committer()
+            finally:
+                self._is_adopting, scope.resume = False, None
+
+    def _is_busy(self) -> bool:
+        return self._is_adopting or self.branch is None or self.branch.running_calls > 0
+
+    async def _create_committer(self) -> None:
         source, connection = self._source, self.connection
         settings = self.client.transaction(timeout=self._timeout, separate=True)
         committer = self.committer = ImplicitCommitter(settings, source.asynchronous, self.scope)
