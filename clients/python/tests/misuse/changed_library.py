@@ -65,6 +65,8 @@ async def use_sqlalchemy() -> None:
     engine = create_async_engine(DSN.replace("postgres:", "postgresql+asyncpg:"))
     async with AsyncSession(engine) as session, session.begin(), client.transaction() as tx:
         await tx.join("bank_a", session)
+    client.register("bank_a", engine)
+    await (await engine.connect()).close()
     await engine.dispose()
     from gavel.sqlalchemy import Session
 

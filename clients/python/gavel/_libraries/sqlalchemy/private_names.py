@@ -26,6 +26,7 @@ SESSION_TRANSACTION = PrivateNames(
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
+POOL_PROXY = PrivateNames("SQLAlchemy", "_counter")
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")
 ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
 

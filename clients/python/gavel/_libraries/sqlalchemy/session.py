@@ -289,9 +289,9 @@ class _Transaction(orm.SessionTransaction):
         super().rollback(*args, **kwargs)
 
     def close(self, invalidate: bool = False) -> None:
-        if self.nested and self.is_active:
-            self._record_undo()
         if self.nested:
+            if self.is_active:
+                self._record_undo()
             self._forget_savepoints_if_failed()
         try:
             if self.session.get_transaction() is self:
@@ -308,10 +308,10 @@ class _Transaction(orm.SessionTransaction):
 
     def _end_shared(self, invalidate: bool) -> None:
         shared: Any = self.shared
-        if (
-            shared.ordinary and len(self._connections) == 2 and not invalidate
-        ):  # The keys are one bind and its connection.
-            self._connections.clear()
+        if shared.ordinary and len(self._connections) == 2 and not invalidate:
+            self._connections.clear()  # The keys are one bind and its connection.
+            shared.ordinary.end(commits=False)
+            return
         for key, entry in list(self._connections.items()):
             if entry[1] is shared:
                 del self._connections[key]
@@ -347,12 +347,12 @@ def _get_block(session: orm.Session) -> BlockSession | None:
 def _adopt_transaction(session: Session, transaction: Any) -> None:
     private_names.SESSION_TRANSACTION.require_once(transaction)
     transaction.__class__ = _Transaction
-    if transaction.parent is None:
+    if (parent := transaction.parent) is None:
         transaction.shared = _SharedTransaction()
         if entered := list_entered():
             transaction.shared.block, session._gavel_has_used_block = BlockSession.begin(session, entered[-1]), True
         return
-    transaction.shared = transaction.parent.shared
+    transaction.shared = parent.shared
     if block := transaction.shared.block:
         transaction.had_written, transaction.other_writes = block.has_written, block.count_other_writes()
         if not transaction.nested:  # It is a flush or a bulk operation.

@@ -171,6 +171,8 @@ class OrdinarySession(OrdinaryTransaction):
 def _derive_watched_class(base: Any) -> Any:
     """A listener gets the Connection, and can end its transaction or reach the driver. Each needs the guard first."""
 
+    get_pooled = base.connection.fget
+
     class WatchedConnection(base):  # type: ignore[misc]
         _gavel_ordinary: OrdinarySession | None = None
         #: gavel has sent the COMMIT, so no listener may learn of a rollback at close().
@@ -180,7 +182,7 @@ def _derive_watched_class(base: Any) -> Any:
         def connection(self) -> Any:
             if self._gavel_ordinary and is_called_by_program(sys._getframe().f_back):
                 self._gavel_ordinary.adopt_from_library()
-            return base.connection.fget(self)
+            return get_pooled(self)
 
         def _commit_impl(self, *args: Any, **kwargs: Any) -> None:
             if self._gavel_ordinary:

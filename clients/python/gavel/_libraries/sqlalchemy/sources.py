@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import weakref
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
@@ -18,6 +19,7 @@ from ..._core.source import Source, session_sources
 from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..compatibility import require_version
 from ..find_driver import unwrap
+from . import private_names
 from .adapters import (
     check_bind_type,
     create_pooled_driver,
@@ -28,7 +30,7 @@ from .adapters import (
 )
 from .pools import get_pool_limit
 
-_DRIVER_KEY = "gavel_driver"
+_DRIVER_KEY, _LOAN_KEY = "gavel_driver", "gavel_loan"
 
 BEGUN_OUTSIDE = (
     "the session's transaction began outside the block: call the session's commit() before the block, or use the "
@@ -55,8 +57,6 @@ class EngineSource(Source):
         if not had_events:  # That listener matters only once the program has its own, which turn the events on.
             vars(blocking).pop("_has_events", None)
         event.listen(blocking, "checkout", self._watch_driver)
-        # The program's listeners for "reset" and "checkin" may send statements.
-        event.listen(blocking, "reset", _unwatch_driver, insert=True)
         _track_edits()
         session_sources[id(self)] = self
         if type(self) is EngineSource:  # The variants of an engine share its dialect.
@@ -110,14 +110,19 @@ class EngineSource(Source):
             if not is_claimed(unwrapped):
                 self._check_driver_call(unwrapped)
 
-    def _watch_driver(self, _: object, record: Any, __: object) -> None:
+    def _watch_driver(self, _: object, record: Any, proxy: Any) -> None:
         """Statements on raw_connection() and on Connection.connection raise no event of the engine."""
-        try:
-            driver = record.info.get(_DRIVER_KEY) or get_pooled_driver(record)
-        except (TypeError, ValueError):  # A join would report why the connection cannot be guarded.
-            return
-        driver.renew()
-        unjoined_checks[driver.key] = self._check_driver_call
+        info = record.info
+        if _LOAN_KEY not in info:
+            private_names.POOL_PROXY.require_once(proxy)
+            try:
+                driver = get_pooled_driver(record)
+            except (TypeError, ValueError):  # A join would report why the connection cannot be guarded.
+                return
+            info[_LOAN_KEY] = unjoined_checks[driver.key] = _Loan()
+        info[_DRIVER_KEY].renew()
+        loan = info[_LOAN_KEY]
+        loan.get_proxy, loan.get_source = weakref.ref(proxy), weakref.ref(self)
 
     def _check_driver_call(self, connection: object) -> None:
         pinned = getattr(self.pinned, "sync_connection", self.pinned)
@@ -201,9 +206,18 @@ def get_pooled_driver(pooled: Any) -> Driver:
     return driver
 
 
-def _unwatch_driver(*args: Any) -> None:
-    if args[1] is not None and (driver := args[1].info.get(_DRIVER_KEY)):  # A detached connection has no record.
-        unjoined_checks.pop(driver.key, None)
+class _Loan:
+    """The last checkout of a connection. A listener for its end would slow each transaction down."""
+
+    # A strong reference would keep the connection alive.
+    get_proxy: Callable[[], Any]
+    get_source: Callable[[], EngineSource | None]
+
+    def __call__(self, connection: object) -> None:
+        # The counter is 0 before the pool's listeners for "reset" and "checkin", which may send statements.
+        proxy, source = self.get_proxy(), self.get_source()
+        if source and proxy is not None and proxy._counter > 0:
+            source._check_driver_call(connection)
 
 
 def _has_unjoined_changes(session: Session) -> bool:
@@ -225,7 +239,11 @@ def _track_edits() -> None:
 
         @functools.wraps(original)
         def tracked(self: Any, *args: Any, **kwargs: Any) -> Any:
-            if (scope := current_scope()) and scope.open and (session := get_session(self)) is not None:
+            if (
+                (entered := list_entered())
+                and (scope := entered[-1]).open
+                and (session := get_session(self)) is not None
+            ):
                 _record_edit(scope, session)
             return original(self, *args, **kwargs)
 
