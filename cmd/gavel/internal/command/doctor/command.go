@@ -169,7 +169,7 @@ func (o *options) printFindings(io ui.IO, found []checkup.Finding) error {
 		return checkup.Print(io, o.format, found)
 	}
 	problems := slices.DeleteFunc(slices.Clone(found), func(f checkup.Finding) bool {
-		return f.Level == participant.LevelOK.String()
+		return f.Level == participant.LevelOK.String() && f.Fix == ""
 	})
 	if err := checkup.Print(io, o.format, problems); err != nil {
 		return err

@@ -49,8 +49,11 @@ func (o *options) checkVerdict(
 func (o *options) readVerdict(ctx context.Context, now time.Time) (health.Report, error) {
 	report, asked, err := scrape.ForTarget(o.coordinator, o.set.CallTimeout).
 		Verdict(ctx, now)
-	if err != nil || report.Role == health.RoleOwner {
-		return report, err
+	if err != nil {
+		return health.Report{}, err
+	}
+	if report.Role == health.RoleOwner {
+		return report, nil
 	}
 	why := make([]string, len(asked))
 	for i, p := range asked {

@@ -167,8 +167,17 @@ func (t *Target) namedHTTP() ([]string, Origin, error) {
 }
 
 // usesURLEnv reports whether GAVEL_URL is the only source of an address, apart from --http.
+// The variable belongs to applications, so a value that a command cannot use is no error.
 func (t *Target) usesURLEnv() bool {
-	return t.addr == "" && t.File.Path == "" && t.getenv(AddrEnv) == "" && t.getenv(urlEnv) != ""
+	if t.addr != "" || t.File.Path != "" || t.getenv(AddrEnv) != "" || t.getenv(urlEnv) == "" {
+		return false
+	}
+	addrs, err := t.parseURLs(urlEnv, t.getenv(urlEnv))
+	creds, credsErr := t.Credentials(FromEnv)
+	return err == nil && credsErr == nil && !slices.ContainsFunc(addrs, func(addr string) bool {
+		_, _, err := creds.HTTPTransport(addr)
+		return err != nil
+	})
 }
 
 // parseURLs refuses https:// without TLS files, because the command would send plaintext.
@@ -179,8 +188,14 @@ func (t *Target) parseURLs(source, text string) ([]string, error) {
 				"%s: https:// needs the certificate of the coordinator's authority", source))
 		}
 	}
-	text = strings.NewReplacer("https://", "", "/,", ",").Replace(text)
-	return parseHTTPAddrs(source, strings.TrimSuffix(text, "/"))
+	addrs := strings.Split(text, ",")
+	for i, addr := range addrs {
+		addr, isHTTPS := strings.CutPrefix(strings.Trim(addr, " /"), "https://")
+		if addrs[i] = addr; isHTTPS && portOf(addr) == "" {
+			addrs[i] += ":443"
+		}
+	}
+	return parseHTTPAddrs(source, strings.Join(addrs, ","))
 }
 
 func parseHTTPAddrs(source, text string) ([]string, error) {

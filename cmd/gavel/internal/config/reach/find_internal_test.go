@@ -104,3 +104,14 @@ func newTarget(t *testing.T, source string) *Target {
 	}
 	return target
 }
+
+func TestUnusableURLVariableIsIgnored(t *testing.T) {
+	for url, want := range map[string]string{"http://g:1/,http://h:2": "g:1",
+		"https://g:1": "127.0.0.1:7441", "http://g/gavel": "127.0.0.1:7441"} {
+		target := newTarget(t, "")
+		target.getenv = func(name string) string { return map[string]string{urlEnv: url}[name] }
+		if found, _, err := target.FindHTTP(t.Context(), 0); err != nil || found[0].Addr != want {
+			t.Errorf("%s: got %v, %v; want %s", url, found, err, want)
+		}
+	}
+}

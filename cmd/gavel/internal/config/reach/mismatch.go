@@ -7,6 +7,8 @@ import (
 	"errors"
 	"net"
 	"net/url"
+
+	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
 // mismatchError means that a server responds at an address, but not as the command expects. It
@@ -20,6 +22,7 @@ const (
 	errHTTPAddr mismatchError = "this is the coordinator's HTTP address; give it as --http"
 	errNeedsTLS mismatchError = "the server uses TLS; give --tls DIR, --config or " + TLSEnv
 	errHasNoTLS mismatchError = "the server does not use TLS; leave out --tls and " + TLSEnv
+	errOtherCA  mismatchError = "another authority has signed the server's certificate; check --tls"
 )
 
 // IsMismatch reports whether err means that the port or the choice of TLS is wrong.
@@ -28,15 +31,26 @@ func IsMismatch(err error) bool {
 	return ok
 }
 
-// findTLSMismatch begins a handshake that trusts no authority, and sends no credentials.
-func findTLSMismatch(ctx context.Context, creds Credentials, addr string) error {
+// findTLSMismatch tries a handshake. Without TLS files, it trusts no authority.
+func findTLSMismatch(ctx context.Context, creds Credentials, addr string) (err error) {
 	dialer := tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool()}}
-	_, err := dialer.DialContext(ctx, "tcp", addr)
+	if !creds.TLS.IsZero() {
+		if dialer.Config, err = transport.ClientConfig(creds.TLS); err != nil {
+			return err
+		}
+	}
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	if err == nil {
+		_ = conn.Close() // Nothing was sent.
+	}
+	_, hasOtherCA := errors.AsType[x509.UnknownAuthorityError](err)
 	_, hasTLS := errors.AsType[*tls.CertificateVerificationError](err)
 	_, isPlaintext := errors.AsType[tls.RecordHeaderError](err)
 	switch {
 	case hasTLS && creds.TLS.IsZero():
 		return errNeedsTLS
+	case hasOtherCA:
+		return errOtherCA
 	case isPlaintext && !creds.TLS.IsZero():
 		return errHasNoTLS
 	}

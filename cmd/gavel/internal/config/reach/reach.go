@@ -83,8 +83,20 @@ func (c *Coordinator) Call(
 		c.owner = addr
 	}
 	err = dialAndCall(ctx, addr, opts, call)
-	if e, ok := errors.AsType[*exit.Error](err); ok && e.Code == exit.Unreachable && logErr != nil {
+	e, ok := errors.AsType[*exit.Error](err)
+	if !ok || e.Code != exit.Unreachable {
+		return err
+	}
+	if logErr != nil {
 		e.What += "\nthe log was asked for another coordinator: " + exit.Classify(logErr).What
+	}
+	if creds.TLS.IsZero() {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		first, _, _ := strings.Cut(addr, ",")
+		if mismatch := findTLSMismatch(ctx, creds, first); mismatch != nil {
+			e.What += "; " + mismatch.Error()
+		}
 	}
 	return err
 }

@@ -184,6 +184,7 @@ func TestWrongAddressIsNoOutage(t *testing.T) {
 	t.Setenv("GAVEL_ADDR", "")
 	certs := filepath.Join(t.TempDir(), "certs")
 	clitest.Run(t, "init", "certs", certs, "--server=own").Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", certs+"2", "--server=own").Want(t, exit.OK)
 	tls := "--tls=" + filepath.Join(certs, "own")
 	plain := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
 	secure := clitest.Start(t, "coordinator", "--data", clitest.Log(t), tls)
@@ -193,6 +194,7 @@ func TestWrongAddressIsNoOutage(t *testing.T) {
 		{"give it as --http", "--coordinator", secure.HTTP, tls},
 		{"give it as --coordinator", "--http", secure.GRPC, tls},
 		{"the server uses TLS", "--coordinator", secure.GRPC},
+		{"another authority", "--http", secure.HTTP, "--tls", certs + "2/own"},
 		{"the server uses TLS", "--http", secure.HTTP},
 		{"the server does not use TLS", "--http", plain.HTTP, tls},
 		{"the server does not use TLS", "--coordinator", plain.GRPC, tls},
@@ -203,8 +205,12 @@ func TestWrongAddressIsNoOutage(t *testing.T) {
 		}
 		clitest.Run(t, append(args, "-o", "json")...).Want(t, exit.Unreachable, `"coordinators"`)
 	}
+	clitest.Run(t, "doctor", "--coordinator", secure.GRPC).
+		Want(t, exit.Unreachable, "the server uses TLS")
+	clitest.Run(t, "doctor", "--coordinator", secure.GRPC, "--http", secure.GRPC, tls).
+		Want(t, exit.OK, "the verdict was not read")
 	t.Setenv("GAVEL_URL", "https://"+secure.HTTP+"/")
-	clitest.Run(t, "status").Want(t, exit.Usage, "--tls DIR")
+	clitest.Run(t, "status", "--http", "https://"+secure.HTTP).Want(t, exit.Usage, "--tls DIR")
 	clitest.Run(t, "status", tls).Want(t, exit.OK)
 	clitest.Run(t, "tx", "ls", tls).Want(t, exit.OK)
 	clitest.Run(t, "status", tls, "--http", "https://"+secure.HTTP).Want(t, exit.OK)
