@@ -42,6 +42,8 @@ type mariaSession struct {
 	isChanged bool
 	// unjudged is the last statement's error, until judgeError has found its effect.
 	unjudged error
+	// boundaries has the counters of boundariesSQL before the first CALL, or is empty.
+	boundaries string
 	// needsKill is true if the connection was closed while a statement ran.
 	needsKill bool
 	// ctx carries the transaction and is never cancelled.
@@ -154,7 +156,7 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 			return xa.ErrOrdinary
 		}
 	}
-	return nil
+	return s.watchProcedures(ctx, text)
 }
 
 func (s *mariaSession) watchStatement(f func() error) (err error) {
@@ -231,7 +233,7 @@ func (s *mariaSession) identityError() error { return xabranch.ErrIdentity }
 func (s *mariaSession) prepare(
 	ctx context.Context, _ txn.Name, _ txn.Owner, expect txn.Identity,
 ) client.Ending {
-	_ = s.judgeError(ctx) // Prepare votes No after a failure.
+	_ = s.judgeBeforeEnd(ctx) // Prepare votes No after a failure.
 	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental,
 		KeepConnection: true})
 	s.isAttached = s.xa.IsAttached() && s.grant.MayStayAttached
@@ -242,7 +244,7 @@ func (s *mariaSession) prepare(
 
 // Commit implements branches.Ender. For a read-only branch, a rollback is equivalent to a commit.
 func (s *mariaSession) Commit(ctx context.Context, _ bool) client.Ending {
-	standing, err := txn.StandingRolledBack, s.judgeError(ctx)
+	standing, err := txn.StandingRolledBack, s.judgeBeforeEnd(ctx)
 	if s.readOnly {
 		err = errors.Join(err, s.rollBackXA(ctx))
 	} else {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -64,6 +65,7 @@ func startStrictServer(t *testing.T) *mariahost.Server {
 func testNative(t *testing.T, s nativeShop) {
 	t.Run("reuse", func(t *testing.T) { s.open(t); s.testReuse() })
 	t.Run("phases", func(t *testing.T) { s.open(t); s.testPhases() })
+	t.Run("procedures", func(t *testing.T) { s.open(t); s.testProcedures() })
 	s.runWithAndWithoutXA(t, "caught", s.testCaughtErrors)
 	s.runWithAndWithoutXA(t, "deadlock", s.testDeadlock)
 	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
@@ -123,6 +125,26 @@ func (s *nativeShop) testPhases() {
 	}
 	s.Restart() // The coordinator would keep the transaction until its deadline.
 	s.want(70, 66)
+}
+
+func (s *nativeShop) testProcedures() {
+	for name, first := range map[string]string{"plain": "DO 1", "hiding": "START TRANSACTION"} {
+		err := s.server.Exec(s.t.Context(), "CREATE PROCEDURE stock."+name+`() BEGIN
+			DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END; `+first+"; "+takeOne+"; END")
+		if err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	for _, before := range (steps{s.pay, s.deliver}) {
+		err := s.client.InTx(s.t.Context(), func(ctx context.Context) error {
+			return errors.Join(before(ctx), s.run("CALL hiding()")(ctx))
+		})
+		if err == nil || !strings.Contains(err.Error(), "a procedure has run") {
+			s.t.Errorf("got %v, want a rollback because of the procedure", err)
+		}
+	}
+	s.mustCommit(s.run("CALL plain()"))
+	s.want(100, 99)
 }
 
 func (s *nativeShop) testCaughtErrors() {

@@ -1,0 +1,62 @@
+package sqltx
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+)
+
+// XA refuses START TRANSACTION, COMMIT and ROLLBACK. A procedure's handler for SQLEXCEPTION can
+// hide that error, and skip the procedure's work. The session counts the refused statements too, so
+// a branch compares the counters before its first CALL and at its end.
+
+const boundariesSQL = `SHOW SESSION STATUS
+	WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')`
+
+var (
+	// mayCallProcedure also matches within literals, which only costs two queries.
+	mayCallProcedure = regexp.MustCompile(`(?i)\b(BEGIN|CALL|EXECUTE)\b`)
+
+	errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACTION, COMMIT or " +
+		"ROLLBACK, so its work may be incomplete; remove these statements from the procedure")
+)
+
+func (s *mariaSession) watchProcedures(ctx context.Context, text string) (err error) {
+	if mayEnd, _ := xabranch.Classify(text); mayEnd && s.boundaries == "" &&
+		mayCallProcedure.MatchString(text) {
+		s.boundaries, err = s.readBoundaries(ctx)
+	}
+	return err
+}
+
+// judgeBeforeEnd is judgeError for a branch that has run its last statement.
+func (s *mariaSession) judgeBeforeEnd(ctx context.Context) error {
+	if err := s.judgeError(ctx); err != nil || s.boundaries == "" {
+		return err
+	}
+	now, err := s.readBoundaries(ctx)
+	if err == nil && now != s.boundaries {
+		err = errProcedureBoundary
+	}
+	s.xa.Fail(err)
+	return err
+}
+
+func (s *mariaSession) readBoundaries(ctx context.Context) (string, error) {
+	ctx, end := s.proxy.withStop(ctx)
+	defer end()
+	rows, err := s.conn.QueryContext(ctx, boundariesSQL)
+	if err != nil {
+		return "", fmt.Errorf("sqltx: read the session's counters: %w", err)
+	}
+	defer rows.Close()
+	var counters, name, count string
+	for err == nil && rows.Next() {
+		err = rows.Scan(&name, &count)
+		counters += name + count
+	}
+	return counters, errors.Join(err, rows.Err())
+}
