@@ -141,7 +141,7 @@ class Ordinary(Drivers):
     def test_cursor_of_an_event_cannot_commit(self) -> None:
         def run(sql: str) -> None:
             def listen(_: object, cursor: Any, *__: object) -> None:
-                raw = cursor._connection if "async" in self.driver else cursor.connection
+                raw = cursor._connection if self.driver == "asyncpg" else getattr(cursor, "_cursor", cursor).connection
                 send_hidden(getattr(raw, "pgconn", raw), sql)
 
             self.binds[Order].dispose()
