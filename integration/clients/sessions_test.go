@@ -21,16 +21,16 @@ type cost struct{ trips, statements, messages, sqlBytes int }
 // A branch has ten statements. All drivers except psycopg and pg add a savepoint. asyncpg reads
 // the isolation level from a command tag. psycopg2 sends its own BEGIN, and must end a transaction
 // to update its state. The starter's first branch opens without an id, so its tag is a separate
-// statement, and it needs no guard. Hibernate loads an account before it updates the account.
+// statement. Hibernate loads an account before it updates the account.
 var maxCosts = map[string]struct{ transfer, plain cost }{
 	"psycopg":        {cost{6, 20, 12, 1100}, cost{3, 7, 6, 300}},
 	"asyncpg":        {cost{6, 24, 6, 2000}, cost{3, 8, 3, 450}},
 	"psycopg2":       {cost{12, 30, 12, 2000}, cost{5, 8, 5, 400}},
 	"pg-client":      {cost{6, 20, 44, 250}, cost{3, 7, 9, 150}},
-	"jdbc":           {cost{6, 22, 80, 900}, cost{3, 5, 14, 100}},
-	"template-boot4": {cost{4, 21, 72, 900}, cost{2, 5, 11, 100}},
-	"jta-boot4":      {cost{6, 23, 76, 900}, cost{3, 6, 14, 100}},
-	"jpa-boot3":      {cost{6, 23, 76, 900}, cost{3, 6, 14, 100}},
+	"jdbc":           {cost{6, 22, 80, 900}, cost{3, 7, 18, 100}},
+	"template-boot4": {cost{4, 23, 78, 900}, cost{2, 7, 15, 100}},
+	"jta-boot4":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
+	"jpa-boot3":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
 }
 
 // After warmRuns, a client has prepared all its statements.

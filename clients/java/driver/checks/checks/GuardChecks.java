@@ -1,28 +1,34 @@
 package checks;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.Options;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.sql.Statement;
+import java.util.ArrayList;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.BaseStatement;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
-/** A plain transaction starts without the guard's cursor, and gets it before it could commit. */
+/** A writer always has the guard's cursor. A reader gets the cursor before it could commit. */
 final class GuardChecks extends Checks {
   private interface Step {
     void run(Connection connection) throws SQLException;
   }
+
+  private static final Options READ_ONLY = Options.over().withReadOnly(true);
 
   private final Gavel gavel = Gavel.builder().plainCommit(true).build();
   private final HikariDataSource a = DriverChecks.newPool(A);
@@ -34,8 +40,23 @@ final class GuardChecks extends Checks {
     return row;
   }
 
-  /** Runs a stray end with one database, before a second database, and after it. */
   private void expectNothingCommits(Step stray) throws SQLException {
+    expectNoWriteCommits(stray);
+    expectReaderHasGuard(a, stray);
+  }
+
+  private void expectReaderHasGuard(DataSource source, Step stray) {
+    List<SQLException> errors = new ArrayList<>();
+    assertThrows(SQLException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+      Connection connection = tx.join("bank_a", source);
+      query(connection, "SELECT 1");
+      return errors.add(assertThrows(SQLException.class, () -> stray.run(connection)));
+    }));
+    assertFalse(errors.get(0) instanceof HeuristicException);
+  }
+
+  /** Runs a stray end with one database, before a second database, and after it. */
+  private void expectNoWriteCommits(Step stray) throws SQLException {
     for (String order : List.of("stray", "stray second", "second stray")) {
       assertThrows(SQLException.class, () -> gavel.transaction(Options.over(), tx -> {
         write(tx.join("bank_a", a), entry);
@@ -53,11 +74,32 @@ final class GuardChecks extends Checks {
   }
 
   @Test
-  void queriesNeedNoGuard() throws SQLException {
-    for (boolean readOnly : List.of(false, true)) {
-      assertEquals(0, (int) gavel.transaction(Options.over().withReadOnly(readOnly), tx -> query(
-          tx.join("bank_a", a), "SELECT count(*) FROM pg_cursors WHERE is_holdable").getInt(1)));
+  void readerNeedsNoGuard() throws SQLException {
+    assertEquals(0, (int) gavel.transaction(READ_ONLY, tx -> query(
+        tx.join("bank_a", a), "SELECT count(*) FROM pg_cursors WHERE is_holdable").getInt(1)));
+  }
+
+  private Connection keepDriver() throws SQLException {
+    try (Connection lent = a.getConnection()) {
+      return lent.unwrap(BaseConnection.class);
     }
+  }
+
+  @Test
+  void keptDriverCannotCommit() throws SQLException {
+    Connection driver = keepDriver();
+    expectNoWriteCommits(c -> driver.commit());
+  }
+
+  @Test
+  void readerNoticesAHiddenEnd() throws SQLException {
+    Connection driver = keepDriver();
+    assertThrows(HeuristicException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+      query(tx.join("bank_a", a), "SELECT 1");
+      driver.commit();
+      return write(tx.join("bank_a", a), entry);
+    }));
+    assertEquals("", where(entry));
   }
 
   @Test
@@ -119,13 +161,8 @@ final class GuardChecks extends Checks {
   @Test
   void sharedConnectionHasItsGuardFromTheStart() throws SQLException {
     try (Connection held = a.getConnection()) {
-      assertThrows(SQLException.class, () -> gavel.transaction(Options.over(), tx -> {
-        write(tx.join("bank_a", new SingleConnectionDataSource(held, false)), entry);
-        held.commit();
-        return null;
-      }));
+      expectReaderHasGuard(new SingleConnectionDataSource(held, false), c -> held.commit());
     }
-    assertEquals("", where(entry));
   }
 
   @Test

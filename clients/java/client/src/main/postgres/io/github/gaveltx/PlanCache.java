@@ -31,8 +31,8 @@ final class PlanCache {
   private Json verifiedIdentity;
 
   /** Runs statements, and prepares the branch. The last two rows are for {@link Sql#evidence}. */
-  List<List<String>> prepareBranch(Session session, List<String> first, Slot slot, String marker,
-      boolean hasGuard) throws SQLException {
+  List<List<String>> prepareBranch(Session session, List<String> first, Slot slot, String marker)
+      throws SQLException {
     if (++uses == MIN_USES && session.allowsPlans() && session.isDirect()) {
       session.query("PREPARE " + CHECK + " AS " + BranchSql.RECHECK
           + ";PREPARE " + POSITION + " AS " + BranchSql.POSITION);
@@ -43,7 +43,7 @@ final class PlanCache {
     if (hasPlans && session.allowsPlans() && slot.identity().equals(verifiedIdentity)) {
       String verified = session.getAnnouncedPid();
       texts.add(SAVEPOINT);
-      texts.addAll(Sql.prepare(slot, marker, hasGuard, verified, RUN_CHECK, RUN_POSITION));
+      texts.addAll(Sql.prepare(slot, marker, verified, RUN_CHECK, RUN_POSITION));
       try {
         return session.queryDurably(texts);
       } catch (SQLException e) {
@@ -58,7 +58,7 @@ final class PlanCache {
         texts = new ArrayList<>(List.of("ROLLBACK TO " + SAVEPOINT));
       }
     }
-    texts.addAll(Sql.prepare(slot, marker, hasGuard));
+    texts.addAll(Sql.prepare(slot, marker));
     List<List<String>> rows = session.queryDurably(texts);
     verifiedIdentity = Sql.registered(slot).isEmpty() ? null : slot.identity();
     return rows;

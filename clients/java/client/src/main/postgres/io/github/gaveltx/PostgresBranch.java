@@ -14,9 +14,10 @@ import java.util.regex.Pattern;
  * <p>The opening of a pooled connection is deferred, so it can travel with the {@link
  * FirstStatement}. Any other call that may reach the server sends the opening first.
  *
- * <p>With plain commit, a branch without an id omits the guard's cursor while the client sees every
- * call, and each text is a single query. Any other text declares the cursor first. That includes
- * SAVEPOINT, so no rollback to a savepoint can drop the cursor.
+ * <p>With plain commit, a read-only transaction omits the guard's cursor while each text is a
+ * single query. Any other text declares the cursor first. That includes SAVEPOINT, so no rollback
+ * to a savepoint can drop the cursor. A branch that can write always has the cursor, because the
+ * program may have kept the driver's connection from an earlier use.
  *
  * <p>A branch that opened before its transaction had an id lacks the tag for deadlock detection.
  * The tag only matters while the transaction waits. It is therefore sent before the branch's next
@@ -54,7 +55,8 @@ final class PostgresBranch extends Branch {
     super(transaction, gavel.background, slot, source, session.wrapped);
     this.session = session;
     this.marker = slot.name();
-    this.lacksGuard = gavel.plainCommit && transaction.id().isEmpty();
+    this.lacksGuard = gavel.plainCommit && !gavel.testMode && transaction.options.readOnly()
+        && transaction.id().isEmpty();
     // A second guard would fail, and take the transaction of the first one along.
     String other = session.isIdle() ? null : session.query(BranchSql.READ_MARKER).get(0);
     if (other != null && !other.isEmpty()) {
@@ -180,7 +182,7 @@ final class PostgresBranch extends Branch {
 
   @Override
   void addGuard() throws SQLException {
-    // A failed transaction has no savepoint yet. If the program replaces it, CLOSE_GUARD fails.
+    // A failed transaction has no savepoint yet. Its replacement would lack the marker.
     if (lacksGuard && state == State.OPEN && !session.hasFailed() && !session.isIdle()) {
       try {
         session.query(BranchSql.DECLARE_GUARD);
@@ -244,6 +246,7 @@ final class PostgresBranch extends Branch {
 
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
+    lacksGuard &= !session.isIdle(); // After a hidden end, the marker must be checked.
     sendTag();
     if (openedWithoutId && hasTag) {
       hasTag = texts.stream().noneMatch(MAY_DROP_TAG.asPredicate());
@@ -310,7 +313,7 @@ final class PostgresBranch extends Branch {
     try {
       List<List<String>> rows = transaction.snapshots.needsMarks()
           ? prepareWithMark()
-          : session.plans().prepareBranch(session, tag, slot, marker, !lacksGuard);
+          : session.plans().prepareBranch(session, tag, slot, marker);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
       if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
@@ -323,7 +326,7 @@ final class PostgresBranch extends Branch {
 
   private List<List<String>> prepareWithMark() throws SQLException {
     List<String> texts = new ArrayList<>(List.of(BranchSql.RUN_TRIGGERS, BranchSql.INSERT_MARK));
-    texts.addAll(Sql.prepare(slot, marker, !lacksGuard));
+    texts.addAll(Sql.prepare(slot, marker));
     try {
       List<List<String>> rows = session.queryDurably(texts);
       mark = rows.get(0).get(0);
@@ -394,7 +397,7 @@ final class PostgresBranch extends Branch {
     checkCanCommit();
     state = State.ENDED;
     try {
-      session.commit(!lacksGuard);
+      session.commit();
     } catch (SQLException | RuntimeException | Error e) {
       if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
         throw explainCheck(refusal);

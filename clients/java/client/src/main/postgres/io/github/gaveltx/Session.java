@@ -161,9 +161,8 @@ final class Session {
   }
 
   /** Commits without PREPARE. It also fails if the wait for a standby was cancelled. */
-  void commit(boolean hasGuard) throws SQLException {
-    String text = Sql.commit(hasGuard);
-    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(text)) {
+  void commit() throws SQLException {
+    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(Sql.COMMIT.text())) {
       statement.setFetchSize(0);
       statement.execute();
       for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {

@@ -11,19 +11,14 @@ final class Sql {
   static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
   private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
 
-  private Sql() {}
-
   /**
    * Deferred triggers run first, because the statement timeout does not apply during COMMIT. CLOSE
    * fails in a failed or replaced transaction, so the server skips the COMMIT.
    */
-  static String commit(boolean hasGuard) {
-    return BranchSql.RUN_TRIGGERS + ";" + closeGuard(hasGuard) + "COMMIT";
-  }
+  static final Bound COMMIT =
+      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
 
-  private static String closeGuard(boolean hasGuard) {
-    return hasGuard ? BranchSql.CLOSE_GUARD + ";" : "";
-  }
+  private Sql() {}
 
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
   static List<String> raiseFences(List<Lock> locks, Duration left) {
@@ -91,8 +86,8 @@ final class Sql {
   }
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
-  static List<String> prepare(Slot slot, String marker, boolean hasGuard) {
-    return prepare(slot, marker, hasGuard, "", BranchSql.CHECK, BranchSql.POSITION);
+  static List<String> prepare(Slot slot, String marker) {
+    return prepare(slot, marker, "", BranchSql.CHECK, BranchSql.POSITION);
   }
 
   /**
@@ -101,13 +96,14 @@ final class Sql {
    * @param verified is the process id of a backend in the registered database, or ""
    */
   static List<String> prepare(
-      Slot slot, String marker, boolean hasGuard, String verified, String check, String position) {
+      Slot slot, String marker, String verified, String check, String position) {
     List<String> texts = new ArrayList<>();
     if (!slot.owner().isEmpty()) {
       texts.add(inlineArgs(BranchSql.SET_OWNER, slot.owner()));
     }
     texts.add(inlineArgs(check, marker, registered(slot), slot.finisher(), verified));
-    texts.add(closeGuard(hasGuard) + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
+    texts.add(
+        BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";" + position);
     return texts;
   }
 
