@@ -68,6 +68,8 @@ func TestJavaCheckMutants(t *testing.T) {
 		{"GavelException", "Disconnects.disguise(this, cause)", "cause",
 			runtime + "errorsAreNotTakenForDisconnects"},
 		{"Gavel", "background.close();", "", runtime + "threadsEndWithTheContext"},
+		{"spring/OtherManagers", " && isRequestOfSpring()", "", managers},
+		{"spring/Workflow", "OtherManagers.checkNoneSuspended(jta);", "", managers},
 		{"spring/DialectInterceptor", "proxy.addAdvice(this);", "", managers},
 		{"spring/OtherManagers", "jta.getTransaction() != transaction", "false", managers},
 	} {

@@ -3,6 +3,7 @@ package checks;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.springframework.transaction.annotation.Propagation.NESTED;
+import static org.springframework.transaction.annotation.Propagation.NOT_SUPPORTED;
 import static org.springframework.transaction.annotation.Propagation.REQUIRED;
 import static org.springframework.transaction.annotation.Propagation.REQUIRES_NEW;
 
@@ -16,6 +17,7 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -71,11 +73,8 @@ final class ManagerChecks extends Checks {
           checkManager(jdbc, this::insertRow);
           checkManager(new JtaTransactionManager(jta, jta), this::insertRow);
           checkManager(jpa, this::insertRow);
-          checkManager(jpa, () -> {
-            Shop.Entry row = new Shop.Entry();
-            row.transfer = entry + "-inner";
-            SharedEntityManagerCreator.createSharedEntityManager(factory).persist(row);
-          });
+          checkManager(jpa, () ->
+              SharedEntityManagerCreator.createSharedEntityManager(factory).persist(newRow()));
           assertEquals("/b", runAround(false, () ->
               run(jpa, REQUIRED, true, () -> run(jpa, REQUIRES_NEW, true, this::insertRow))));
           assertEquals("/", runAround(false, () -> {
@@ -85,8 +84,37 @@ final class ManagerChecks extends Checks {
           }));
           SpringChecks.expectAdvice("use gavel's transaction manager",
               () -> runAround(true, () -> run(jdbc, NESTED, true, this::insertRow)));
+          checkSuspension(jdbc, REQUIRES_NEW);
+          checkSuspension(jdbc, NOT_SUPPORTED);
+          if (isJta) {
+            assertEquals("ab/b", runAround(true, () -> run(jpa, NESTED, true, this::insertRow)));
+            assertThrows(UnexpectedRollbackException.class,
+                () -> runAround(true, () -> run(jpa, NESTED, false, this::insertRow)));
+          } else {
+            checkSuspension(jpa, NOT_SUPPORTED);
+          }
+          assertEquals("/", runAround(false, () -> {
+            var session = EntityManagerFactoryUtils.getTransactionalEntityManager(factory);
+            session.persist(newRow());
+            run(jdbc, NOT_SUPPORTED, true, session::flush);
+          }));
           assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
         });
+  }
+
+  /** Only the manager's own database leaves the transaction. */
+  private void checkSuspension(PlatformTransactionManager other, Propagation propagation) {
+    Runnable both = () -> BootChecks.writeBoth(application, entry + "-inner");
+    assertEquals("/b", runAround(false, () -> run(other, propagation, true, both)));
+    assertEquals("ab/ab", runAround(true, () -> run(other, propagation, true, both)));
+    SpringChecks.expectAdvice("use gavel's transaction manager", () -> runAround(true,
+        () -> run(other, propagation, true, () -> run(gavel, REQUIRED, true, both))));
+  }
+
+  private Shop.Entry newRow() {
+    Shop.Entry row = new Shop.Entry();
+    row.transfer = entry + "-inner";
+    return row;
   }
 
   private void insertRow() {

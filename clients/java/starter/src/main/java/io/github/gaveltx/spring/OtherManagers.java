@@ -5,6 +5,7 @@ import io.github.gaveltx.jta.JtaTransaction;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
+import java.sql.Statement;
 import java.util.HashMap;
 import java.util.Map;
 import javax.sql.DataSource;
@@ -13,7 +14,9 @@ import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.jdbc.CannotGetJdbcConnectionException;
 import org.springframework.jdbc.datasource.ConnectionHandle;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.support.JdbcUtils;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.NestedTransactionNotSupportedException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -24,8 +27,8 @@ import org.springframework.transaction.support.TransactionSynchronizationUtils;
  *
  * <p>Such a manager applies its propagation only if it finds an active holder for its DataSource.
  * So each transaction binds a holder for each resource. With REQUIRED, the manager then joins. With
- * REQUIRES_NEW, it unbinds the holder, asks for a connection, and closes that after its outcome.
- * gavel's transaction is suspended from the request to the close.
+ * REQUIRES_NEW and NOT_SUPPORTED, it unbinds the holder, and Spring then gets separate connections.
+ * The other resources stay in gavel's transaction, as they would under their own managers.
  */
 final class OtherManagers implements TransactionSynchronization {
   private final GavelJta jta;
@@ -47,41 +50,62 @@ final class OtherManagers implements TransactionSynchronization {
     managers.resume();
   }
 
-  /** Returns a connection of a resource, which is separate if a manager begins its transaction. */
+  private static Map<String, Holder> findHolders(GavelJta jta) {
+    return jta.getTransaction() != null
+        && jta.getResource(OtherManagers.class) instanceof OtherManagers managers
+        ? managers.holders
+        : Map.of();
+  }
+
+  /** Refuses a method whose writes would be in the transaction at only some databases. */
+  static void checkNoneSuspended(GavelJta jta) {
+    findHolders(jta).forEach((bean, holder) -> {
+      if (holder.isSuspended()) {
+        throw new IllegalTransactionStateException("a second transaction manager has suspended "
+            + "the transaction at " + bean + ", so this method cannot join: use gavel's "
+            + "transaction manager for the enclosing REQUIRES_NEW or NOT_SUPPORTED");
+      }
+    });
+  }
+
+  /** Returns a connection of a resource, which is separate if a manager has suspended it. */
   static Connection getConnection(GavelJta jta, String bean, DataSource resource)
       throws SQLException {
-    if (!isBeginning(jta, bean)) {
-      return resource.getConnection();
-    }
-    Suspension suspension = new Suspension(jta);
-    try {
-      return resumeAtClose(resource.getConnection(), suspension);
-    } catch (SQLException | RuntimeException | Error e) {
-      suspension.resume();
-      throw e;
-    }
+    Holder holder = findHolders(jta).get(bean);
+    return holder != null && holder.isSuspended() && isRequestOfSpring()
+        ? ((DataSource) wrapSeparate(jta, jta.getTransaction(), DataSource.class, resource))
+            .getConnection()
+        : resource.getConnection();
   }
 
-  /** Spring switches the synchronizations off between a suspension and the end of a begin. */
-  private static boolean isBeginning(GavelJta jta, String bean) {
+  /**
+   * Spring switches the synchronizations off while a manager begins. Later, only the stack tells a
+   * JdbcTemplate from a session of Hibernate that flushes the changes of gavel's transaction.
+   */
+  private static boolean isRequestOfSpring() {
     return !TransactionSynchronizationManager.isSynchronizationActive()
-        && jta.getTransaction() != null
-        && jta.getResource(OtherManagers.class) instanceof OtherManagers managers
-        && managers.holders.containsKey(bean) && managers.holders.get(bean).isSuspended();
+        || StackWalker.getInstance().walk(frames ->
+            frames.anyMatch(frame -> frame.getClassName().equals(DataSourceUtils.class.getName())));
   }
 
-  private static Connection resumeAtClose(Connection connection, Suspension suspension) {
-    ProxyFactory proxy = new ProxyFactory(Connection.class, (MethodInterceptor) call -> {
+  /** Makes each call outside one transaction. Other transactions still refuse the statements. */
+  private static Object wrapSeparate(
+      GavelJta jta, JtaTransaction outer, Class<?> type, Object target) {
+    ProxyFactory proxy = new ProxyFactory(type, (MethodInterceptor) call -> {
+      JtaTransaction suspended = jta.getTransaction() == outer ? jta.suspend() : null;
       try {
-        return call.proceed();
+        Class<?> result = call.getMethod().getReturnType();
+        return result == Connection.class || Statement.class.isAssignableFrom(result)
+            ? wrapSeparate(jta, outer, result, call.proceed())
+            : call.proceed();
       } finally {
-        if (call.getMethod().getName().equals("close")) {
-          suspension.resume();
+        if (suspended != null) {
+          jta.resume(suspended);
         }
       }
     });
-    proxy.setTarget(connection);
-    return (Connection) proxy.getProxy(OtherManagers.class.getClassLoader());
+    proxy.setTarget(target);
+    return proxy.getProxy(OtherManagers.class.getClassLoader());
   }
 
   @Override
@@ -144,7 +168,8 @@ final class OtherManagers implements TransactionSynchronization {
     }
 
     boolean isSuspended() {
-      return !TransactionSynchronizationManager.hasResource(key) && owner == Thread.currentThread();
+      return TransactionSynchronizationManager.getResource(key) != this
+          && owner == Thread.currentThread();
     }
 
     /**

@@ -193,6 +193,9 @@ final class Workflow extends AbstractPlatformTransactionManager {
         || propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
       return;
     }
+    if (!definition.isReadOnly() && propagation != TransactionDefinition.PROPAGATION_SUPPORTS) {
+      OtherManagers.checkNoneSuspended(jta);
+    }
     if (definition instanceof OptionsTemplate) {
       throw new IllegalTransactionStateException("the options of execute cannot apply to this "
           + "thread's open transaction: call execute outside @Transactional");
