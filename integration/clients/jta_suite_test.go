@@ -83,7 +83,7 @@ func (s jtaSuite) run(t *testing.T, classPath []string, args ...string) (string,
 	command := append(languages.JVM(classPath...), args...)
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(cmd.Environ(), append(s.w.listEnv(), "SCHEMA="+schema)...)
+	cmd.Env = append(cmd.Environ(), append(s.w.listEnv(), "SCHEMA="+schema, "GRPC="+s.w.GRPC())...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

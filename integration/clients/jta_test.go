@@ -67,6 +67,8 @@ func TestJavaCheckMutants(t *testing.T) {
 			guard + "sharedConnectionHasItsGuardFromTheStart"},
 		{"GavelException", "Disconnects.disguise(this, cause)", "cause",
 			runtime + "errorsAreNotTakenForDisconnects"},
+		{"Endpoint", "isGrpc = true;", "",
+			runtime + "grpcPortIsRefusedUnlessAnotherAddressIsRight"},
 		{"Gavel", "background.close();", "", runtime + "threadsEndWithTheContext"},
 		{"spring/OtherManagers", " && isRequestOfSpring()", "", managers},
 		{"spring/Workflow", "OtherManagers.checkNoneSuspended(jta);", "", managers},

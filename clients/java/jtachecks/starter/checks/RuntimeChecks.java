@@ -9,6 +9,7 @@ import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.InDoubtException;
 import io.github.gaveltx.Options;
+import io.github.gaveltx.RefusedException;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelProperties;
 import io.micrometer.core.instrument.MeterRegistry;
@@ -124,6 +125,20 @@ final class RuntimeChecks extends Checks {
         return assertThrows(
             SQLException.class, () -> statement.execute("SELECT 'Broken pipe'::int"));
       }));
+    }
+  }
+
+  @Test
+  void grpcPortIsRefusedUnlessAnotherAddressIsRight() throws SQLException {
+    String wrong = "http://" + System.getenv("GRPC").split(",")[0];
+    String[] all = (wrong + "," + System.getenv("GAVEL_URL")).split(",");
+    Options both = Options.over("bank_a", "bank_b");
+    try (Gavel refused = Gavel.builder().address(wrong).build();
+        Gavel served = Gavel.builder().address(all).build()) {
+      var error = assertThrows(RefusedException.class, () -> refused.begin(both));
+      assertFalse(error.isRetryable(), error.toString());
+      assertTrue(error.getMessage().contains("HTTP address"), error.toString());
+      served.begin(both).close();
     }
   }
 

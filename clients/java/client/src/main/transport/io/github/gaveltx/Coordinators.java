@@ -274,6 +274,12 @@ final class Coordinators {
       keepAlive.recordSuccess(response.isTracked() ? new KeepAlive.Route(at, bearer) : null,
           endedId, rpc == Rpc.BEGIN || rpc == Rpc.BEGIN_EMPTY ? answer : answer.get("next"));
       return answer;
+    } catch (CallFailure failure) {
+      boolean isFinal = failure.getCause() instanceof HttpConnection.Http2Exception
+          && endpoints.stream().allMatch(other -> other.isGrpc);
+      throw isFinal
+          ? CallFailure.notSent(failure.getMessage(), "failed_precondition", null)
+          : failure;
     } finally {
       keepAlive.endAttempt(attempt, endedId);
     }

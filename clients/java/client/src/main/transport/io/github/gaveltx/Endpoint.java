@@ -25,6 +25,8 @@ final class Endpoint {
   private record Idle(HttpConnection connection, SSLContext context, Background.Task expiry) {}
 
   final String url;
+  /** The latest response came from a gRPC server. */
+  volatile boolean isGrpc;
 
   private final String authority;
   private final String host;
@@ -102,7 +104,12 @@ final class Endpoint {
       HttpConnection.Response response =
           connection.send(head, body, () -> attempt.setConnection(null));
       isHealthy = true;
+      isGrpc = false;
       return response;
+    } catch (HttpConnection.Http2Exception e) {
+      isGrpc = true;
+      throw CallFailure.notSent(url + " is a gRPC port: use the coordinator's HTTP address, whose "
+          + "default port is 7441", "", e);
     } catch (IOException e) {
       if (Thread.interrupted()) {
         throw new InterruptedException();

@@ -27,6 +27,13 @@ final class HttpConnection {
   /** A machine that is down does not refuse a connection. */
   private static final int CONNECT_MILLIS = 3000;
   private static final int MAX_RESPONSE_BYTES = 32 << 20;
+  /** The type, flags and stream of the first frame of HTTP/2. They follow a length of 3 bytes. */
+  private static final byte[] SETTINGS = {4, 0, 0, 0, 0, 0};
+
+  /** The server speaks only HTTP/2, so it has not run the request. */
+  static final class Http2Exception extends ProtocolException {
+    private static final long serialVersionUID = 1;
+  }
 
   /** A tracked response repeats the header Gavel-Call, so the coordinator offers KeepAlive. */
   record Response(int status, String body, boolean isTracked) {}
@@ -98,6 +105,11 @@ final class HttpConnection {
   }
 
   private Head readHead() throws IOException {
+    requireInput();
+    if (limit - position >= 9
+        && Arrays.equals(buffer, position + 3, position + 9, SETTINGS, 0, SETTINGS.length)) {
+      throw new Http2Exception();
+    }
     String line = readLine();
     if (!line.startsWith("HTTP/1.") || line.length() < 12) {
       throw new ProtocolException("the response is not HTTP/1");
