@@ -25,7 +25,7 @@ func TestJavaChecksOnBoot4(t *testing.T) { runJavaChecks(t, "boot4", javaChecks)
 func TestJavaWebChecks(t *testing.T) {
 	for boot, jta := range map[string]string{"boot3": "false", "boot4": "true"} {
 		t.Run(boot, func(t *testing.T) {
-			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" WebChecks")
+			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" WebChecks DisconnectChecks")
 		})
 	}
 }

@@ -2,7 +2,11 @@ package io.github.gaveltx;
 
 import java.io.EOFException;
 import java.io.IOException;
+import java.sql.BatchUpdateException;
 import java.sql.SQLException;
+import java.sql.SQLNonTransientConnectionException;
+import java.sql.SQLRecoverableException;
+import java.sql.SQLTransientConnectionException;
 import java.util.List;
 import java.util.regex.Pattern;
 
@@ -29,8 +33,30 @@ final class Disconnects {
     if (cause != null) {
       lost.addSuppressed(cause);
     }
-    return cause instanceof SQLException sql
-        ? new SQLException(sql.getMessage(), sql.getSQLState(), sql.getErrorCode(), lost)
-        : lost;
+    return cause instanceof SQLException sql ? copyWithCause(sql, lost) : lost;
+  }
+
+  /** Returns the error of a statement, or a substitute if the driver has lost its connection. */
+  static SQLException disguise(SQLException error) {
+    boolean isLost =
+        !(error instanceof GavelException) && String.valueOf(error.getSQLState()).startsWith("08");
+    return isLost ? (SQLException) disguise(error, error) : error;
+  }
+
+  /** Keeps the classes of JDBC by which frameworks translate a lost connection. */
+  private static SQLException copyWithCause(SQLException error, Throwable cause) {
+    String message = error.getMessage();
+    String state = error.getSQLState();
+    int code = error.getErrorCode();
+    if (error instanceof BatchUpdateException batch) {
+      return new BatchUpdateException(message, state, code, batch.getLargeUpdateCounts(), cause);
+    } else if (error instanceof SQLRecoverableException) {
+      return new SQLRecoverableException(message, state, code, cause);
+    } else if (error instanceof SQLTransientConnectionException) {
+      return new SQLTransientConnectionException(message, state, code, cause);
+    }
+    return error instanceof SQLNonTransientConnectionException
+        ? new SQLNonTransientConnectionException(message, state, code, cause)
+        : new SQLException(message, state, code, cause);
   }
 }
