@@ -91,6 +91,7 @@ final class ManagerChecks extends Checks {
             assertThrows(UnexpectedRollbackException.class,
                 () -> runAround(true, () -> run(jpa, NESTED, false, this::insertRow)));
           } else {
+            checkSuspension(jpa, REQUIRES_NEW);
             checkSuspension(jpa, NOT_SUPPORTED);
           }
           assertEquals("/", runAround(false, () -> {

@@ -26,7 +26,8 @@ import org.springframework.util.ReflectionUtils;
  * Suspends gavel's transaction for REQUIRES_NEW of a JpaTransactionManager. Only the dialect of the
  * factory sees that propagation. In JTA mode, Hibernate would silently join the open transaction.
  */
-record DialectInterceptor(Supplier<GavelJta> jta) implements MethodInterceptor {
+record DialectInterceptor(Supplier<GavelJta> jta, Supplier<SessionTracker> tracker)
+    implements MethodInterceptor {
   /** Returns the factory bean of a bean, also if the application has initialized it, or null. */
   static AbstractEntityManagerFactoryBean findFactory(Object bean) {
     if (bean instanceof EntityManagerFactoryInfo && Proxy.isProxyClass(bean.getClass())) {
@@ -60,21 +61,39 @@ record DialectInterceptor(Supplier<GavelJta> jta) implements MethodInterceptor {
         throw new IllegalTransactionStateException("REQUIRES_NEW would share its EntityManager "
             + "with the open transaction: use gavel's transaction manager");
       }
-      suspendUntilClose(((EntityManager) call.getArguments()[0]).unwrap(SessionImplementor.class));
+      var session = ((EntityManager) call.getArguments()[0]).unwrap(SessionImplementor.class);
+      if (session.getTransactionCoordinator() instanceof JtaTransactionCoordinatorImpl
+          || OtherManagers.findSuspended(jta.get()) == null) {
+        suspendUntilClose(session);
+      } else {
+        separateSession(session);
+      }
     }
     return call.proceed();
   }
 
   /** The manager closes its session after the outcome, and after a failed begin. */
   @SuppressWarnings("serial")
-  private void suspendUntilClose(SessionImplementor session) {
-    Suspension suspension = new Suspension(jta.get());
+  private static void runAtClose(SessionImplementor session, Runnable work) {
     session.addEventListeners(new SessionEventListener() {
       @Override
       public void end() {
-        suspension.resume();
+        work.run();
       }
     });
+  }
+
+  /** Leaves the other databases in gavel's transaction, where they cannot commit alone. */
+  private void separateSession(SessionImplementor session) {
+    var coordinator = session.getTransactionCoordinator();
+    tracker.get().managed.add(coordinator);
+    runAtClose(session, () -> tracker.get().managed.remove(coordinator));
+    // A connection that Hibernate took after the begin would join.
+    session.getJdbcCoordinator().getLogicalConnection().getPhysicalConnection();
+  }
+
+  private void suspendUntilClose(SessionImplementor session) {
+    runAtClose(session, new Suspension(jta.get())::resume);
     // The session has joined when it was opened, and Hibernate has no public way to leave.
     if (session.getTransactionCoordinator() instanceof JtaTransactionCoordinatorImpl joined) {
       joined.afterCompletion(false, false);

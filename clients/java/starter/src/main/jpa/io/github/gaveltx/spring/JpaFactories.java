@@ -61,7 +61,7 @@ final class JpaFactories
   public Object postProcessAfterInitialization(Object bean, String name) {
     var factory = HAS_HIBERNATE ? DialectInterceptor.findFactory(bean) : null;
     if (factory != null && !isIndependent(name, factory)) {
-      new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)))
+      new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)), tracker)
           .addTo(factory);
     }
     return bean;

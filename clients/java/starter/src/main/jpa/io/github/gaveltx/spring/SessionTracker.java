@@ -37,8 +37,8 @@ final class SessionTracker {
   };
 
   /**
-   * Identifies the sessions that a {@link HibernateSession} commits, also in suspended
-   * transactions. The temporary sessions of Envers share their parent's coordinator.
+   * Identifies the sessions that a {@link HibernateSession} or a second manager commits, also in
+   * suspended transactions. The temporary sessions of Envers share their parent's coordinator.
    */
   final Set<TransactionCoordinator> managed = ConcurrentHashMap.newKeySet();
 
