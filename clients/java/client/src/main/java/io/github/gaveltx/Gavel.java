@@ -9,7 +9,6 @@ import java.util.List;
 import java.util.Objects;
 import java.util.function.BiConsumer;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -253,8 +252,9 @@ public final class Gavel implements AutoCloseable {
   }
 
   GlobalLevel resolveLevel(ExtendedOptions options) {
-    return Stream.of(options.globalLevel(), globalIsolation)
-        .filter(level -> level != GlobalLevel.DEFAULT).findFirst().orElse(GlobalLevel.NONE);
+    GlobalLevel own = options.globalLevel();
+    GlobalLevel level = own == GlobalLevel.DEFAULT ? globalIsolation : own;
+    return level == GlobalLevel.DEFAULT ? GlobalLevel.NONE : level;
   }
 
   /**

@@ -4,6 +4,7 @@ import io.github.gaveltx.jta.GavelJta;
 import jakarta.persistence.EntityManagerFactory;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
@@ -27,10 +28,13 @@ final class JpaFactories
 
   record Factory(String name, EntityManagerFactory bean, Mode mode) {}
 
+  private record Lookup(String[] names, Map<String, EntityManagerFactory> factories) {}
+
   private final GavelProperties properties;
   private final ConfigurableListableBeanFactory beans;
   /** It is lazy, because beans that a post-processor depends on are not post-processed. */
   private final SingletonSupplier<SessionTracker> tracker;
+  private volatile Lookup lookup;
 
   JpaFactories(GavelProperties properties, ConfigurableListableBeanFactory beans) {
     this.properties = properties;
@@ -84,7 +88,7 @@ final class JpaFactories
   @Override
   public Sessions newSessions() {
     List<Factory> factories = new ArrayList<>();
-    beans.getBeansOfType(EntityManagerFactory.class, false, true).forEach((name, bean) -> {
+    findFactories().forEach((name, bean) -> {
       Mode mode = trackFactory(name, bean);
       if (mode != Mode.INDEPENDENT) {
         factories.add(new Factory(name, bean, mode));
@@ -93,6 +97,21 @@ final class JpaFactories
     return factories.isEmpty()
         ? Sessions.NONE
         : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null);
+  }
+
+  /**
+   * Spring 7 runs all post-processors for each lookup of a factory. It returns the same array of
+   * names until a bean is added or destroyed.
+   */
+  private Map<String, EntityManagerFactory> findFactories() {
+    String[] names = beans.getBeanNamesForType(EntityManagerFactory.class, false, true);
+    Lookup last = lookup;
+    // A lookup leaves out the beans that are being created.
+    if (last == null || last.names() != names || last.factories().size() != names.length) {
+      last = new Lookup(names, beans.getBeansOfType(EntityManagerFactory.class, false, true));
+      lookup = last;
+    }
+    return last.factories();
   }
 
   private Mode trackFactory(String name, EntityManagerFactory factory) {

@@ -162,7 +162,7 @@ final class JpaSessions implements Sessions {
 
   @Override
   public boolean isRollbackOnly() {
-    return sessions.stream().anyMatch(HibernateSession::isRollbackOnly);
+    return !sessions.isEmpty() && sessions.stream().anyMatch(HibernateSession::isRollbackOnly);
   }
 
   @Override

@@ -114,7 +114,8 @@ final class TrackedSessions {
 
     @Override
     public void beforeCompletion() {
-      if (routes.stream().anyMatch(route -> !Objects.equals(route, findRoute()))) {
+      if (!routes.isEmpty()
+          && routes.stream().anyMatch(route -> !Objects.equals(route, findRoute()))) {
         throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
             + " has audit rows or version checks for " + routes + ", but now routes to "
             + findRoute() + ": set the routing key in a filter that comes before GavelFilter");
