@@ -69,8 +69,6 @@ func TestJavaCheckMutants(t *testing.T) {
 			runtime + "errorsAreNotTakenForDisconnects"},
 		{"Endpoint", "isGrpc = true;", "",
 			runtime + "grpcPortIsRefusedUnlessAnotherAddressIsRight"},
-		{"PoolGate", "user.isNested = true;", "",
-			runtime + "separateTransactionOnAFullPoolIsADeadlock"},
 		{"Gavel", "background.close();", "", runtime + "threadsEndWithTheContext"},
 		{"spring/OtherManagers", " && isRequestOfSpring()", "", managers},
 		{"spring/Workflow", "OtherManagers.checkNoneSuspended(jta);", "", managers},

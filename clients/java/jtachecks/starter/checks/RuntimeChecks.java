@@ -143,21 +143,6 @@ final class RuntimeChecks extends Checks {
   }
 
   @Test
-  void separateTransactionOnAFullPoolIsADeadlock() throws SQLException {
-    try (Gavel gavel = Gavel.builder().plainCommit(true).build();
-        var pool = DriverChecks.newPool(A)) {
-      gavel.transaction(Options.over().withTimeout(Duration.ofMinutes(2)), outer -> {
-        write(outer.join("bank_a", pool), entry);
-        try (var inner = gavel.begin(Options.over())) {
-          SpringChecks.expectAdvice("make the pool larger", () -> inner.join("bank_a", pool));
-        }
-        return null;
-      });
-    }
-    assertEquals("a", where(entry));
-  }
-
-  @Test
   void eachOutcomeIsTimedAndLogged() {
     MeterRegistry registry = new SimpleMeterRegistry();
     List<String> lines = new CopyOnWriteArrayList<>();

@@ -23,8 +23,6 @@ import java.util.stream.Stream;
 final class PoolGate {
   /** For this long, names alone can keep a request from a free connection. */
   private static final long OVERDUE_NANOS = TimeUnit.SECONDS.toNanos(1);
-  /** Another thread may end an outer transaction, so a cycle with it must last this long. */
-  private static final long NESTED_CYCLE_NANOS = TimeUnit.SECONDS.toNanos(5);
   /** Limits {@link History#unused}. Above half of it, names count as mostly unused. */
   private static final int MAX_UNUSED = 16;
   /** It is subtracted from {@link History#unused} for a user without an unused name. */
@@ -36,6 +34,7 @@ final class PoolGate {
     final Set<String> next = new HashSet<>();
     /** Counts the recent users that started here and left a name unused. */
     int unused;
+    boolean hasReportedNesting;
 
     void recordUse(User user) {
       int change = user.names.isEmpty() ? -USED_WEIGHT : 1;
@@ -50,8 +49,6 @@ final class PoolGate {
     History history;
     /** A user of another pool has requested this pool since it was last idle. */
     boolean wasSecond;
-    /** A nested cycle has outlasted its delay since the pool was last idle. */
-    boolean hadNestedCycle;
 
     boolean isFull() {
       return limit.size() > 0 && users.size() >= limit.size();
@@ -71,7 +68,6 @@ final class PoolGate {
     /** The pool of the first request, if the user has several names. */
     private Pool first;
     private Thread thread;
-    private boolean isNested;
     private boolean isOverdue;
     private boolean hasLeft;
     /** For a victim, the resources of the cycle. */
@@ -111,37 +107,11 @@ final class PoolGate {
           endDelay(user);
         }
       }
-      if (user.isNested) {
-        awaitNestedCycle(user, Math.min(nanos, NESTED_CYCLE_NANOS));
-      }
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       endDelay(user);
     }
     return user.cycle;
-  }
-
-  /** Makes the user a victim if its request has closed a cycle within one pool that lasts. */
-  private synchronized void awaitNestedCycle(User user, long nanos) throws InterruptedException {
-    for (long end = System.nanoTime() + nanos; isInNestedCycle(user); ) {
-      long left = end - System.nanoTime();
-      if (left > 0 && !user.awaited.hadNestedCycle) {
-        TimeUnit.NANOSECONDS.timedWait(this, left);
-      } else {
-        user.awaited.hadNestedCycle = true;
-        user.cycle = List.of(user.awaited.resource);
-        leave(user);
-      }
-    }
-  }
-
-  /** Reports whether waiting threads, including the user's, hold all connections of its pool. */
-  private static boolean isInNestedCycle(User user) {
-    Pool pool = user.awaited;
-    return pool != null && pool.isFull()
-        && pool.hasAtLeast(1, outer -> outer.thread == user.thread && outer.held.contains(pool))
-        && pool.hasAtLeast(pool.limit.size(), outer -> outer.held.contains(pool)
-            && pool.hasAtLeast(1, inner -> inner.thread == outer.thread && inner.awaited == pool));
   }
 
   /** Records that the user has a connection to a resource. */
@@ -164,7 +134,6 @@ final class PoolGate {
     user.held.clear();
     outermost.remove(user.thread, user);
     pools.values().removeIf(pool -> pool.users.remove(user) && pool.users.isEmpty());
-    notifyAll();
     endDelay(user);
   }
 
@@ -176,7 +145,6 @@ final class PoolGate {
     if (user.thread == null) {
       user.thread = Thread.currentThread();
       if (outermost.putIfAbsent(user.thread, user) != null) {
-        user.isNested = true;
         user.names.clear(); // An inner transaction must not wait for the suspended one.
       }
     }
@@ -195,9 +163,24 @@ final class PoolGate {
         pool.wasSecond = true;
       }
     }
+    if (outermost.get(user.thread) != user && !pool.history.hasReportedNesting) {
+      reportNestedCycle(pool);
+    }
     delayed.put(user, new CountDownLatch(1));
     admitAll();
     return delayed.get(user);
+  }
+
+  /** No transaction fails, because the program may have handed an outer one to another thread. */
+  private static void reportNestedCycle(Pool pool) {
+    if (pool.isFull() && pool.hasAtLeast(pool.limit.size(), outer -> outer.held.contains(pool)
+        && pool.hasAtLeast(1, inner -> inner.thread == outer.thread && inner.awaited == pool))) {
+      pool.history.hasReportedNesting = true;
+      Background.LOG.log(System.Logger.Level.WARNING, "probable deadlock in the connection pool of "
+          + pool.resource + ": transactions keep its connections while their separate "
+          + "transactions, such as REQUIRES_NEW, wait for more; make the pool larger than the "
+          + "number of concurrent callers");
+    }
   }
 
   private synchronized void markOverdue(User user) {

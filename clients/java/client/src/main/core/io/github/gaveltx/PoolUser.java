@@ -11,12 +11,7 @@ record PoolUser(PoolGate gate, PoolStalls stalls, PoolGate.User user) {
   Connection borrow(Transaction tx, String resource, DataSource pool, PoolLimit limit)
       throws SQLException {
     List<String> cycle = gate.request(user, resource, limit, tx.deadline);
-    if (cycle.size() == 1) {
-      tx.fail(() -> Outcomes.aborted(tx.id(), "deadlock in the connection pool of " + resource
-          + ": transactions keep its connections while their separate transactions, such as "
-          + "REQUIRES_NEW, wait for more; make the pool larger than the number of concurrent "
-          + "callers", "ROLLED_BACK_BY_CLIENT", "40P01"));
-    } else if (!cycle.isEmpty()) {
+    if (!cycle.isEmpty()) {
       tx.fail(() -> Outcomes.aborted(tx.id(), "deadlock between the connection pools of "
           + String.join(", ", cycle) + ": each connection belongs to a transaction that waits for "
           + "another of these pools; name all databases in Options.over, or use them in a fixed "

@@ -3,9 +3,11 @@ package io.github.gaveltx;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
+import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
@@ -22,6 +24,20 @@ class PoolGateTest {
         () -> gate.add(users.get(user), BOTH.get(pool), new PoolLimit(BOTH.get(pool), 2)));
     new Thread(task).start();
     return task.get();
+  }
+
+  @Test
+  void separateTransactionOnAFullPoolIsReported() {
+    List<String> lines = new ArrayList<>();
+    Logger log = Logger.getLogger("io.github.gaveltx");
+    log.setFilter(line -> !(line.getMessage().contains("REQUIRES_NEW") && lines.add("warning")));
+    for (PoolGate.User user : users) {
+      assertNull(gate.add(user, "a", new PoolLimit("a", 2)));
+      gate.connect(user, "a");
+      lines.add("connection");
+    }
+    log.setFilter(null);
+    assertEquals(List.of("connection", "connection", "warning", "connection"), lines);
   }
 
   @Test
