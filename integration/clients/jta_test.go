@@ -63,6 +63,8 @@ func TestJavaCheckMutants(t *testing.T) {
 			guard + "keptDriverCannotCommit"},
 		{"PostgresBranch", "lacksGuard &= !session.isIdle();", "",
 			guard + "readerNoticesAHiddenEnd"},
+		{"PostgresBranch", "lacksGuard = false;", "lacksGuard = session.hasFailed();",
+			guard + "replacementOfAFailedTransactionCannotCommit"},
 		{"PostgresBranch", " && pool.size() > 0", "",
 			guard + "sharedConnectionHasItsGuardFromTheStart"},
 		{"GavelException", "Disconnects.disguise(this, cause)", "cause",

@@ -151,11 +151,17 @@ final class GuardChecks extends Checks {
 
   @Test
   void replacementOfAFailedTransactionCannotCommit() throws SQLException {
-    expectNothingCommits(c -> {
+    Step replace = c -> {
       assertThrows(SQLException.class, () -> query(c, "SELECT 1/0"));
       c.createStatement().execute("ROLLBACK AND CHAIN");
       write(c, entry);
-    });
+    };
+    expectNoWriteCommits(replace);
+    assertThrows(HeuristicException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+      replace.run(tx.join("bank_a", a));
+      return null;
+    }));
+    assertEquals("", where(entry));
   }
 
   @Test
