@@ -52,7 +52,7 @@ final class GuardChecks extends Checks {
       query(connection, "SELECT 1");
       return errors.add(assertThrows(SQLException.class, () -> stray.run(connection)));
     }));
-    assertFalse(errors.get(0) instanceof HeuristicException);
+    assertFalse(errors.isEmpty() || errors.get(0) instanceof HeuristicException);
   }
 
   /** Runs a stray end with one database, before a second database, and after it. */
