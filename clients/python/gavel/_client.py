@@ -18,6 +18,7 @@ from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import Refused
 from ._execute import Executed, Statement
 from ._legacy import LegacyPolicy
+from ._libraries.branches import TEXTS
 from ._libraries.find_adapter import find_adapter
 from ._libraries.pools import find_source
 from ._policy import Policy
@@ -71,7 +72,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
-        self._registry = Registry(find_adapter, LegacyPolicy())
+        self._registry = Registry(find_adapter, TEXTS, LegacyPolicy())
 
     def __enter__(self) -> Client:
         return self

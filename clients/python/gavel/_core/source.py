@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from .._branch.texts import Texts
 from .._errors import Refused
 from .._policy import Policy
 from .._scope import Scope, current_scope
@@ -94,6 +95,7 @@ class Registry:
 
     #: Returns the adapter for the target, the transaction and the `bind` argument of a join.
     find_adapter: Callable[[Any, Scope, object], Adapter]
+    texts: Texts
     policy: Policy
     sources: dict[str, Source] = field(default_factory=dict)
     is_test_mode: bool = False

@@ -11,10 +11,8 @@ from typing import Any, TypeVar, cast, overload
 
 from .._branch.branch import STRAY_COMMIT
 from .._branch.enlistment import Isolation
+from .._branch.texts import ManualStatements
 from .._errors import Aborted, log
-from .._postgres.guard import is_stray_commit
-from .._postgres.message import insert_message
-from .._postgres.statements import Statements
 from .._scope import NOT_OPEN, current_scope
 from .._tasks import run_blocking, run_to_end
 from .._transport.prefetch import BeginRequest
@@ -155,7 +153,8 @@ class Transaction:
         Messages of a topic with the same key arrive in the order of their commits. Text is sent as UTF-8. Raises
         ValueError for a message that cannot be sent, such as one with a payload of more than 1,000,000 bytes.
         """
-        run_blocking(self._require_blocking().submit(resource, insert_message(topic, payload, key, headers)))
+        statement = self._options.registry.texts.insert_message(topic, payload, key, headers)
+        run_blocking(self._require_blocking().submit(resource, statement))
 
     def name(self, resource: str) -> str:
         """Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used."""
@@ -167,7 +166,7 @@ class Transaction:
         They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
         """
         statements = run_blocking(_enlist_manual(self._require_blocking(), resource))
-        return [*statements.modes(), *map(str, statements.set_guard())]
+        return statements.begin_manually()
 
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
@@ -307,7 +306,8 @@ class AsyncTransaction:
         headers: Mapping[str, str] | None = None,
     ) -> Coroutine[Any, Any, None]:
         """Is `Transaction.publish`."""
-        return self._track_call(self._committer.submit(resource, insert_message(topic, payload, key, headers)))
+        statement = self._committer.options.registry.texts.insert_message(topic, payload, key, headers)
+        return self._track_call(self._committer.submit(resource, statement))
 
     async def name(self, resource: str) -> str:
         """Is `Transaction.name`."""
@@ -316,7 +316,7 @@ class AsyncTransaction:
     async def begin_statements(self, resource: str) -> list[str]:
         """Is `Transaction.begin_statements`."""
         statements = await _enlist_manual(self._committer, resource)
-        return [*statements.modes(), *map(str, statements.set_guard())]
+        return statements.begin_manually()
 
     async def prepare_statements(self, resource: str) -> list[str]:
         """Is `Transaction.prepare_statements`."""
@@ -388,15 +388,16 @@ class AsyncTransaction:
             scope.leave()  # The ending has run in a copy of this context.
 
 
-async def _enlist_manual(committer: Committer, resource: str, *, preparing: bool = False) -> Statements:
-    return Statements(committer.scope, await committer.enlist_manual(resource, preparing=preparing))
+async def _enlist_manual(committer: Committer, resource: str, *, preparing: bool = False) -> ManualStatements:
+    enlistment = await committer.enlist_manual(resource, preparing=preparing)
+    return committer.options.registry.texts.create_statements(committer.scope, enlistment)
 
 
 async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     """Rolls back after an error of the block."""
     scope = committer.scope
     # A statement that the guard did not see has only the server's error.
-    is_stray = is_stray_commit(error)
+    is_stray = committer.options.registry.texts.is_stray_commit(error)
     if is_stray:
         scope.fail(STRAY_COMMIT, cause=error)
     cancelled = scope.has_caused(error)
@@ -420,7 +421,7 @@ def _warn_of_lost_context() -> None:
     )
 
 
-def _build_begin_sql(statements: Statements, isolation: Isolation | None) -> str:
+def _build_begin_sql(statements: ManualStatements, isolation: Isolation | None) -> str:
     if isolation is not None:
         raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
     return str(statements.mark())

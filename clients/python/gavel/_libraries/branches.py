@@ -6,11 +6,17 @@ from collections.abc import Callable
 
 from .._branch.branch import Branch, OrdinaryBranch, WriteDetector
 from .._branch.driver import Driver
+from .._branch.texts import Texts
 from .._postgres import writes
 from .._postgres.branch import PostgresBranch
 from .._postgres.driver import PostgresDriver
+from .._postgres.guard import is_stray_commit
+from .._postgres.message import insert_message
 from .._postgres.ordinary import UnguardedBranch
+from .._postgres.statements import Statements
 from .._scope import Scope
+
+TEXTS = Texts(Statements, insert_message, is_stray_commit)
 
 #: Only PostgreSQL can prepare a transaction that has begun as an ordinary one.
 create_ordinary_branch: Callable[..., OrdinaryBranch] = UnguardedBranch

@@ -164,6 +164,9 @@ class Statements:
         arguments = (self.marker, self.registered, self.finisher)
         return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.enlistment.name), mark_index)
 
+    def begin_manually(self) -> list[str]:
+        return [*self.modes(), *map(str, self.set_guard())]
+
     def prepare_manually(self) -> list[str]:
         """Returns statements for the program to run. They work after `set_guard` and after `mark`."""
         if self.read_only:
