@@ -40,7 +40,9 @@ func (w *world) runRows(
 	t *testing.T, rows []behaviour, isChosen func(*library, behaviour) bool,
 	options ...func(*trial),
 ) *results {
-	results := newResults(isChosen)
+	results := newResults(func(l *library, b behaviour) bool {
+		return w.suits(l) && isChosen(l, b)
+	})
 	all, size := map[*language]*drivers{}, 0
 	for _, l := range allLanguages {
 		all[l] = &drivers{t: t, language: l}
@@ -57,7 +59,7 @@ func (w *world) runRows(
 						isReady := sync.OnceFunc(ready.Done)
 						defer p.leave()
 						defer isReady()
-						if !isChosen(l, b) {
+						if !results.isChosen(l, b) {
 							return
 						}
 						t.Run(language.name+"/"+l.name, func(t *testing.T) {

@@ -40,6 +40,12 @@ func TestMySQLContract(t *testing.T) {
 			notForNode + " evidence-of-rollback", checkKyselyOnPool},
 		{typeScript, "postgres-mariadb", "pg typeorm", notForNode, nil},
 		{typeScript, "mysql-postgres", "pg sequelize", notForNode, nil},
+		{pythonClient, "mariadb-mysql", "pymysql sqlalchemy-session django",
+			notForPython + " evidence-of-rollback", nil},
+		{pythonClient, "postgres-mariadb", "mysqlclient sqlalchemy-binds", notForPython, nil},
+		// With a connection of SQLAlchemy, the omitted row works before the join.
+		{pythonClient, "mysql-postgres", "mysqlclient sqlalchemy-connection",
+			notForPython + " barrier-refuses", nil},
 	} {
 		t.Run(r.language.name+"/"+r.layout, r.run)
 	}
@@ -61,6 +67,10 @@ func (r mysqlRun) run(t *testing.T) {
 // notForNode has the rows that need deferred constraints, settings of PostgreSQL, or a pool of pg.
 // driver/mysql.test.js covers the test mode and the refusals.
 const notForNode = "test-mode native-errors tenant-listener join-refuses"
+
+// notForPython has the rows that need deferred constraints, SQL of PostgreSQL, or psycopg2.
+const notForPython = `test-mode native-errors tenant-listener first-query open-before-join
+	barrier-bypassed`
 
 // checkKyselyOnPool runs the rows that need no handle from join.
 func checkKyselyOnPool(t *testing.T, w *world) {
@@ -184,6 +194,17 @@ func TestMySQLMutants(t *testing.T) {
 		for _, m := range mutants {
 			t.Run(l.name+"/"+m.behaviour, func(t *testing.T) { w.killMutant(t, l, m) })
 		}
+	}
+	for _, m := range pythonMySQLProgramMutants() {
+		t.Run("python/"+m.says, func(t *testing.T) {
+			dir := copyClient(t, t.TempDir(), pythonClient)
+			m.write(t, dir)
+			line := w.setUpPythonAtMySQL(t, dir, "pymysql")(m.behaviour + " -k " + m.says)
+			out, err := testproc.Command(nil, line...).CombinedOutput()
+			if err == nil || !strings.Contains(string(out), m.says) {
+				t.Errorf("the test ended with %v, want a failure:\n%s", err, out)
+			}
+		})
 	}
 	for _, m := range nodeMySQLProgramMutants() {
 		t.Run("typescript/"+m.behaviour, func(t *testing.T) {

@@ -13,17 +13,24 @@ import (
 // oneMySQLMode is for a client that always behaves as Java does with nativeMysql.
 const oneMySQLMode trait = "one mode at MySQL"
 
-// A language joins the tests at MySQL with that trait, these lists, and the tables of
+// onlyMySQL is for a library that would repeat another library's rows at PostgreSQL.
+const onlyMySQL trait = "only at MySQL"
+
+func (w *world) suits(l *library) bool {
+	return len(w.mysql) > 0 || !slices.Contains(l.has, onlyMySQL)
+}
+
+// A language joins the tests at MySQL with oneMySQLMode, these lists, and the tables of
 // TestMySQLContract and listMySQLMutants. At these servers, the library pg stands for mysql2.
 const (
 	// mysqlDrivers has one bare driver of each language.
-	mysqlDrivers = "jdbc pg"
+	mysqlDrivers = "jdbc pg pymysql mysqlclient"
 	// mysqlSessions has the drivers whose next step gets the last connection.
-	mysqlSessions = "bare-jdbc pg"
+	mysqlSessions = "bare-jdbc pg pymysql mysqlclient"
 	// mysqlCallees serve calls with a pool of 10 connections.
-	mysqlCallees = oneOfEachStarter + " pg"
+	mysqlCallees = oneOfEachStarter + " pg sqlalchemy-session django"
 	// rejectsHiddenCommits has the drivers that check each statement of a text.
-	rejectsHiddenCommits = "pg"
+	rejectsHiddenCommits = "pg pymysql mysqlclient"
 )
 
 // postgresOnly has the rows that do not run at MySQL and MariaDB, by reason.
@@ -66,13 +73,19 @@ func TestSampledMySQL(t *testing.T) {
 	}
 	w := newMixedWorld(t, "mariadb-mysql")
 	w.runRows(t, mysqlContract(), isChosen)
+	t.Run("python", func(t *testing.T) {
+		python := w.setUpPythonAtMySQL(t, copyClient(t, t.TempDir(), pythonClient), "mysqldb")
+		languages.Output(t, python(djangoAtMySQL)...)
+		languages.Output(t, python(sessionsAtMySQL)...)
+	})
 	t.Run("node", func(t *testing.T) {
 		t.Log(languages.Output(t, w.mysqlNodeCommand(t, copyClient(t, t.TempDir(), typeScript))...))
 	})
 }
 
 func listMySQLMutants() map[*language][]mutant {
-	return map[*language][]mutant{javaLanguage: mysqlMutants(), typeScript: nodeMySQLMutants()}
+	return map[*language][]mutant{javaLanguage: mysqlMutants(), typeScript: nodeMySQLMutants(),
+		pythonClient: pythonMySQLMutants()}
 }
 
 // mysqlMutants are for the layout mariadb-mysql.
@@ -159,6 +172,7 @@ func nativeMutants() []mutant {
 func TestMySQLMutantsFit(t *testing.T) {
 	all := listMySQLMutants()
 	all[typeScript] = append(all[typeScript], nodeMySQLProgramMutants()...)
+	all[pythonClient] = append(all[pythonClient], pythonMySQLProgramMutants()...)
 	for l, mutants := range all {
 		dir := clientFolder(t, l)
 		for _, m := range mutants {

@@ -102,7 +102,7 @@ var pythonMutants = []mutant{
 		says: "the balances changed by -30 and +0"},
 	{behaviour: "statement-lists", library: "psycopg", file: "gavel/_core/transaction.py",
 		old: "run_blocking(_enlist_manual(self._require_blocking(), resource))\n" +
-			"        return [*statements.modes(), *map(str, statements.set_guard())]",
+			"        return statements.begin_manually()",
 		new: "run_blocking(_enlist_manual(self._require_blocking(), resource))\n" +
 			"        return [statements.mark()]",
 		says: "the balances changed by -30 and +0"},
@@ -168,7 +168,7 @@ var pythonMutants = []mutant{
 		new:  "if False:",
 		says: "sent no evidence"},
 	{behaviour: "scarce-slots", library: "psycopg", file: "gavel/_core/commit.py",
-		old:  "if self._needs_slots and writing:",
+		old:  "if self._needs_slots and writing and self.scope.id:",
 		new:  "if False:",
 		says: "did not ask for slots"},
 	{behaviour: "lost-answer", library: "psycopg", file: "gavel/_transport/coordinators.py",

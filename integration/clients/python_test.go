@@ -9,11 +9,12 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 var pythonClient = register(&language{name: "python", title: "Python", libraries: pythonLibraries(),
 	prepare: preparePython, mutants: slices.Concat(pythonMutants, djangoMutants),
-	has: []trait{cures, reportsFailures}})
+	has: []trait{cures, reportsFailures, oneMySQLMode}})
 
 // plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
 var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, statementLists},
@@ -31,7 +32,7 @@ func pythonLibraries() []*library {
 		"engine": "engine.connect()"}
 	return addPythonApplicationTraits([]*library{
 		{name: "psycopg", title: "psycopg", write: join, has: bare, refusals: map[string]string{
-			"twice": twice, "lookalike": "pass a connection of psycopg", "mysql": mysql,
+			"twice": twice, "lookalike": "pass a connection of psycopg", "aiomysql": mysql,
 			"pool": "pool.connection()", "pipeline": "then enter pipeline()"}},
 		{name: "psycopg-asyncio", title: "psycopg for asyncio", write: awaitJoin, has: bare,
 			refusals: map[string]string{"twice": twice, "blocking": "block the event loop",
@@ -47,7 +48,7 @@ func pythonLibraries() []*library {
 		{name: "sqlalchemy-session", title: "SQLAlchemy, session", driver: "orm",
 			has: plainSession, write: "`tx.join(name, session)`",
 			refusals: map[string]string{"twice": "bind=engine",
-				"autocommit": autocommit, "twophase": "leave that option out", "mysql": mysql}},
+				"autocommit": autocommit, "twophase": "leave that option out", "cymysql": mysql}},
 		{name: "sqlalchemy-binds", title: "SQLAlchemy, session with several binds", driver: "orm",
 			write: "`tx.join(name, session, bind=engine)`", has: session,
 			refusals: map[string]string{"twice": "bind=engine", "half": "bind=engine"}},
@@ -61,6 +62,8 @@ func pythonLibraries() []*library {
 			driver: "orm", has: []trait{texts, hooksAfter}, refusals: map[string]string{
 				"connection": "gavel.django.atomic(", "inside_atomic": "the outermost block"}},
 
+		{name: "pymysql", driver: "mysql", has: []trait{texts, onlyMySQL}, refusals: blocking},
+		{name: "mysqlclient", driver: "mysql", has: []trait{texts, onlyMySQL}, refusals: blocking},
 		{name: "psycopg-autocommit", has: []trait{texts}, refusals: blocking},
 		{name: "psycopg-traced", refusals: blocking},
 		{name: "django-raw", driver: "orm", refusals: map[string]string{"twice": twice}},
@@ -104,8 +107,9 @@ func preparePython(t *testing.T, dir string) map[string][]string {
 	current := languages.PythonEnvironment(t, root)
 	commands := map[string][]string{}
 	for driver, python := range map[string]string{
-		"": current, "orm": current, "debian": languages.Python(t)} {
-		commands[driver] = []string{"env", pythonPath(dir), python, "-m", "driver"}
+		"": current, "orm": current, "mysql": current, "debian": languages.Python(t)} {
+		commands[driver] = []string{"env", "GAVEL_URL=http://" + testmain.RefusingAddr(t),
+			pythonPath(dir), python, "-m", "driver"}
 	}
 	for _, l := range append(pythonLibraries(), plainPsycopg2) {
 		commands[l.driver] = append(commands[l.driver], l.name)

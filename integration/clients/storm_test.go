@@ -35,6 +35,9 @@ func (w *world) runStorm(
 	d := &drivers{t: t, language: language}
 	var trials []*trial
 	for _, l := range language.libraries {
+		if !w.suits(l) {
+			continue
+		}
 		for _, isPlain := range []bool{false, !l.copied} {
 			c := w.newTrial(l, d.get(t, l), nil, hang)
 			c.settings.PlainCommit = isPlain

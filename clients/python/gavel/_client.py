@@ -20,6 +20,7 @@ from ._execute import Executed, Statement
 from ._legacy import LegacyPolicy
 from ._libraries.branches import TEXTS
 from ._libraries.find_adapter import find_adapter
+from ._libraries.mysql import record_connect_arguments
 from ._libraries.pools import find_source
 from ._policy import Policy
 from ._scope import current_scope
@@ -72,6 +73,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
+        record_connect_arguments()
         self._registry = Registry(find_adapter, TEXTS, LegacyPolicy())
 
     def __enter__(self) -> Client:
@@ -83,6 +85,7 @@ class Client:
     def close(self) -> None:
         """Sends pending failure reports, returns prefetched transactions, and closes idle connections."""
         self._service.failures.close()
+        self._service.reservations.close()
         self._service.prefetched.close()
         self._coordinators.close()
 

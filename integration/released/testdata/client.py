@@ -67,6 +67,16 @@ def alias(name, value):
         print(f"{name} can be {text(one)} = yes")
 
 
+def add_inherited(file: Path, node: ast.ClassDef) -> None:
+    """Adds the members of the base classes that a subpackage imports from its parent."""
+    own = {m.name for m in node.body if hasattr(m, "name")}
+    for source in ast.parse(file.read_text()).body:
+        if isinstance(source, ast.ImportFrom) and source.level == 2:
+            for name in {n.name for n in source.names} & set(map(text, node.bases)):
+                base = definitions(file.parents[1] / f"{source.module.replace('.', '/')}.py")[name]
+                node.body += [m for m in base.body if getattr(m, "name", None) not in own]
+
+
 def definitions(file):
     """Returns the names of a module, with the definitions of those that it imports from its package."""
     found = {}
@@ -90,6 +100,7 @@ for file in Path(sys.argv[1]).rglob("*.py"):
         node = names[name]
         name = f"{module}.{name}".replace("__init__.", "")
         if isinstance(node, ast.ClassDef):
+            add_inherited(file, node)
             members(name, node)
         elif isinstance(node, ast.expr):
             alias(name, node)

@@ -6,13 +6,22 @@ import abc
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
-from .._scope import Claim
+from .._errors import Error
+from .._scope import Claim, Scope
 from .barrier import Barrier
 from .driver import Driver
 from .enlistment import Enlistment
 
 STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
 STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
+#: The SQLSTATE of `fail_without_name`.
+NO_COORDINATOR = "08001"
+
+
+def fail_without_name(scope: Scope, action: str) -> Error:
+    """Fails a transaction for work that its branch could do only with a name from the coordinator."""
+    why = f"it began while no coordinator was available, so it cannot {action}"
+    return scope.fail(why, reason="ROLLED_BACK_BY_CLIENT", sqlstate=NO_COORDINATOR, retryable=True)
 
 
 class WriteDetector(Protocol):
@@ -33,6 +42,8 @@ class Branch(Claim, abc.ABC):
     is_enclosed = False
     #: The branch has taken over an outer block that had written or locked a row.
     has_outer_work = False
+    #: The branch can be prepared only if it has had its name from the start.
+    needs_name = False
 
     def is_returned(self) -> bool:
         return (self.check_returned or self.driver.is_returned)()
@@ -86,6 +97,30 @@ class Branch(Claim, abc.ABC):
         """For the watchdog: starts to cancel a statement, if that still runs."""
 
     # The remaining methods are optional.
+
+    async def publish(self, statement: str) -> None:
+        """Writes a message into the outbox."""
+        await self.driver.submit(statement)
+
+    def describe_session(self) -> dict[str, str] | None:
+        """Returns the session for the search for deadlocks, if the coordinator cannot find it by a tag."""
+        return None
+
+    def needs_two_phases(self) -> bool:
+        """Reports whether `commit` would be unsafe for a branch with a name."""
+        return False
+
+    def is_attached(self) -> bool:
+        """Reports whether the prepared branch stays on its connection. Such a branch has a blocking driver."""
+        return False
+
+    def finish_attached(self, commits: bool | None) -> bool:
+        """Commits, rolls back or, with None, detaches. Reports False if the coordinator must finish the branch."""
+        raise NotImplementedError
+
+    def hold_attached(self, await_decision: Callable[[], bool | None]) -> None:
+        """Runs `finish_attached` in the background. For the program, the connection is closed from now on."""
+        raise NotImplementedError
 
     async def adopt(self, enlistment: Enlistment) -> None:
         """Replaces `begin` for a kind of database that has an `OrdinaryBranch`."""

@@ -6,6 +6,7 @@ import contextvars
 import threading
 import time
 from collections.abc import Callable
+from typing import Any
 
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
@@ -48,7 +49,10 @@ class _Wait:
 
     def _await_deadlock(self) -> None:
         branch, scope = self._branch, self._branch.scope
-        request = {"wait": {"transactionId": scope.id, "resource": branch.resource}}
+        request: dict[str, Any] = {"wait": {"transactionId": scope.id, "resource": branch.resource}}
+        branches = [claim for claim in list(scope.claims.values()) if isinstance(claim, Branch)]
+        if sessions := [session for other in branches if (session := other.describe_session())]:
+            request["wait"]["sessions"] = sessions
         left = max(scope.deadline - time.monotonic(), _TICK)
         try:
             answer = scope.coordinators.call(

@@ -7,30 +7,37 @@ import contextlib
 import threading
 import time
 from collections.abc import Coroutine, Iterator
+from contextvars import ContextVar
+from functools import partial
 from typing import Any
 
 from .._branch.barrier import Barrier
-from .._branch.branch import Branch
+from .._branch.branch import NO_COORDINATOR, Branch, fail_without_name
 from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
 from .._scope import NOT_OPEN, Scope, detached
-from .._tasks import run_interleaved
-from .._transport.prefetch import TTL, BeginRequest
+from .._tasks import bind_context, run_interleaved
+from .._transport.prefetch import TTL, BeginRequest, Prefetched
 from .._transport.responses import parse_seconds, seconds
 from .._transport.service import TransactionService, Vote
 from .adapter import Adapter
+from .attached import commit_attached
 from .lock import held_locks
 from .native_errors import combine_errors
 from .options import Options
 from .outcome import describe_hook_failure, describe_interruption, log_outcome, report_failure
 from .pool_gate import PoolUser
 from .pool_wait import PoolWait
+from .retries import will_retry
 from .source import Source, session_sources
 
 # A hook of a flush may change objects again. SQLAlchemy has the same limit.
 _MAX_FLUSHES = 100
 # The coordinator's limit, in seconds.
 MAX_TIMEOUT = 86_400
+
+# The last attempt has failed because its branch had no name, so the retry waits for a coordinator.
+_needs_coordinator = ContextVar("gavel_needs_coordinator", default=False)
 
 
 class Committer:
@@ -39,6 +46,11 @@ class Committer:
     With plain commit, a transaction can begin without the coordinator, and then has no id. It is promoted when a second
     database joins. If it still has no id at the end, it skips the prepare step.
     """
+
+    # The only branch needs a name, so only its reservation can promote the transaction.
+    _needs_reservation = False
+    # The response that has begun the reservation, and when the reservation expires.
+    _reservation: tuple[dict[str, Any], float] | None = None
 
     def __init__(
         self,
@@ -109,10 +121,7 @@ class Committer:
         self.pool_user.enter(() if self.options.separate else request.resources)
 
     async def _begin_at_coordinator(self, request: BeginRequest) -> None:
-        scope, cache = self.scope, self._service.prefetched
-        prefetched = cache.take(request)
-        if cache.record_begin(request) or prefetched:
-            self._next_request = request
+        scope, prefetched = self.scope, self._take_prefetched(request)
         if prefetched:
             response, start = prefetched.response, prefetched.sent_at
             scope.deadline = min(scope.deadline, time.monotonic() + request.timeout)
@@ -124,6 +133,49 @@ class Committer:
         self._record_branches(response)
         scope.id = response["transactionId"]
 
+    def _take_prefetched(self, request: BeginRequest) -> Prefetched | None:
+        cache = self._service.prefetched
+        prefetched = cache.take(request)
+        if cache.record_begin(request) or prefetched:
+            self._next_request = request
+        return prefetched
+
+    async def _reserve_name(self, resource: str) -> None:
+        """Gets the name of a lone branch if a coordinator is available. The id stays empty until a promotion."""
+        scope, request = self.scope, self.request._replace(resources=(resource,))
+        await scope.acquire(self._enlist_mutex)
+        try:
+            if scope.id or scope.is_test_mode:
+                return
+            self._needs_reservation, start = True, time.monotonic()
+            response: dict[str, Any] | None
+            if prefetched := self._take_prefetched(request):
+                response, start = prefetched.response, prefetched.sent_at
+            elif _needs_coordinator.get():
+                _needs_coordinator.set(False)
+                response, start = await scope.call(self._service.begin, request, False, [resource]), time.monotonic()
+            else:
+                response = await scope.call(self._service.reserve, request)
+            if response:
+                self._reservation = response, start + parse_seconds(response.get("timeout", seconds(request.timeout)))
+                self._record_branches(response)
+        finally:
+            self._enlist_mutex.release()
+
+    def _adopt_reservation(self) -> None:
+        if self._reservation is None:
+            raise fail_without_name(self.scope, "use a second database or call a service")
+        (response, expiry), self._reservation = self._reservation, None
+        self.scope.id, self.scope.deadline = response["transactionId"], min(self.scope.deadline, expiry)
+
+    def _end_reservation(self) -> None:
+        reservation, self._reservation = self._reservation, None
+        if reservation:
+            end = partial(self._service.end_reservation, reservation[0], self._next_request, self.committed)
+            self._service.reservations.end_in_background(bind_context(end))
+        elif self.scope.has_failed() and sqlstate(self.scope.error()) == NO_COORDINATOR:
+            _needs_coordinator.set(will_retry(self.scope.error()))
+
     async def _promote_transaction(self, *more: str) -> None:
         """Begins a running transaction at the coordinator."""
         request, elapsed = self.request, self.request.timeout - (self.scope.deadline - time.monotonic())
@@ -131,7 +183,10 @@ class Committer:
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
         begun = list(self._enlistments)
-        await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
+        if self._needs_reservation:
+            self._adopt_reservation()
+        else:
+            await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
         self._check_open()
         for branch in self._list_branches():
             if branch.resource in begun:
@@ -295,6 +350,8 @@ class Committer:
             )
             with self._watch_connect(resource):
                 branch = await adapter.attach(self.scope, resource, bind)
+            if branch.needs_name and not self.scope.id:
+                await self._reserve_name(resource)
             await branch.begin(enlistment, self._barriers)
             await adapter.after_begin()
         except BaseException as error:
@@ -323,7 +380,7 @@ class Committer:
         for branch in self._list_branches():
             if branch.resource == resource:
                 await self._joined[resource].before_submit(branch)
-                await branch.driver.submit(statement)
+                await branch.publish(statement)
                 return
         raise ValueError(f"no connection to {resource} has joined: call tx.join first")
 
@@ -402,9 +459,20 @@ class Committer:
 
     async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
         votes = votes + self._list_other_votes()
+        if attached := self._list_attached():
+            self.pending = await self.scope.call(self._commit_attached, votes, attached)
+            return
         self.pending = await self.scope.call(
             self._service.commit, self.scope.id, votes, self._next_request, self.has_calls
         )
+
+    def _commit_attached(self, votes: list[Vote], attached: dict[int, Branch]) -> tuple[str, ...]:
+        service, id = self._service, self.scope.id
+        decision = service.decide(id, votes, self._next_request, self.has_calls, list(attached))
+        return commit_attached(attached, decision, lambda: service.commit(id, votes, None, self.has_calls))
+
+    def _list_attached(self) -> dict[int, Branch]:
+        return {self._enlistments[at.resource].number: at for at in self._list_branches() if at.is_attached()}
 
     async def _commit_plainly(self) -> None:
         """Commits the only branch or, in test mode, each branch in turn."""
@@ -433,7 +501,8 @@ class Committer:
             if is_statement_error(error):
                 raise self.scope.fail_commit(error, branch.resource) from error
             raise
-        self._service.failures.count_local_commit()
+        if not self._reservation:
+            self._service.failures.count_local_commit()
 
     def _describe_interruption(self, error: BaseException) -> Error:
         return describe_interruption(self.scope, error, committed=self.committed)
@@ -467,6 +536,8 @@ class Committer:
         try:
             scope.check()
             await self._run_hooks_before()
+            if self._reservation and any(branch.needs_two_phases() for branch in self._list_branches()):
+                await self._promote_transaction()
             scope.open = False
             branches = self._list_branches()
             self._check_nothing_pending(branches)
@@ -558,6 +629,8 @@ class Committer:
         self.pool_user.leave()
         for branch in reversed(self._list_branches()):
             await branch.end(self.committed)
+        if self._needs_reservation:
+            self._end_reservation()
         while self._unreleased:
             await self._release_adapter(self._unreleased.pop())
         self.is_released = True
@@ -607,7 +680,7 @@ class Committer:
     async def _await_slots(self, resources: list[str]) -> None:
         """Waits until the servers can hold the prepared branches, if the coordinator wants to be asked."""
         writing = [name for name, known in self._enlistments.items() if name in resources and not known.read_only]
-        if self._needs_slots and writing:
+        if self._needs_slots and writing and self.scope.id:
             await self._call_enlist({"resources": writing, "preparing": True})
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:

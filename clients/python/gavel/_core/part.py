@@ -7,6 +7,7 @@ import re
 import time
 import uuid
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from .._branch.enlistment import Isolation
@@ -19,6 +20,7 @@ from .._transport.responses import TRANSACTION_ID, parse_seconds
 from .._transport.service import TransactionService, Vote
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, MAX_BRANCHES, encode_votes
 from .adapter import Adapter
+from .attached import read_decision
 from .commit import MAX_TIMEOUT, Committer
 from .options import SNAPSHOT_LEVELS, GlobalIsolation, Options
 from .source import Registry
@@ -143,6 +145,8 @@ class Part(Committer):
         try:
             await self._prepare(votes)
             scope.may_have_committed = True
+            for number, branch in self._list_attached().items():
+                branch.hold_attached(partial(bind_context(self._await_decision), number, branch.resource))
         except Error as failure:
             cause = scope.database_errors.find_cause(failure)
             if cause and not is_retryable("", cause.sqlstate):  # The caller may retry a conflict.
@@ -156,6 +160,10 @@ class Part(Committer):
             await self.release()
         self._schedule_hooks()
         return Verdict(encode_votes(scope.id, votes + self._list_other_votes()))
+
+    def _await_decision(self, number: int, resource: str) -> bool | None:
+        request = {"transactionId": self.scope.id, "resources": [resource], "attached": [number], **self._part_fields}
+        return read_decision(self._service.await_decision(request, self.scope.deadline - time.monotonic()), number)
 
     def _check_response(self, status: int, content_type: str, error: BaseException | None) -> None:
         scope = self.scope

@@ -122,7 +122,7 @@ class Transaction:
     @overload
     def join(self, resource: str) -> Any: ...
     def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Any:
-        """Makes the work on a connection to PostgreSQL a part of the transaction, and returns the connection.
+        """Makes the work on a connection a part of the transaction, and returns the connection.
 
         Without a connection, it takes one from the registered pool until the transaction ends. Further calls return
         the same connection.
@@ -131,6 +131,8 @@ class Transaction:
         binds joins once for each database, with its engine or one of its mapped classes as `bind`. Work that the
         connection has not committed before belongs to the transaction too. After the block the connection can be used
         as before.
+
+        It also takes a connection of PyMySQL or mysqlclient, which must have no open transaction.
 
         Raises TypeError or ValueError, with advice, for an object that cannot join.
         """

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from .._branch.branch import Branch, OrdinaryBranch, WriteDetector
 from .._branch.driver import Driver
 from .._branch.texts import Texts
+from .._mysql import branch as mysql
+from .._mysql.driver import MysqlDriver
 from .._postgres import writes
 from .._postgres.branch import PostgresBranch
 from .._postgres.driver import PostgresDriver
@@ -23,10 +25,14 @@ create_ordinary_branch: Callable[..., OrdinaryBranch] = UnguardedBranch
 
 
 def create_branch(scope: Scope, resource: str, driver: Driver) -> Branch:
+    if isinstance(driver, MysqlDriver):
+        return mysql.MysqlBranch(scope, resource, driver)
     assert isinstance(driver, PostgresDriver)
     return PostgresBranch(scope, resource, driver)
 
 
 def create_write_detector(branch: Branch) -> WriteDetector:
+    if isinstance(branch, mysql.MysqlBranch):
+        return mysql.WriteDetector(branch)
     assert isinstance(branch, PostgresBranch)
     return writes.WriteDetector(branch)

@@ -35,7 +35,8 @@ from .._tasks import run_blocking
 from .branches import create_branch, create_write_detector
 from .compatibility import PrivateNames, require_version
 from .driver_adapter import DriverAdapter
-from .find_driver import MYSQL, find_driver, unwrap
+from .find_driver import find_driver, unwrap
+from .mysql import record_connect_arguments
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
@@ -123,9 +124,9 @@ class _LocalBlock:
 
 def check_supported(database: Any, policy: Policy) -> None:
     if database.vendor == "mysql":
-        raise TypeError(MYSQL)
-    if database.vendor != "postgresql":
-        raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL")
+        record_connect_arguments()
+    elif database.vendor != "postgresql":
+        raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL or MySQL")
     require_version("Django", django.__version__, "4.2" if policy.manages_django else "3.2")
     _DATABASE.require(database)
 
@@ -135,6 +136,8 @@ def check_can_enter(database: Any, registry: Registry) -> None:
     check_supported(database, registry.policy)
     with detached():  # Receivers of connection_created may run queries.
         database.ensure_connection()
+    if database.vendor == "mysql":
+        find_driver(database.connection)  # Only the guard notices a transaction that the driver begins.
     if database.autocommit:
         return
     if not database.in_atomic_block:
@@ -144,10 +147,12 @@ def check_can_enter(database: Any, registry: Registry) -> None:
             "is in another transaction: name all aliases in the outermost block, or give a separate transaction a "
             "second alias of the database"
         )
+    elif getattr(database, "gavel_allows_ddl", False):
+        problem = "is in the atomic block of a migration: give the operation atomic=False"
     elif not is_in_test_case(database):
         problem = (
-            'is in an atomic block of Django: set its ENGINE to "gavel.django.postgresql", or make gavel.django.atomic '
-            "the outermost block; for ATOMIC_REQUESTS, add gavel.django.AtomicRequestsMiddleware"
+            f'is in an atomic block of Django: set its ENGINE to "gavel.django.{database.vendor}", or make '
+            "gavel.django.atomic the outermost block; for ATOMIC_REQUESTS, add gavel.django.AtomicRequestsMiddleware"
         )
     elif not registry.is_test_mode:
         problem = 'is in the transaction of a TestCase: set TEST_RUNNER = "gavel.django.test.Runner"'
@@ -169,9 +174,7 @@ def find_database_adapter(database: Any, scope: Scope) -> Adapter:
     """Returns the adapter of a connection that the program passes to `join`."""
     if scope.policy.manages_django:
         return enter_database(database, scope)
-    if database.vendor == "mysql":
-        raise TypeError(MYSQL)
-    if not database.in_atomic_block:
+    if not database.in_atomic_block or database.vendor == "mysql":
         raise TypeError(f'a connection of Django cannot join: write `with gavel.django.atomic("{database.alias}", …)`')
     return _TakeoverAdapter(database)
 

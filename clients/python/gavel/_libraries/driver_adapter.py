@@ -50,4 +50,4 @@ class SavepointAdapter(DriverAdapter):
         if self._has_savepoint:
             if not committed:
                 await self._driver.submit("ROLLBACK TO gavel_test")
-            await self._driver.submit("RELEASE gavel_test")
+            await self._driver.submit("RELEASE SAVEPOINT gavel_test")

@@ -7,8 +7,9 @@ import sys
 from typing import Any
 
 from .._branch.driver import Driver
+from .mysql import MysqlclientDriver, PymysqlDriver
 
-MYSQL = "MariaDB and MySQL cannot join from Python: use the SDK for Go"
+MYSQL = "MariaDB and MySQL can join only through PyMySQL or mysqlclient: use one of them, with asyncio in a thread"
 
 _MYSQL_MODULES = ("MySQLdb", "aiomysql", "asyncmy", "mariadb", "mysql", "pymysql")
 
@@ -52,11 +53,16 @@ def find_driver(target: Any) -> Driver:
         from .asyncpg import create_driver
 
         return create_driver(connection)
+    if is_instance(connection, "pymysql.connections", "Connection"):
+        return PymysqlDriver(connection)
+    if is_instance(connection, "MySQLdb.connections", "Connection"):
+        return MysqlclientDriver(connection)
     kind = connection.__class__
     if any(base.__module__.partition(".")[0] in _MYSQL_MODULES for base in kind.__mro__):
-        raise TypeError(MYSQL)
+        raise TypeError(f"a {kind.__module__}.{kind.__name__} cannot join. {MYSQL}")
     advice = next(
         (advice for module, name, advice in _MISTAKES if is_instance(connection, module, name)),
-        "a connection of psycopg, psycopg2, asyncpg or SQLAlchemy, or use begin_statements and prepare_statements",
+        "a connection of psycopg, psycopg2, asyncpg, PyMySQL, mysqlclient or SQLAlchemy, or use "
+        "begin_statements and prepare_statements",
     )
     raise TypeError(f"a {kind.__module__}.{kind.__name__} cannot join: pass {advice}")

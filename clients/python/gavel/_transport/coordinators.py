@@ -12,7 +12,7 @@ from .._fork import ProcessMutex
 from .credentials import TLS, TokenSource
 from .http import Attempt, Cancellation, Endpoint
 from .keepalive import KeepAlive
-from .responses import ISOLATION_METHODS, LAG_REASONS, CallError, decode_response
+from .responses import AWAIT_DECISION, ISOLATION_METHODS, LAG_REASONS, CallError, decode_response
 
 #: The header line of a transaction that may hold rows already.
 HAS_WORK = "Gavel-Has-Work: 1\r\n"
@@ -142,4 +142,5 @@ class Coordinators:
 
 
 def _get_path(method: str) -> str:
+    method = "EnlistBranch" if method == AWAIT_DECISION else method
     return f"/gavel.v1.{'LockService' if method in _LOCK_METHODS else 'TransactionService'}/{method}"

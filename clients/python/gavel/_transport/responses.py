@@ -18,6 +18,8 @@ _UNCERTAIN_REASONS = ("OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY")
 ISOLATION_METHODS = ("AwaitCommits", "OpenSnapshots")
 #: Reasons for which those calls end the transaction. They come from the active coordinator, which has already waited.
 LAG_REASONS = ("RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED")
+#: Stands for an EnlistBranch that names attached branches, whose response differs.
+AWAIT_DECISION = "AwaitDecision"
 
 TRANSACTION_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -71,7 +73,7 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
     named = _get_field(response.get("transaction"), "transactionId", str) or _get_field(
         info.get("metadata"), "transaction_id", str
     )
-    if method == "CommitTransaction" and named not in ("", id):
+    if method in ("CommitTransaction", AWAIT_DECISION) and named not in ("", id):
         raise CallError(f"{url} answered about another transaction")
     if status == 200:
         return response
@@ -126,6 +128,7 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "CommitTransaction": _is_committed,
     "ExecuteTransaction": _is_committed,
     "GetTransaction": _has_outcome,
+    AWAIT_DECISION: _has_outcome,
     "AwaitCommits": lambda response: response == {},
     "OpenSnapshots": lambda response: response["lease"] and all(s["name"] and s["text"] for s in response["snapshots"]),
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),

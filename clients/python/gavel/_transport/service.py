@@ -13,7 +13,8 @@ from .._execute import Executed, Statement
 from .coordinators import HAS_WORK, Coordinators, Timeouts
 from .failures import FailureReporter
 from .prefetch import TTL, BeginRequest, PrefetchCache, Prefetched, next_begin_header
-from .responses import CallError, is_valid, seconds
+from .reservations import Reservations
+from .responses import AWAIT_DECISION, CallError, is_valid, seconds
 
 Vote = dict[str, Any]
 
@@ -27,7 +28,9 @@ _MIN_BEGIN_TIMEOUT = 1.0
 _ROLLBACK_TIMEOUTS = Timeouts(2, 2, 2)
 # The same for a rollback with evidence, whose response may report a heuristic outcome.
 _EVIDENCE_TIMEOUTS = Timeouts(10, 2, 10)
+_ONE_COMMIT = Timeouts(_APPLY_WAIT + _MARGIN, 0, 0)
 
+_NO_DECISION = "no decision has arrived for an attached branch of %s, so its connection is closed: %s"
 _EARLIER_CALL = "; an earlier call with this key may have committed"
 
 
@@ -39,6 +42,7 @@ class TransactionService:
         self.connect_timeout = connect_timeout
         self.prefetched = PrefetchCache(coordinators)
         self.failures = FailureReporter(coordinators)
+        self.reservations = Reservations(coordinators)
         self._patience = patience
         self._last_commit_duration = 0.0
 
@@ -103,29 +107,81 @@ class TransactionService:
 
     def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool) -> tuple[str, ...]:
         """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
-        request: dict[str, Any] = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
-        if has_calls:  # A branch without a vote may belong to a repeated request, and must not commit.
-            request["complete"] = True
         timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
-        if self._last_commit_duration >= TTL:  # The transaction would arrive expired, and returning it adds load.
-            prefetch = None
-        header, generation = (next_begin_header(prefetch), self.coordinators.get_generation()) if prefetch else ("", 0)
         sent_at = time.monotonic()
         try:
-            response = self.coordinators.call("CommitTransaction", request, timeouts, first_headers=header)
+            response = self._send_commit(_build_commit(id, votes, has_calls), timeouts, prefetch)
         except CallError as failure:
             if failure.is_outcome:
                 _raise_outcome(failure)
             if not failure.is_final:
                 raise _create_in_doubt(id, str(failure), failure.reason) from failure.__cause__
         else:
-            self._last_commit_duration = time.monotonic() - sent_at
-            if prefetch and is_valid("BeginTransaction", response.get("next")):
-                self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation, copy_context()))
             return tuple(response.get("pendingResources", ()))
         # This coordinator does not take the request. It may still know the outcome.
         self.wait(id, max(sent_at + self._patience - time.monotonic(), 0))
         return ()
+
+    def _send_commit(
+        self, request: dict[str, Any], timeouts: Timeouts, prefetch: BeginRequest | None
+    ) -> dict[str, Any]:
+        if self._last_commit_duration >= TTL:  # The transaction would arrive expired, and returning it adds load.
+            prefetch = None
+        header, generation = (next_begin_header(prefetch), self.coordinators.get_generation()) if prefetch else ("", 0)
+        sent_at = time.monotonic()
+        response = self.coordinators.call("CommitTransaction", request, timeouts, first_headers=header)
+        self._last_commit_duration = time.monotonic() - sent_at
+        if prefetch and is_valid("BeginTransaction", response.get("next")):
+            self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation, copy_context()))
+        return response
+
+    def decide(
+        self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool, attached: list[int]
+    ) -> dict[str, Any]:
+        """Asks once for a commit with attached branches. Returns {} if `commit` must find the outcome."""
+        # With this level and plan, a coordinator that ignores the numbers also responds at once.
+        request = _build_commit(id, votes, has_calls)
+        request.update(attached=attached, ackLevel="ACK_LEVEL_DECIDED", plan="PLAN_CLASSIC")
+        try:
+            return dict(self._send_commit(request, _ONE_COMMIT, prefetch)["transaction"])
+        except CallError as failure:
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            log.warning(_NO_DECISION, id, failure)
+            return {}
+
+    def await_decision(self, request: Mapping[str, Any], left: float) -> dict[str, Any]:
+        """Waits once for the caller's decision about attached branches of a part. Returns {} without a decision."""
+        try:
+            response = self.coordinators.call(
+                AWAIT_DECISION, request, Timeouts(max(left, 0) + 1, 0, 0), headers=HAS_WORK
+            )
+            return dict(response["transaction"])
+        except CallError as failure:
+            if failure.is_outcome and failure.reason != "HEURISTIC_OUTCOME":
+                return {"outcome": "OUTCOME_ROLLED_BACK"}
+            log.warning(_NO_DECISION, request["transactionId"], failure)
+            return {}
+
+    def reserve(self, request: BeginRequest) -> dict[str, Any] | None:
+        """Is `Reservations.reserve`."""
+        try:
+            return self.reservations.reserve(request)
+        except CallError as failure:
+            raise _create_refused(failure, "") from failure.__cause__
+
+    def end_reservation(self, begun: Mapping[str, Any], prefetch: BeginRequest | None, committed: bool) -> None:
+        """A rollback also removes a branch that a crash during its commit has left prepared."""
+        id = begun["transactionId"]
+        try:
+            if committed:
+                votes = [{"branch": at["branch"], "vote": "VOTE_READ_ONLY"} for at in begun["branches"]]
+                self._send_commit(_build_commit(id, votes, True), _ONE_COMMIT, prefetch)
+            else:
+                request = {"transactionId": id, "reason": "the only branch has not committed"}
+                self.coordinators.call("RollbackTransaction", request, _ROLLBACK_TIMEOUTS)
+        except CallError as failure:
+            log.debug("reservation %s ends at its timeout: %s", id, failure)
 
     def rollback(self, id: str, reason: str, votes: list[Vote], writers: set[int]) -> Heuristic | None:
         """Notifies the coordinator of a rollback. Returns the outcome if that is heuristic.
@@ -226,6 +282,13 @@ class TransactionService:
         except Error as outcome:
             return outcome.retryable
         return False
+
+
+def _build_commit(id: str, votes: list[Vote], has_calls: bool) -> dict[str, Any]:
+    request: dict[str, Any] = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
+    if has_calls:  # A branch without a vote may belong to a repeated request, and must not commit.
+        request["complete"] = True
+    return request
 
 
 def _has_prepared_branch(votes: list[Vote]) -> bool:

@@ -104,7 +104,7 @@ def _enter_ordinary(block: Any, database: Any) -> list[Any] | None:
 
 def _create_ordinary(named: list[Any], exempt: set[str]) -> OrdinaryBlock | None:
     first, methods = named[0], _unwrapped_methods.get((transaction.Atomic.__enter__, transaction.Atomic.__exit__))
-    if methods is None or first.in_atomic_block or current_scope():
+    if methods is None or first.vendor == "mysql" or first.in_atomic_block or current_scope():
         return None
     aliases = list_engine_aliases()
     client = get_client(aliases)
@@ -127,6 +127,8 @@ def can_manage(database: Any) -> bool:
     if get_adapter(database):
         return True
     scope = current_scope()
+    if database.gavel_allows_ddl and not scope:
+        return False
     if scope and scope.owner.options.registry is not get_client()._registry:
         return False  # The database's statements are refused unless it joins that transaction.
     return is_free(database) and not (scope and database.alias in exempt_aliases.get(scope, ()))

@@ -17,7 +17,8 @@ def check_engines(**_: Any) -> list[Any]:
     return [
         checks.Warning(
             f"The database {alias!r} does not have gavel's ENGINE, so it commits separately from the others.",
-            hint='Set its ENGINE to "gavel.django.postgresql". If it must stay separate, silence this check.',
+            hint='Set its ENGINE to "gavel.django.postgresql" or "gavel.django.mysql". If it must stay separate, '
+            "silence this check.",
             id="gavel.W001",
         )
         for alias, entry in connections.settings.items()

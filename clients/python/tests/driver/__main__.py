@@ -27,6 +27,8 @@ LIBRARIES = {
     "psycopg-traced": ("bare", "PsycopgTraced"),
     "psycopg2": ("bare", "Psycopg2"),
     "psycopg2-plain": ("bare", "Psycopg2Plain"),
+    "pymysql": ("mysqls", "Pymysql"),
+    "mysqlclient": ("mysqls", "Mysqlclient"),
     "psycopg-asyncio": ("bare_asyncio", "Psycopg"),
     "asyncpg": ("bare_asyncio", "Asyncpg"),
     "sqlalchemy-connection": ("alchemy", "Connections"),

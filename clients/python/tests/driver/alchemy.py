@@ -17,7 +17,7 @@ from sqlalchemy.orm import Session, declarative_base, sessionmaker
 import gavel
 from gavel._scope import is_in_transaction
 
-from .library import BANKS, Library, Steps, loop, run_blocking
+from .library import BANKS, Library, Steps, loop, parse_mysql_url, run_blocking
 
 
 def define_account() -> Any:
@@ -38,6 +38,8 @@ def make_engine(kind: Any, dsn: str, has_pooler: bool, is_registered: bool = Fal
         arguments["prepared_statement_cache_size"] = 0
     create: Any = create_async_engine if kind.asynchronous else create_engine
     url = dsn.replace("postgres://", f"postgresql+{kind.driver}://")
+    if dsn.startswith("mysql:"):
+        url, arguments = f"mysql+{'pymysql' if kind.driver == 'psycopg' else 'mysqldb'}://", parse_mysql_url(dsn)
     return create(url, pool_use_lifo=True, connect_args=arguments)
 
 
@@ -212,8 +214,10 @@ class Sessions(Alchemy):
     async def join_twophase(self, tx: Any) -> None:
         await self.join_new(tx, self.session(self.engines[BANKS[0]], twophase=True))
 
-    async def join_mysql(self, tx: Any) -> None:
-        await self.join_new(tx, Session(create_engine("mysql+pymysql://", creator=lambda: None)))
+    async def join_cymysql(self, tx: Any) -> None:
+        import pymysql
+
+        await self.join_new(tx, Session(create_engine("mysql+cymysql://", module=pymysql, creator=lambda: None)))
 
 
 class AsyncSessions(Sessions):

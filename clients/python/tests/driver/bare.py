@@ -55,10 +55,8 @@ class Blocking(Library):
     async def join_lookalike(self, tx: Any) -> None:
         tx.join(BANKS[0], Lookalike())
 
-    async def join_mysql(self, tx: Any) -> None:
-        import pymysql
-
-        tx.join(BANKS[0], pymysql.Connection(defer_connect=True))
+    async def join_aiomysql(self, tx: Any) -> None:
+        tx.join(BANKS[0], type("Connection", (), {"__module__": "aiomysql.connection"})())
 
 
 class Psycopg(Blocking):

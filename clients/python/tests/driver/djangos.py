@@ -22,7 +22,7 @@ from django.urls import path
 import gavel.django
 import gavel.psycopg2
 
-from .library import BANKS, Body, Library, Steps, run_blocking
+from .library import BANKS, Body, Library, Steps, parse_mysql_url, run_blocking
 
 # The first alias needs GAVEL_RESOURCE, and the second is the name of its resource.
 ALIASES = {"bank_a": "default", "bank_b": "bank_b"}
@@ -61,6 +61,8 @@ class Account(models.Model):  # type: ignore[misc]
 
 def describe(dsn: str) -> dict[str, Any]:
     url = urlsplit(dsn)
+    if url.scheme == "mysql":
+        return {"ENGINE": "django.db.backends.mysql", "NAME": url.path[1:], "OPTIONS": parse_mysql_url(dsn)}
     # Django supports psycopg 3 since 4.2.
     options = {"connection_factory": gavel.psycopg2.Connection} if django.VERSION < (4, 2) else {}
     return {

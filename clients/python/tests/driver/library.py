@@ -9,6 +9,7 @@ import importlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 from unittest import mock
+from urllib.parse import parse_qsl, urlsplit
 
 import gavel
 
@@ -29,6 +30,14 @@ def run_blocking(coroutine: Coroutine[Any, Any, Any]) -> Any:
     except StopIteration as done:
         return done.value
     raise AssertionError("a blocking program has suspended")
+
+
+def parse_mysql_url(dsn: str) -> dict[str, Any]:
+    url, multi_statements, found_rows = urlsplit(dsn), 1 << 16, 2
+    return {
+        "host": url.hostname, "port": url.port, "user": url.username, "database": url.path[1:],
+        "client_flag": multi_statements | found_rows, **dict(parse_qsl(url.query)),
+    }  # fmt: skip
 
 
 class Library:
@@ -223,7 +232,7 @@ class Library:
         except Exception:
             await self.sql(at, "ROLLBACK TO inner_block")
             raise
-        await self.sql(at, "RELEASE inner_block")
+        await self.sql(at, "RELEASE SAVEPOINT inner_block")
 
     def add_hook(self, when: str, at: str, steps: Steps) -> None:
         raise NotImplementedError

@@ -257,5 +257,7 @@ class Program:
 
     async def do_publish(self, step: Step, tx: Any) -> None:
         await self.library.result(
-            tx.publish(step["at"], step["topic"], step["payload"], key=step["key"], headers=step["headers"])
+            tx.publish(
+                step["at"], step["topic"], step.get("payload", ""), key=step.get("key", ""), headers=step.get("headers")
+            )
         )

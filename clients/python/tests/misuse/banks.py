@@ -6,17 +6,38 @@ import faulthandler
 import os
 import unittest
 import uuid
+from typing import Any
 
 import psycopg
 
 NAMES = ("bank_a", "bank_b")
 A, B = os.environ["BANK_A"], os.environ["BANK_B"]
 
-_observers = [psycopg.connect(dsn, autocommit=True) for dsn in (A, B)]
+
+class MysqlObserver:
+    """Has the `execute` of a connection of psycopg."""
+
+    def __init__(self, dsn: str) -> None:
+        import pymysql
+        from driver.library import parse_mysql_url
+
+        self._cursor = pymysql.connect(**parse_mysql_url(dsn), autocommit=True).cursor()
+
+    def execute(self, text: str) -> Any:
+        for statement in text.split(";"):
+            self._cursor.execute(statement)
+        return self._cursor
+
+
+def connect_observer(dsn: str) -> Any:
+    return MysqlObserver(dsn) if dsn.startswith("mysql:") else psycopg.connect(dsn, autocommit=True)
+
+
+_observers = [connect_observer(dsn) for dsn in (A, B)]
 
 
 def url(dsn: str, driver: str) -> str:
-    return dsn.replace("postgres://", f"postgresql+{driver}://")
+    return dsn.replace("postgres://", f"postgresql+{driver}://").replace("mysql://", f"mysql+{driver}://")
 
 
 class Banks(unittest.TestCase):

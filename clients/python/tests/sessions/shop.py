@@ -9,8 +9,7 @@ import warnings
 from collections.abc import Callable
 from typing import Any
 
-import psycopg
-from banks import NAMES, A, B, url
+from banks import NAMES, A, B, connect_observer, url
 from sqlalchemy import create_engine, exc, orm, util
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -34,7 +33,7 @@ class Invoice(Base):
 
 
 MODELS = (Order, Invoice)
-OBSERVERS = [psycopg.connect(dsn, autocommit=True) for dsn in (A, B)]
+OBSERVERS = [connect_observer(dsn) for dsn in (A, B)]
 
 
 def clear_tables() -> None:

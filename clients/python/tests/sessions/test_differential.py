@@ -126,7 +126,7 @@ class Run:
             getattr(session, action)()
 
 
-class Differential(Shop):
+class Comparison(Shop):
     def run_alone(self, seed: int, session: orm.Session, invoices_at: int) -> list[object]:
         run = Run(session, EVENTS)
         for step in generate(random.Random(seed), (*ALL, "recover"), 25):
@@ -174,6 +174,8 @@ class Differential(Shop):
         for engine in plain, *self.binds.values():
             engine.dispose()
 
+
+class Differential(Comparison):
     def test_psycopg(self) -> None:
         self.compare("psycopg", 0)
 

@@ -28,6 +28,7 @@ from ..asyncpg import AsyncpgDriver
 from ..branches import create_branch
 from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, unwrap
+from ..mysql import record_connect_arguments
 from . import private_names
 from .patches import replace_method, screen_methods
 from .pools import admit_session, run_from_library
@@ -301,7 +302,8 @@ class _SessionAdapter(_Adapter):
         finally:
             self._joining = False
         private_names.SESSION_TRANSACTION.require(session.get_transaction())
-        if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
+        # The session may have joined the test's transaction before the driver has begun it.
+        if is_enclosed and connection.dialect.name == "postgresql":
             connection.exec_driver_sql("SHOW transaction_isolation")
         self._transaction = self._transaction or session.get_transaction()
         return self._link_connection(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
@@ -497,6 +499,8 @@ class _Link:
         scope = self.branch.scope
         scope.fail(why, resource=self.branch.resource)
         run_from_library(self.branch.end(), scope.asynchronous)
+        if self.branch.needs_name and self.branch.driver.status() is Status.CLOSED:
+            self.connection.invalidate()  # The error of the library's ROLLBACK would hide the cause.
 
 
 class _AdaptedAsyncpg(AsyncpgDriver):
@@ -545,8 +549,15 @@ def create_pooled_driver(pooled: Any) -> Driver:
     return find_driver(unwrapped)
 
 
+def is_autocommit(pooled: Any) -> bool:
+    """The drivers for MySQL have methods in place of the attribute."""
+    connection = pooled.dbapi_connection
+    setting = getattr(connection, "autocommit", False)
+    return bool(getattr(connection, "get_autocommit", bool)()) if callable(setting) else setting is True
+
+
 def check_not_autocommit(pooled: Any) -> None:
-    if pooled.dbapi_connection.autocommit:
+    if pooled.dbapi_connection.autocommit and is_autocommit(pooled):
         raise ValueError(
             "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or "
             'engine.execution_options(isolation_level="READ COMMITTED")'
@@ -565,9 +576,11 @@ def _check_version() -> None:
 def check_bind_type(bind: Any) -> None:
     _check_version()
     if bind.dialect.name in ("mysql", "mariadb"):
-        raise TypeError(MYSQL)
-    if bind.dialect.name != "postgresql":
-        raise TypeError(f"a database of the dialect {bind.dialect.name} cannot join: use PostgreSQL")
+        if bind.dialect.driver not in ("pymysql", "mysqldb"):
+            raise TypeError(f"the driver {bind.dialect.driver} cannot join. {MYSQL}")
+        record_connect_arguments()
+    elif bind.dialect.name != "postgresql":
+        raise TypeError(f"a database of the dialect {bind.dialect.name} cannot join: use PostgreSQL or MySQL")
 
 
 def _check_bind(session: Any, _: object, connection: Any) -> None:

@@ -23,7 +23,7 @@ from ..._core.source import Registry
 from ..._errors import Refused
 from ..._scope import Scope, current_scope, list_entered
 from ..compatibility import require_version
-from . import private_names
+from . import adapters, private_names
 from .pools import run_from_library
 from .session_binds import begin_implicit, find_engine_source, join_bind, list_candidates
 from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
@@ -214,6 +214,8 @@ class _Transaction(orm.SessionTransaction):
             return None
         if source is None or isinstance(bind, Connection) or not can_be_ordinary(source.client):
             return None
+        if bind.dialect.name != "postgresql":  # An ordinary transaction cannot become an XA branch.
+            return None
         options = _merge_options(bind, session, given)
         if source.allows_hidden_calls or options.get("isolation_level") == "AUTOCOMMIT":
             return None
@@ -241,7 +243,7 @@ class _Transaction(orm.SessionTransaction):
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not shared.block
         if not source or is_borrowed or options.get("isolation_level") == "AUTOCOMMIT":
             connection = super()._connection_for_bind(bind, given)
-            is_autocommit = getattr(connection.connection.dbapi_connection, "autocommit", False) is True
+            is_autocommit = adapters.is_autocommit(connection.connection)
             if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
                 shared.unjoined |= {connection}
             return connection

@@ -24,6 +24,7 @@ LEAVES = {
     "raise": 2, "hook": 8, "bad_hook": 1, "robust_hook": 1, "mark": 1, "state": 2, "commit": 1, "expose": 1,
 }  # fmt: skip
 BLOCKS = {"atomic": 16, "merged": 4, "durable": 1, "release": 2, "undo": 3, "recover": 2, "busy_hook": 1}
+BAD_SQL = {"postgresql": "SELECT 1 / 0", "mysql": "SIGNAL SQLSTATE '22003' SET MYSQL_ERRNO = 1264"}
 
 
 class Step(NamedTuple):
@@ -93,7 +94,7 @@ class Run:
             with transaction.atomic(self._aliases[0]):
                 Invoice.objects.using(self._aliases[1 - row % 2]).get_or_create(id=row + 1)
                 try:
-                    connections[alias].cursor().execute("SELECT 1 / 0")
+                    connections[alias].cursor().execute(BAD_SQL[connections[alias].vendor])
                 except db.DataError:
                     if not connections[alias].savepoint_ids:
                         raise

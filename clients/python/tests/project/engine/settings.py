@@ -1,4 +1,4 @@
-"""With DRIVER=psycopg2, Django uses that driver. With CACHE=off, transactions can be ordinary."""
+"""With DRIVER=psycopg2 or pymysql, Django uses that driver. With CACHE=off, transactions can be ordinary."""
 
 import os
 import sys
@@ -10,6 +10,10 @@ from .. import settings
 
 if os.environ.get("DRIVER") == "psycopg2":
     sys.modules["psycopg"] = cast(Any, None)
+if os.environ.get("DRIVER") == "pymysql":
+    import pymysql
+
+    pymysql.install_as_MySQLdb()
 
 
 class Config(AppConfig):

@@ -27,5 +27,5 @@ if os.environ.get("KEEP_ENGINE"):
     DATABASES["billing"]["ATOMIC_REQUESTS"] = True
     # {{older-modes.md: TEST_RUNNER}}
 else:
-    # {{django.md: ["ENGINE"]}}
+    # {{django.md: ["ENGINE"] = DATABASES}}
     pass

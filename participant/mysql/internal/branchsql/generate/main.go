@@ -57,6 +57,14 @@ var syntaxes = []syntax{{
 	number:  "export const %s = %s;",
 	set:     "export const %s = [%s];",
 	plus:    " +\n  ",
+}, {
+	path:    "clients/python/gavel/_mysql/branch_sql.py",
+	start:   "# " + header + "\n" + `"""` + summary + `"""` + "\n\n# fmt: off\n",
+	comment: func(lines []string) string { return "#: " + strings.Join(lines, "\n#: ") },
+	text:    "%s = (\n    %s\n)",
+	number:  "%s = %s",
+	set:     "%s = {%s}",
+	plus:    "\n    ",
 }}
 
 func (s syntax) renderFile() string {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -35,10 +37,45 @@ func TestKyselyKeepsBalances(t *testing.T) {
 		ln -s "$LIBRARIES"/{kysely,mysql2} node_modules`)
 	r.write("bank.mjs", "{{typescript.md: MysqlDialect}}")
 	r.copyProgram("kysely")
+	r.runLoadWithKills("node load.mjs", b, func(id int) int { return r.readMySQLBalance(a, id) })
+}
 
+// TestDjangoKeepsBalances does the same with PostgreSQL, and with each of the other products.
+func TestDjangoKeepsBalances(t *testing.T) {
+	t.Parallel()
+	mariaDB, err := testdb.FindMariaDB()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, programs := range map[string]mariahost.Installation{"mariadb": mariaDB,
+		"mysql": {Server: testmain.Tool(t, "mysql-8.4") + "/bin/mysqld"}} {
+		t.Run(name, func(t *testing.T) {
+			r, python := newReader(t), languages.PythonEnvironment(t, root)
+			a, b := r.startPostgres("A", nil), r.startMySQLBank(programs, "B")
+			testdb.Exec(t, a, "postgres", `CREATE TABLE acct AS
+				SELECT generate_series(1, 4) AS id, 0 AS bal; GRANT ALL ON acct TO app`)
+			r.run("gavel init --resource bank_a=env:ADMIN_A --resource bank_b=env:ADMIN_B " +
+				"--application app --apply --timeout 1m " + listenFlags)
+			r.env["PYTHON"], r.env["PYTHONPATH"] = python, languages.PythonClient(t, root, python)
+			r.copyProgram("django-mysql")
+			conn, err := pgx.Connect(t.Context(), r.env["BANK_A"])
+			r.must(err)
+			defer conn.Close(t.Context())
+			r.runLoadWithKills(`"$PYTHON" load.py`, b, func(id int) (balance int) {
+				const query = "SELECT bal FROM acct WHERE id = $1 FOR UPDATE"
+				r.must(conn.QueryRow(t.Context(), query, id).Scan(&balance))
+				return balance
+			})
+		})
+	}
+}
+
+// runLoadWithKills takes the second bank, and a function that reads a balance of the first bank.
+func (r *reader) runLoadWithKills(command string, b *mariahost.Server, readDebit func(int) int) {
+	t := r.T
 	coordinator, output := r.startCoordinator("bank_a", "bank_b"), ""
 	for round := range 6 {
-		app := r.start("node load.mjs")
+		app := r.start(command)
 		for i := 0; round == 0 && i < 10; i++ {
 			r.awaitCommits(app)
 			columnType := []string{"int", "bigint"}[i%2]
@@ -58,7 +95,7 @@ func TestKyselyKeepsBalances(t *testing.T) {
 
 	moved := 0
 	for id := 1; id <= 4; id++ {
-		debit, credit := r.readMySQLBalance(a, id), r.readMySQLBalance(b, id)
+		debit, credit := readDebit(id), r.readMySQLBalance(b, id)
 		if moved += credit; debit != -credit {
 			t.Errorf("account %d has %d and %d", id, debit, credit)
 		}

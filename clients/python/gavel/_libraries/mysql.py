@@ -1,0 +1,277 @@
+"""PyMySQL and mysqlclient. Their cursors call methods of the connection, so the guard is a subclass of that."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from .._branch.branch import STRAY_ROLLBACK
+from .._branch.driver import Status, shut_down, unjoined_checks
+from .._errors import Aborted
+from .._mysql.driver import MysqlDriver, Session
+from .._mysql.guard import Guard
+from .._mysql.text import BEGIN, END, NEXT_MODE, split_text
+from .._scope import find_claim, get_claim_by_id
+from .._tasks import run_blocking
+from .._threads import has_greenlets
+from .compatibility import PrivateNames, require_version
+
+_PYMYSQL = PrivateNames("PyMySQL", "_sock", optional=["_rfile", "_result"])
+# Libraries recognize a closed connection and a deadlock by these numbers.
+_SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
+
+
+class _Driver(MysqlDriver):
+    def __init__(self, connection: Any, package: str) -> None:
+        super().__init__(connection)
+        self._connection, self._cursor_class = connection, sys.modules[f"{package}.cursors"].Cursor
+        if not hasattr(connection, "_gavel_base"):
+            connection._gavel_session = Session()
+            connection.__class__ = _derive_guarded_class(connection.__class__)
+        self.session = connection._gavel_session
+
+    def status(self) -> Status:
+        if not self._connection.open:
+            return Status.CLOSED
+        return Status.OPEN if self.session.may_have_transaction else Status.IDLE
+
+    def run(self, statement: str) -> list[str]:
+        cursor = self._cursor_class(self._connection)
+        self.call_unguarded(lambda: cursor.execute(statement))
+        values = [value for row in cursor.fetchall() for value in row] if cursor.description else [cursor.lastrowid]
+        return [value.decode(errors="replace") if isinstance(value, bytes) else str(value) for value in values]
+
+    def close(self) -> None:
+        connection, self.session.is_closed = self._connection, True
+        if connection._gavel_base.open.__get__(connection):
+            self.call_unguarded(connection.close)
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        error: Any = aborted.__cause__
+        if not isinstance(error, self._connection.Error):
+            number = _DEADLOCK if aborted.sqlstate.startswith("40") else _UNKNOWN_ERROR
+            error = self._connection.OperationalError(number, str(aborted))
+        assert isinstance(error, Exception)
+        return error
+
+
+class PymysqlDriver(_Driver):
+    def __init__(self, connection: Any) -> None:
+        require_version("PyMySQL", ".".join(map(str, sys.modules["pymysql"].VERSION[:3])), "1.0")
+        _PYMYSQL.require(connection)
+        super().__init__(connection, "pymysql")
+
+    def read_sqlstate(self, error: Exception) -> str:
+        return getattr(error, "sqlstate", None) or "HY000"  # Older versions drop it.
+
+    def run_separately(self, statement: str) -> None:
+        second = object.__new__(self._connection._gavel_base)
+        vars(second).update({**vars(self._connection), "_sock": None, "_rfile": None, "_result": None})
+        second.connect()
+        with second:
+            second.query(statement)
+
+    def disconnect(self) -> None:
+        if sock := self._connection._sock:
+            with contextlib.suppress(OSError, ValueError):  # It is closed already.
+                shut_down(sock.fileno())
+
+
+class MysqlclientDriver(_Driver):
+    def __init__(self, connection: Any) -> None:
+        require_version("mysqlclient", ".".join(map(str, sys.modules["MySQLdb"].version_info[:3])), "2.1")
+        record_connect_arguments()
+        super().__init__(connection, "MySQLdb")
+        # The library may refuse calls of other threads during a statement.
+        self._descriptor = connection.fileno() if connection.open else -1
+        self._inode = self._read_inode()
+
+    def _read_inode(self) -> int | None:
+        try:
+            return os.fstat(self._descriptor).st_ino
+        except OSError:  # It is closed.
+            return None
+
+    def read_sqlstate(self, error: Exception) -> str:
+        return str(getattr(error, "sqlstate", None) or self._connection.sqlstate())
+
+    def run_separately(self, statement: str) -> None:
+        if not hasattr(self._connection, "_gavel_arguments"):
+            raise RuntimeError("the connection's settings are unknown: import MySQLdb, create the Client, then connect")
+        args, kwargs = self._connection._gavel_arguments
+        with sys.modules["MySQLdb"].connect(*args, **kwargs) as second:
+            second.query(statement)
+
+    def disconnect(self) -> None:
+        # After a lost connection, the descriptor may belong to another socket.
+        if self._connection._gavel_base.open.__get__(self._connection) and self._read_inode() == self._inode:
+            with contextlib.suppress(OSError, ValueError):  # It is closed already.
+                shut_down(self._descriptor)
+
+    def blocks_greenlets(self) -> bool:
+        return has_greenlets()
+
+
+def record_connect_arguments() -> None:
+    """Only a second connection can cancel a statement, and mysqlclient forgets settings such as those for TLS."""
+    if "MySQLdb._mysql" in sys.modules:
+        _patch_constructor()
+
+
+@functools.cache
+def _patch_constructor() -> None:
+    from MySQLdb.connections import Connection
+
+    original = Connection.__init__
+
+    @functools.wraps(original)
+    def connect(connection: Any, *args: Any, **kwargs: Any) -> None:
+        original(connection, *args, **kwargs)
+        connection._gavel_arguments = args, kwargs
+
+    Connection.__init__ = connect
+
+
+# Each of these functions takes the connection, the library's call, and that call's arguments.
+Send = Callable[[], Any]
+
+
+def _send_text(connection: Any, send: Send, text: str) -> Any:
+    if isinstance(guard := find_claim(connection), Guard):
+        return guard.run_text(send, text)
+    if check := unjoined_checks.get(connection):
+        check(connection)
+    session = _require_open(connection)
+    for statement in split_text(text):
+        is_open = session.may_have_transaction or BEGIN.match(statement) or not connection.get_autocommit()
+        session.may_have_transaction = bool(is_open) and not END.match(statement)
+        session.has_next_mode = bool(NEXT_MODE.match(statement))
+    return send()
+
+
+def _send_query(connection: Any, send: Send, text: Any, unbuffered: bool = False) -> Any:
+    result = _send_text(connection, send, text if isinstance(text, str) else str(text, "latin-1"))
+    if unbuffered:
+        _note_stream(connection)
+    return result
+
+
+def _open_stream(connection: Any, send: Send) -> Any:
+    _note_stream(connection)
+    return _read_results(connection, send)
+
+
+def _note_stream(connection: Any) -> None:
+    connection._gavel_session.is_streaming = True
+    if isinstance(guard := get_claim_by_id(id(connection)), Guard) and guard.barrier:
+        guard.barrier.note_hidden_reads()
+
+
+def _read_results(connection: Any, send: Send, *_: object) -> Any:
+    _require_open(connection)
+    guard = get_claim_by_id(id(connection))
+    return guard.continue_text(send) if isinstance(guard, Guard) else send()
+
+
+def _read_next_result(connection: Any, send: Send, *_: object) -> Any:
+    """mysqlclient calls it to close a cursor. An error there would hide the statement's error."""
+    if hasattr(connection, "store_result") and connection._gavel_session.is_closed:
+        return -1
+    return _read_results(connection, send)
+
+
+def _end_transaction(connection: Any, send: Send, *, commits: bool) -> None:
+    has_work = connection._gavel_session.may_have_transaction or get_claim_by_id(id(connection))
+    if not (has_work and isinstance(guard := find_claim(connection), Guard)):
+        session = _require_open(connection)
+        session.may_have_transaction = session.has_next_mode = False
+        send()
+    elif commits or not guard.scope.open:
+        guard.run_text(send, "COMMIT")  # It raises the refusal.
+    else:
+        guard.fail(STRAY_ROLLBACK)
+
+
+def _set_autocommit(connection: Any, send: Send, is_on: object) -> None:
+    session = _require_open(connection)
+    if bool(is_on) == connection.get_autocommit():
+        send()
+    elif isinstance(guard := get_claim_by_id(id(connection)), Guard):
+        guard.run_text(send, "SET autocommit")
+    else:
+        send()
+        session.may_have_transaction &= not is_on
+
+
+def _replace_session(connection: Any, send: Send, *_: object) -> Any:
+    if isinstance(guard := get_claim_by_id(id(connection)), Guard):
+        raise guard.fail("the block has reconnected, or changed its user")
+    if holder := connection._gavel_session.holder:
+        holder.result()
+    vars(connection._gavel_session).clear()
+    return send()
+
+
+def _ping_server(connection: Any, send: Send, *_: object) -> Any:
+    """PyMySQL's ping can reconnect, so its inner calls must pass the guard."""
+    if (holder := connection._gavel_session.holder) and not holder.done():
+        _require_open(connection)
+    return send()
+
+
+def _close_connection(connection: Any, send: Send) -> None:
+    if isinstance(guard := get_claim_by_id(id(connection)), Guard):
+        guard.fail(STRAY_ROLLBACK)
+        run_blocking(guard.end())
+    if not connection._gavel_session.is_closed:
+        send()
+
+
+def _require_open(connection: Any) -> Session:
+    session: Session = connection._gavel_session
+    if session.is_closed:
+        raise connection.OperationalError(_SERVER_GONE, "gavel has closed the connection: connect again")
+    return session
+
+
+_INTERCEPTORS: dict[str, Callable[..., Any]] = {
+    "query": _send_query,
+    "send_query": _send_query,
+    "begin": functools.partial(_send_text, text="BEGIN"),
+    "select_db": lambda connection, send, _: _send_text(connection, send, "USE"),
+    "commit": functools.partial(_end_transaction, commits=True),
+    "rollback": functools.partial(_end_transaction, commits=False),
+    "autocommit": _set_autocommit,
+    "read_query_result": _read_results,
+    "store_result": _read_results,
+    "discard_result": _read_results,
+    "use_result": _open_stream,
+    "next_result": _read_next_result,
+    "connect": _replace_session,
+    "change_user": _replace_session,
+    "ping": _ping_server,
+    "close": _close_connection,
+}
+
+
+@functools.cache
+def _derive_guarded_class(base: Any) -> type:
+    def guard(name: str, intercept: Callable[..., Any]) -> Callable[..., Any]:
+        def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
+            send = functools.partial(getattr(base, name), connection, *args, **kwargs)
+            # A subclass may reconnect within a call, to repeat a failed statement.
+            if connection._gavel_session.sender == threading.get_ident() and intercept is not _replace_session:
+                return send()
+            return intercept(connection, send, *args, *kwargs.values())
+
+        return method
+
+    members: dict[str, Any] = {name: guard(name, call) for name, call in _INTERCEPTORS.items() if hasattr(base, name)}
+    members["open"] = property(lambda self: not self._gavel_session.is_closed and base.open.__get__(self))
+    members["closed"] = property(lambda self: not self.open)
+    return type(base.__name__, (base,), {"_gavel_base": base, **members})

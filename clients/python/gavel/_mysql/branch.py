@@ -1,0 +1,262 @@
+"""The work of a transaction on one connection, from XA START to its end."""
+
+from __future__ import annotations
+
+import enum
+import time
+import uuid
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from .._branch.barrier import Barrier
+from .._branch.driver import Status
+from .._branch.enlistment import Enlistment
+from .._branch.watchdog import watchdog
+from .._errors import log
+from .._scope import Scope
+from .._tasks import run_in_thread
+from .._transport.responses import seconds
+from . import branch_sql as sql
+from .driver import MysqlDriver, get_error_number
+from .guard import Guard
+from .server import CheckError
+from .transactions import UnnamedTransaction, XaTransaction
+
+T = TypeVar("T")
+
+# The statements of functions and triggers count too.
+_COUNT_WRITES = "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(insert|update|delete|replace|load)'"
+
+
+class _State(enum.Enum):
+    """The state is UNKNOWN during each transition. The connection is closed unless it ends CLEAN.
+
+    CLEAN ── begin ──▶ OPEN ── prepare ──▶ ATTACHED
+      ▲─────────────────┴─────────────────────┘
+    """
+
+    CLEAN = enum.auto()
+    OPEN = enum.auto()
+    ATTACHED = enum.auto()
+    UNKNOWN = enum.auto()
+
+
+class MysqlBranch(Guard):
+    needs_name = True
+
+    def __init__(self, scope: Scope, resource: str, driver: MysqlDriver) -> None:
+        if scope.asynchronous:
+            raise TypeError("a connection to MySQL or MariaDB would block the event loop: use `with` in a thread")
+        if scope.locks:
+            raise TypeError("MySQL and MariaDB cannot check the token of a lock: lock a row in the transaction")
+        self._state = _State.CLEAN
+        self._xa: XaTransaction | None = None
+        self._joined_at = self._prepared_at = time.monotonic()
+        super().__init__(scope, resource, driver)
+        scope.blocks_greenlets |= driver.blocks_greenlets()
+        watchdog.add(self)
+
+    async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
+        scope, driver, self._enlistment = self.scope, self.driver, enlistment
+        driver.session.is_streaming = False
+        if not self.is_enclosed:
+            if driver.session.has_next_mode:
+                raise ValueError("a SET TRANSACTION before the join would be lost: use gavel's options")
+            if name := f"{uuid.uuid4()}.test" if scope.is_test_mode else enlistment.name:
+                self._xa = XaTransaction(driver, scope, enlistment, name)
+            self._transaction, self.is_unnamed = self._xa or UnnamedTransaction(driver), not name
+            if not self.run_internal(self._try_start):
+                raise ValueError(
+                    f"the connection for {self.resource} has an open transaction, but at MySQL and MariaDB it must "
+                    "join before the first statement: commit or roll back before the block"
+                )
+            driver.session.may_have_transaction = False
+            if scope.is_isolated:
+                self.barrier = Barrier(scope, self.resource, enlistment, driver, barriers)
+        self.has_begun = True
+
+    def _try_start(self) -> bool:
+        """Reports False if the program has an open transaction, which is neither committed nor rolled back."""
+        level = self._enlistment.isolation
+        modes = ([f"ISOLATION LEVEL {level}"] if level else []) + (["READ ONLY"] if self._enlistment.read_only else [])
+        self._state = _State.UNKNOWN
+        try:
+            self._transaction.check_server()
+            if modes:
+                self.driver.run(f"SET TRANSACTION {', '.join(modes)}")
+            self._transaction.start()
+        except Exception as error:
+            if get_error_number(error) not in (sql.IN_TRANSACTION, sql.OUTSIDE_XA, sql.WRONG_XA_STATE):
+                raise
+            self.is_enclosed = self.driver.is_enclosed
+            self._clean_up()
+            return False
+        self._state = _State.OPEN
+        return True
+
+    def run_internal(self, send: Callable[[], T]) -> T:
+        """Makes a call of this package. Its error makes the transaction fail."""
+        with self.call_mutex:
+            if self.scope.has_failed():
+                raise self.scope.error()
+            try:
+                return self.watch_call(send)
+            except BaseException as error:
+                had_failed = self.scope.has_failed()
+                self.record_error(error)
+                if not (get_error_number(error) or isinstance(error, CheckError)):
+                    self._state = _State.UNKNOWN
+                failure = self.fail(str(error) or repr(error), error)
+                if isinstance(error, Exception if had_failed else CheckError):
+                    raise failure from error
+                raise
+
+    async def promote(self) -> None:
+        """A busy connection gets its lock only before the prepare."""
+        if self._xa and self._state is _State.OPEN and not (self.running_statement() or self.may_have_results()):
+            self.run_internal(self._xa.lock)
+
+    async def execute(self, statement: str) -> None:
+        self.run_internal(lambda: self.driver.run(statement))
+
+    async def publish(self, statement: str) -> None:
+        raise self.fail("MySQL and MariaDB have no outbox: publish at a PostgreSQL resource of the same transaction")
+
+    def describe_session(self) -> dict[str, str] | None:
+        if self._state is not _State.OPEN:
+            return None
+        age = seconds(time.monotonic() - self._joined_at)
+        return {"resource": self.resource, "session": self.driver.server.session, "age": age}
+
+    def needs_two_phases(self) -> bool:
+        return self.has_begun and not (self._enlistment.read_only or self.driver.server.can_commit_in_one_phase)
+
+    async def finish_work(self) -> None:
+        if self.is_enclosed:
+            return
+        self.discard_results()
+        self.check_procedures()
+        if self.scope.is_test_mode or self._enlistment.read_only:
+            self.run_internal(self.driver.refresh_server)
+        if not self.scope.id or self._enlistment.read_only:
+            self.run_internal(self._transaction.end)
+
+    async def check_constraints(self) -> None:
+        """No constraint is deferred."""
+
+    async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
+        if self._enlistment.read_only:
+            return {"branch": self._enlistment.number, "vote": "VOTE_READ_ONLY"}
+        return {"branch": self._enlistment.number, "vote": "VOTE_YES", "evidence": self.run_internal(self._prepare_xa)}
+
+    def _prepare_xa(self) -> dict[str, Any]:
+        assert self._xa
+        self._xa.lock()
+        evidence = self._xa.insert_row()
+        self._xa.end()
+        # After an error the branch may be prepared. Without a vote, the coordinator rolls it back.
+        self._state, self._prepared_at = _State.UNKNOWN, time.monotonic()
+        self._xa.run("PREPARE")
+        if self.driver.server.detaches:
+            self._clean_up()
+        elif self._enlistment.description.get("mayStayAttached"):
+            self._state = _State.ATTACHED
+        else:  # No other session can finish the branch while this session exists.
+            self.driver.close()
+        return evidence
+
+    async def commit(self) -> None:
+        self.check_finished()
+        self.is_ending, self._state = True, _State.UNKNOWN
+        try:
+            self.watch_call(self._transaction.commit)
+        except Exception as error:
+            self.record_error(error)
+            raise
+        self._state = _State.CLEAN
+
+    def is_attached(self) -> bool:
+        return self._state is _State.ATTACHED
+
+    def finish_attached(self, commits: bool | None) -> bool:
+        xa, self.is_ending = self._xa, True
+        assert xa
+        verb, limit = ("COMMIT", sql.LATE_COMMIT_MILLIS) if commits else ("ROLLBACK", sql.LATE_ROLLBACK_MILLIS)
+        has_ended = commits is not None and self._clean_up(lambda: xa.run(verb))
+        # The adapter may have seen the user lock, and its KILL would hit the connection's next user.
+        if not has_ended or time.monotonic() - self._prepared_at >= limit / 1000:
+            self._state = _State.UNKNOWN
+            self.driver.close()
+        return has_ended
+
+    def hold_attached(self, await_decision: Callable[[], bool | None]) -> None:
+        def hold() -> None:
+            try:
+                self.finish_attached(await_decision())
+            finally:
+                watchdog.remove(self)
+                self.driver.close()
+
+        self.driver.session.is_closed = True
+        self.driver.session.holder = run_in_thread(hold)
+        self.release()
+
+    async def end(self, committed: bool = False) -> None:
+        with self.call_mutex:
+            if not self.is_held():
+                return
+            try:
+                if self.is_attached():
+                    self.finish_attached(None if self.scope.may_have_committed else False)
+                elif self._state is _State.OPEN and self.driver.status() is not Status.CLOSED:
+                    self._roll_back()
+            finally:
+                if self._state is not _State.CLEAN:
+                    self.driver.close()
+                watchdog.remove(self)
+                self.release()
+
+    def _roll_back(self) -> None:
+        def send() -> None:
+            was_open = self._transaction.roll_back()
+            if not was_open and (self.may_have_committed or not self.may_be_rolled_back):
+                self.scope.note_hazard(self.resource)
+            # Another transaction may be open, or CHECK_IDLE may have set the level of the next transaction.
+            if not was_open or self.may_be_rolled_back:
+                self.driver.run(sql.ROLLBACK)
+
+        try:
+            self.discard_results()
+        except Exception as error:
+            log.debug("an unread statement at %s has failed before the rollback: %r", self.resource, error)
+        self.is_ending = True
+        self._clean_up(send)
+
+    def _clean_up(self, end: Callable[[], None] = lambda: None) -> bool:
+        """Runs the last step of the server's transaction, and resets the session. Reports whether that succeeded."""
+        self._state = _State.UNKNOWN
+        try:
+            self.watch_call(end)
+            if self._xa:
+                self.watch_call(self._xa.unlock)
+        except Exception as error:
+            log.warning("the session at %s could not be reset, so its connection is closed: %r", self.resource, error)
+            self.driver.close()
+            return False
+        self._state = _State.CLEAN
+        return True
+
+
+class WriteDetector:
+    """The first result has no meaning, because the counts include the session's earlier transactions."""
+
+    def __init__(self, branch: MysqlBranch) -> None:
+        self._branch = branch
+        self._counts: list[str] = []
+
+    async def poll(self) -> bool:
+        branch, before = self._branch, self._counts
+        if not branch.scope.open or branch.scope.has_failed() or branch.may_have_results():
+            return True
+        self._counts = branch.run_internal(lambda: branch.driver.run(_COUNT_WRITES))
+        return self._counts != before

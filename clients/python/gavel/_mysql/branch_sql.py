@@ -1,0 +1,155 @@
+# Code generated from participant/mysql/internal/branchsql. DO NOT EDIT.
+"""The SQL, the error numbers and the limits of a branch at MySQL and MariaDB."""
+
+# fmt: off
+
+#: Fails with IN_TRANSACTION if a transaction is open. Otherwise it sets the level of the
+#: next transaction, until COMMIT or ROLLBACK.
+CHECK_IDLE = (
+    "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
+)
+
+#: Returns version, database, read_only, flush setting, log_bin, whether the binary log is
+#: synced, whether the server and the session log statements, server_id, session, whether
+#: XA PREPARE detaches, wait_timeout, autocommit, fingerprint, and the database's number.
+READ_SERVER = (
+    "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
+    "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
+    "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
+    "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
+    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
+    "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
+    "BINARY)), 1)"
+)
+
+#: Is READ_SERVER with system and position. It precedes XA START, because a SERIALIZABLE
+#: branch would keep the row locked.
+IDENTIFY = (
+    "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
+    "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
+    "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
+    "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
+    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
+    "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
+    "BINARY)), 1), `system`, high FROM gavel.identity"
+)
+
+#: Commits an ordinary transaction, whatever completion_type is.
+COMMIT = (
+    "COMMIT AND NO CHAIN NO RELEASE"
+)
+
+#: Rolls an ordinary transaction back.
+ROLLBACK = (
+    "ROLLBACK AND NO CHAIN NO RELEASE"
+)
+
+#: Takes name, fingerprint, the session's wait_timeout, and the idle limit in seconds.
+#: Gets the branch's user lock. After CHECK_FAILED nothing has changed.
+LOCK = (
+    "SET SESSION wait_timeout = IF(~0 + ((IF(CRC32(CONCAT_WS(',', CONNECTION_ID(), "
+    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
+    "/*!80029 + @@xa_detach_on_prepare */)) = $2 AND @@session.wait_timeout = $3, "
+    "GET_LOCK($1, 0), 0)) IS NOT TRUE) = 0, 0, LEAST($3, $4))"
+)
+
+#: Takes name and fingerprint. The generated key is the xid.
+INSERT_ROW = (
+    "INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, COALESCE(DATABASE(), "
+    "''), IF(~0 + ((CRC32(CONCAT_WS(',', CONNECTION_ID(), CAST(COALESCE(DATABASE(), '') AS "
+    "BINARY), @@server_id, @@read_only, @@innodb_flush_log_at_trx_commit, "
+    "@@global.binlog_format, @@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare "
+    "*/)) = $2) IS NOT TRUE) = 0, 0, IF(0 /*!80029 + @@xa_detach_on_prepare */, 0, "
+    "CONNECTION_ID())), CURRENT_USER())"
+)
+
+#: Takes name, fingerprint and the session's wait_timeout. Undoes LOCK.
+UNLOCK = (
+    "SET SESSION wait_timeout = IF(~0 + ((IF(CRC32(CONCAT_WS(',', CONNECTION_ID(), "
+    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
+    "/*!80029 + @@xa_detach_on_prepare */)) = $2, RELEASE_LOCK($1), 0)) IS NOT TRUE) = 0, 0, "
+    "$3)"
+)
+
+#: Marks the start of an ordinary transaction.
+SET_GUARD = (
+    "SAVEPOINT gavel_guard"
+)
+
+#: Fails if the transaction of SET_GUARD has ended.
+CHECK_GUARD = (
+    "RELEASE SAVEPOINT gavel_guard"
+)
+
+#: Takes server_id and session. A new connection may lead to another server.
+KILL_SESSION = (
+    "KILL CONNECTION IF(@@server_id = $1, $2, 0)"
+)
+
+#: The first words of statements that cannot commit.
+PLAIN_WORDS = (
+    "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
+    "SAVEPOINT|RELEASE"
+)
+
+#: The formatID of gavel's XIDs.
+XID_FORMAT = 1196837937
+
+#: XAER_NOTA. It proves no outcome.
+UNKNOWN_XID = 1397
+
+#: The branch's state does not allow the statement.
+WRONG_XA_STATE = 1399
+
+#: XA START has found an open transaction.
+OUTSIDE_XA = 1400
+
+#: XA START has found a branch of this name.
+DUPLICATE_XID = 1440
+
+#: SET TRANSACTION has found an open transaction.
+IN_TRANSACTION = 1568
+
+#: The check in LOCK, INSERT_ROW or UNLOCK has failed.
+CHECK_FAILED = 1690
+
+#: CHECK_GUARD has found another transaction.
+UNKNOWN_SAVEPOINT = 1305
+
+#: KILL_SESSION has found no such session.
+UNKNOWN_SESSION = 1094
+
+#: How long the result of IDENTIFY is cached. The position advances, and a dump can be
+#: restored while the connection is open.
+IDENTITY_MILLIS = 1000
+
+#: The most time from XA PREPARE to the end of UNLOCK. After it, the adapter may kill the
+#: session, so the connection is closed.
+LATE_COMMIT_MILLIS = 1000
+
+#: Is LATE_COMMIT_MILLIS for a rollback, which an older adapter may run.
+LATE_ROLLBACK_MILLIS = 100
+
+#: The idle limit is the transaction's remaining whole seconds plus this margin.
+IDLE_MARGIN_SECONDS = 2
+
+#: A row changed after the snapshot, lock timeouts, deadlocks, and NOWAIT. They get the
+#: SQLSTATE 40001.
+CONFLICTS = {1020, 1205, 1213, 1613, 1614, 3572}
+
+#: A database or table is missing, or the account may not use it.
+NO_ACCESS = {1044, 1049, 1142, 1146}
+
+#: INSERT_ROW may have failed because a setting has changed.
+BAD_SETTINGS = {1290, 1665, 1690}
+
+#: The server has rolled the transaction back, or the session was interrupted. After
+#: another error of the server, the transaction is whole only if CHECK_IDLE fails with
+#: IN_TRANSACTION.
+FATAL = {1020, 1053, 1206, 1213, 1317, 1402, 1613, 1614, 1927}

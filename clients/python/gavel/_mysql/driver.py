@@ -1,0 +1,142 @@
+"""What a branch needs of a driver for MySQL. All such drivers block."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+from typing import TypeVar
+
+from .._branch.driver import Driver
+from .._branch.enlistment import Enlistment
+from . import branch_sql as sql
+from .server import CheckError, Server
+
+T = TypeVar("T")
+
+
+def get_error_number(error: BaseException) -> int:
+    """Returns the number of a server's error, or 0. The numbers from 2000 to 2999 are the driver's own."""
+    number = error.args[0] if error.args else 0
+    return number if isinstance(number, int) and number >= 1000 and not 2000 <= number < 3000 else 0
+
+
+class Session:
+    """The state that stays with a connection. A reference back would delay the close of a dropped connection."""
+
+    server: Server | None = None
+    #: mysqlclient does not show whether a transaction is open, so the guard follows the calls.
+    may_have_transaction = False
+    #: The last statement was a SET TRANSACTION, which the start of a branch would discard.
+    has_next_mode = False
+    #: The program may still be fetching the rows of its last statement.
+    is_streaming = False
+    #: gavel has closed the connection, or has taken it from the program.
+    is_closed = False
+    #: Ends when gavel has closed a connection that it has taken.
+    holder: Future[None] | None = None
+    #: The thread whose calls bypass the guard.
+    sender: int | None = None
+
+
+class MysqlDriver(Driver):
+    session: Session
+
+    @abc.abstractmethod
+    def run(self, statement: str) -> list[str]:
+        """Runs a statement of this package. Returns the values of all rows, or else the generated key."""
+
+    @abc.abstractmethod
+    def run_separately(self, statement: str) -> None:
+        """Runs a statement on a new connection with the same settings."""
+
+    @abc.abstractmethod
+    def read_sqlstate(self, error: Exception) -> str:
+        """Returns the SQLSTATE of the server's latest error."""
+
+    @abc.abstractmethod
+    def close(self) -> None:
+        """The server rolls an open branch back, and detaches a prepared branch. It may be repeated."""
+
+    @property
+    def server(self) -> Server:
+        assert self.session.server
+        return self.session.server
+
+    async def begin(self) -> list[str]:
+        return ["START TRANSACTION"]
+
+    async def execute(self, statements: Sequence[str]) -> str:
+        for statement in statements:
+            self.run(statement)
+        return ""
+
+    async def reset(self) -> None:
+        self.run(sql.ROLLBACK)
+
+    def call_unguarded(self, send: Callable[[], T]) -> T:
+        """Calls the library, and gives the server's error its SQLSTATE."""
+        session, before = self.session, self.session.sender
+        try:
+            session.sender = threading.get_ident()
+            return send()
+        except Exception as error:
+            if number := get_error_number(error):
+                vars(error)["sqlstate"] = "40001" if number in sql.CONFLICTS else self.read_sqlstate(error)
+            raise
+        finally:
+            session.sender = before
+
+    def try_run(self, statement: str, *numbers: int) -> bool:
+        """Runs a statement, and reports False if it fails with one of these error numbers."""
+        try:
+            self.run(statement)
+        except Exception as error:
+            if get_error_number(error) in numbers:
+                return False
+            raise
+        return True
+
+    def is_identified(self, writer: Enlistment | None) -> bool:
+        """Reports whether the cached facts are recent, and fit a branch that may be prepared."""
+        server = self.session.server
+        if server is None or time.monotonic() - server.read_at >= sql.IDENTITY_MILLIS / 1000:
+            return False
+        return writer is None or server.is_registered(writer)
+
+    def identify(self, writer: Enlistment | None) -> None:
+        """Reads the facts. Only a branch that may be prepared needs gavel's tables. It fails within a transaction."""
+        self.run(sql.CHECK_IDLE)
+        read_at = time.monotonic()
+        with self.explain_setup():
+            row = self.run(sql.IDENTIFY if writer else sql.READ_SERVER)
+        if not row:
+            raise self._create_setup_error("the table gavel.identity is empty")
+        self.session.server = Server(row, read_at)
+        if writer and not self.server.is_registered(writer):
+            why = "the connection leads to another database than the one that is registered: correct its address"
+            raise CheckError("3D000", why)
+        self.run(sql.COMMIT)
+
+    def refresh_server(self) -> None:
+        self.session.server = self.server.update(self.run(sql.READ_SERVER))
+
+    @contextlib.contextmanager
+    def explain_setup(self) -> Iterator[None]:
+        """Encloses a statement on gavel's tables."""
+        try:
+            yield
+        except Exception as error:
+            if get_error_number(error) not in sql.NO_ACCESS:
+                raise
+            raise self._create_setup_error("gavel's tables are missing, or this account may not use them") from error
+
+    def _create_setup_error(self, fault: str) -> CheckError:
+        account = self.run("SELECT CURRENT_USER()")[0].replace("'", r"'\''")
+        command = f"gavel init schema --resource db=env:ADMIN_URL --application '{account}' --apply"
+        return CheckError(
+            "55000", f"{fault}; with an administrator's URL of that database in ADMIN_URL, run: {command}"
+        )

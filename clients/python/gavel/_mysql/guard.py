@@ -1,0 +1,200 @@
+"""The guard sees each call on a connection. A failed statement undoes only itself, unless the server has ended the
+transaction.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TypeVar
+
+from .._branch.barrier import OTHER_LEVEL, Barrier
+from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch, fail_without_name
+from .._errors import Error, log, sqlstate
+from .._scope import Scope
+from .._tasks import run_blocking, run_in_thread
+from . import branch_sql as sql
+from .driver import MysqlDriver, get_error_number
+from .text import BEGIN, END, PLAIN, PROGRAM, ROLLBACK_TO, SESSION_MODE, XA, fill_text, split_text
+
+T = TypeVar("T")
+
+# How long a cancel request may take, in seconds.
+_CANCEL_LIMIT = 5.0
+# The program may own the connection, so a retry needs the session to survive.
+_KILL_STATEMENT = sql.KILL_SESSION.replace("KILL CONNECTION", "KILL QUERY")
+_COUNT_ENDS = "SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"
+_IMPLICIT_COMMIT = (
+    "the block has sent a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES): run it "
+    "outside the transaction"
+)
+_LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options"
+
+
+class Guard(Branch):
+    driver: MysqlDriver
+
+    def __init__(self, scope: Scope, resource: str, driver: MysqlDriver) -> None:
+        self.resource, self.driver = resource, driver
+        self.barrier: Barrier | None = None
+        self.has_begun = False
+        #: The server would not reject an implicit commit.
+        self.is_unnamed = False
+        #: An error explains why the server no longer has the transaction.
+        self.may_be_rolled_back = False
+        #: With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT.
+        self.may_have_committed = False
+        #: Each use of the connection holds it.
+        self.call_mutex = threading.RLock()
+        self._last_statements: list[str] = []
+        # The result of _COUNT_ENDS before the first stored program.
+        self._end_counts: list[str] = []
+        self._cancel_mutex = threading.Lock()
+        self._cancel: Future[None] | None = None
+        self._started = 0
+        self._running: int | None = None
+        super().__init__(scope, driver.key)
+
+    def run_text(self, send: Callable[[], T], text: str) -> T:
+        """Sends statements of the program."""
+        with self.call_mutex:
+            self.scope.check()
+            if not self.has_begun:
+                raise self.scope.refuse("a statement came before the end of the join")
+            self._last_statements = self._admit_text(text)
+            if self.barrier:
+                run_blocking(self.barrier.wait())
+            self.driver.session.is_streaming = False
+            if not self._end_counts and any(map(PROGRAM.match, self._last_statements)):
+                self._end_counts = self._count_ends()
+            return self.continue_text(send)
+
+    def continue_text(self, send: Callable[[], T]) -> T:
+        """Makes a call that reads results. It also runs after the transaction has failed."""
+        with self.call_mutex:
+            try:
+                with self.barrier.count_statement() if self.barrier else contextlib.nullcontext():
+                    return self.watch_call(lambda: self.driver.call_unguarded(send))
+            except UnicodeEncodeError:  # Nothing was sent.
+                raise
+            except BaseException as error:
+                self._check_failure(error)
+                raise
+
+    def watch_call(self, send: Callable[[], T]) -> T:
+        """Makes a call that the watchdog sees."""
+        with self.call_mutex:
+            try:
+                self._running = self._started = self._started + 1
+                return send()
+            finally:
+                with self._cancel_mutex:
+                    self._running = None
+                if self._cancel:  # The request must not hit a later statement.
+                    self._cancel.result()
+
+    def may_have_results(self) -> bool:
+        """Reports whether another statement could discard results that the program has yet to read."""
+        statements = self._last_statements
+        return self.driver.session.is_streaming or len(statements) > 1 or not all(map(PLAIN.match, statements))
+
+    def discard_results(self) -> None:
+        """Raises the error of a statement whose result the program has not read."""
+        if self.may_have_results() or self.may_have_committed:
+            self._last_statements, self.driver.session.is_streaming = [], False
+            self.continue_text(lambda: self.driver.run("DO 0"))
+
+    def check_procedures(self) -> None:
+        """A procedure's handler can swallow the refusal of its own transaction, and then its work is missing."""
+        if self._end_counts and self._count_ends() != self._end_counts:
+            raise self.fail("a procedure has tried to begin or end a transaction: call it outside the block")
+
+    def _count_ends(self) -> list[str]:
+        return self.continue_text(lambda: self.driver.run(_COUNT_ENDS))
+
+    def fail(self, why: str, cause: BaseException | None = None) -> Error:
+        return self.scope.fail(why, resource=self.resource, cause=cause)
+
+    def record_error(self, error: BaseException) -> None:
+        if isinstance(error, Exception) and not self.scope.has_failed():
+            self.scope.database_errors.record(self.resource, sqlstate(error))
+
+    def record_hidden_error(self, error: BaseException | None) -> None:
+        pass
+
+    def check_finished(self) -> None:
+        if self._running:
+            self.fail("a statement was still running at the end of the block")
+        if self.scope.has_failed():
+            raise self.scope.error()
+
+    def running_statement(self) -> int | None:
+        return self._running
+
+    def cancel(self, statement: int) -> None:
+        with self._cancel_mutex:
+            if not self.is_ending and self._running == statement and (not self._cancel or self._cancel.done()):
+                self._cancel = run_in_thread(self._send_cancel)
+
+    def _send_cancel(self) -> None:
+        """A lock wait would outlast a closed connection, and keep the branch's rows."""
+        try:
+            kill = fill_text(_KILL_STATEMENT, self.driver.server.id, self.driver.server.session)
+            run_in_thread(self.driver.run_separately, kill).result(_CANCEL_LIMIT)
+        except Exception as error:
+            log.warning("a statement at %s was not cancelled, so its rows may stay locked: %r", self.resource, error)
+            self.driver.disconnect()
+
+    def _admit_text(self, text: str) -> list[str]:
+        statements = split_text(text)
+        for statement in statements:
+            if PLAIN.match(statement):
+                continue
+            if XA.match(statement):
+                raise self.fail("the block has sent an XA statement, but only its end may end the transaction")
+            if END.match(statement):
+                raise self.fail(STRAY_COMMIT if statement[0] in "Cc" else STRAY_ROLLBACK)
+            if BEGIN.match(statement):
+                raise self.fail(_IMPLICIT_COMMIT)
+            if SESSION_MODE.match(statement):  # Without the branch, it could still apply to this transaction.
+                raise self.fail(_LATE_MODE)
+            if self.is_unnamed:
+                raise fail_without_name(self.scope, "run a statement that might commit")
+        self.may_have_committed |= self.is_unnamed and ";" in text and "\\" in text
+        return statements
+
+    def _check_failure(self, error: BaseException) -> None:
+        """Fails the transaction unless it is still whole. Raises the transaction's error if that says more."""
+        scope, number = self.scope, get_error_number(error)
+        was_rolled_back, self.may_be_rolled_back = self.may_be_rolled_back, True
+        if number == sql.WRONG_XA_STATE:
+            self.fail(_IMPLICIT_COMMIT, error)
+        elif number == sql.IN_TRANSACTION:
+            self.fail(OTHER_LEVEL if self.barrier else _LATE_MODE, error)
+        had_failed, scope.last_sqlstate = scope.has_failed(), sqlstate(error)
+        self.record_error(error)
+        if number and not had_failed and self._has_survived(number):
+            self.may_be_rolled_back = was_rolled_back
+            scope.database_errors.record_success(self.resource)
+            return
+        failure = self.fail(str(error) or repr(error), error)
+        if not number:
+            self.driver.close()
+        if had_failed and isinstance(error, Exception):
+            raise failure from error
+
+    def _has_survived(self, number: int) -> bool:
+        # After a failed ROLLBACK TO, the work that the program wants undone would commit.
+        if number in sql.FATAL or any(map(ROLLBACK_TO.match, self._last_statements)):
+            return False
+        try:
+            return self.is_enclosed or not self.watch_call(
+                lambda: self.driver.try_run(sql.CHECK_IDLE, sql.IN_TRANSACTION)
+            )
+        except BaseException as error:
+            self.driver.close()
+            if isinstance(error, Exception):
+                return False
+            raise

@@ -1,0 +1,39 @@
+"""Classifies the program's statements. Unlike PostgreSQL, these servers send no command tags."""
+
+from __future__ import annotations
+
+import re
+
+from .branch_sql import PLAIN_WORDS
+
+_ROLLBACK_TO = r"ROLLBACK(?:\s+WORK)?\s+TO"
+_SIMPLE_START = re.compile(r"\s*(?:SELECT|INSERT|UPDATE|DELETE)\b", re.I)
+# The content of an executable comment counts as SQL.
+_QUOTE_OR_COMMENT = re.compile(
+    r"""'[^'\\]*(?:\\.[^'\\]*)*'?|"[^"\\]*(?:\\.[^"\\]*)*"?|`[^`]*`|/\*M?!\d*|/\*.*?(?:\*/|$)|(?:#|--(?=\s))[^\n]*""",
+    re.S,
+)
+
+#: The statement cannot commit. Django's loaddata sends the SET.
+PLAIN = re.compile(rf"[(\s]*(?:{PLAIN_WORDS}|{_ROLLBACK_TO})\b|SET foreign_key_checks=[01]$", re.I)
+ROLLBACK_TO = re.compile(rf"{_ROLLBACK_TO}\b", re.I)
+BEGIN = re.compile(r"BEGIN(?:\s+WORK)?$|START\s+TRANSACTION\b", re.I)
+END = re.compile(rf"(?!{_ROLLBACK_TO}\b)(?:COMMIT|ROLLBACK)\b", re.I)
+#: The statement may run a handler for errors.
+PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
+NEXT_MODE = re.compile(r"SET\s+TRANSACTION\b", re.I)
+SESSION_MODE = re.compile(
+    r"SET\s+(?:(?:SESSION|LOCAL)\s+TRANSACTION|.*\b(?:tx|transaction)_isolation\s*:?=)", re.I | re.S
+)
+XA = re.compile(r"XA\b", re.I)
+
+
+def split_text(text: str) -> list[str]:
+    """Returns the statements of a text. Quotes and comments are removed if they could hide a statement's kind."""
+    if ";" not in text and _SIMPLE_START.match(text):
+        return [text]
+    return list(filter(None, map(str.strip, _QUOTE_OR_COMMENT.sub(" ", text).split(";"))))
+
+
+def fill_text(template: str, *literals: object) -> str:
+    return re.sub(r"\$(\d)", lambda match: str(literals[int(match[1]) - 1]), template)

@@ -1,0 +1,3 @@
+"""The database backend for `"ENGINE": "gavel.django.mysql"`."""
+
+__all__ = []

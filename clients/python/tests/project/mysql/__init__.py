@@ -1,0 +1,1 @@
+"""The project on gavel.django.mysql."""

@@ -1,0 +1,89 @@
+"""Runs with a coordinator, and with Django's own test runner without one."""
+
+import uuid
+from typing import Any
+
+from django import db
+from django.core.management import call_command
+from django.db import connection, connections, migrations, transaction
+from django.db.migrations.state import ProjectState
+from django.test import TestCase, TransactionTestCase
+
+import gavel.django
+
+from ..models import Invoice, Order, count_both, create_both
+
+
+def migrate(function: Any, **options: Any) -> None:
+    migration = migrations.Migration("test", "project")
+    migration.operations = [migrations.RunPython(lambda *_: function(), **options)]
+    with connection.schema_editor() as editor:
+        migration.apply(ProjectState(), editor)
+
+
+class TestWithRollback(TestCase):
+    databases = frozenset({"default", "billing"})
+
+    def test_block_is_a_savepoint_at_both_databases(self) -> None:
+        with transaction.atomic():
+            create_both()
+        with self.assertRaises(db.IntegrityError), transaction.atomic():
+            create_both()
+            Invoice.objects.create(replaces_id=-1)
+        self.assertEqual(count_both(), (1, 1))
+
+    test_earlier_test_is_rolled_back = test_block_is_a_savepoint_at_both_databases
+
+
+class TestWithCommits(TransactionTestCase):
+    databases = frozenset({"default", "billing"})
+
+    def test_caught_error_undoes_only_its_statement(self) -> None:
+        with transaction.atomic():
+            create_both()
+            with self.assertRaises(db.IntegrityError):
+                connection.cursor().execute("INSERT INTO project_order SELECT * FROM project_order")
+            create_both()
+        self.assertEqual(count_both(), (2, 2))
+
+    def test_idempotency_key_commits_once(self) -> None:
+        create = gavel.django.atomic(idempotency_key=uuid.uuid4().hex)(create_both)
+        create()
+        self.assertRaises(gavel.AlreadyCommitted, create)
+        self.assertEqual(count_both(), (1, 1))
+
+    def test_commands_run_their_ddl(self) -> None:
+        create_both()
+        call_command("createcachetable", "scratch")
+        migrate(lambda: connection.cursor().execute("DROP TABLE scratch"))
+        call_command("flush", interactive=False, verbosity=0)
+        self.assertEqual(count_both(), (0, 1))
+
+    def test_atomic_migration_refuses_a_second_database(self) -> None:
+        with self.assertRaisesRegex(transaction.TransactionManagementError, "atomic=False"):
+            migrate(create_both)
+        self.assertEqual(count_both(), (0, 0))
+        migrate(gavel.django.atomic(create_both), atomic=False)
+        self.assertEqual(count_both(), (1, 1))
+
+    def test_driver_call_before_the_join_is_refused(self) -> None:
+        connections["billing"].ensure_connection()
+        with self.assertRaisesRegex(gavel.Aborted, "before it joined"), transaction.atomic():
+            Order.objects.create()
+            connections["billing"].connection.query("INSERT INTO project_invoice () VALUES ()")
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_unused_database_may_have_lost_its_connection(self) -> None:
+        with self.assertRaises(db.Error):
+            connections["billing"].cursor().execute("KILL CONNECTION_ID()")
+        with transaction.atomic():
+            Order.objects.create()
+        connections["billing"].close()
+        self.assertEqual(count_both(), (1, 0))
+
+    def test_database_connects_within_the_block(self) -> None:
+        connections["billing"].close()
+        with self.assertRaises(KeyError), transaction.atomic():
+            create_both()
+            raise KeyError
+        self.assertEqual(count_both(), (0, 0))

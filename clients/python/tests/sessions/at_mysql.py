@@ -1,0 +1,107 @@
+"""The session class and bare connections, with both banks at MySQL or MariaDB. DRIVER is pymysql or mysqldb."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import Any
+
+import test_differential
+from banks import NAMES
+from shop import OBSERVERS, Invoice, Order, Shop
+from sqlalchemy import exc, func, insert, select, text
+
+import gavel.testing
+
+DRIVER = os.environ["DRIVER"]
+
+
+class Differential(test_differential.Comparison):
+    """The errors differ between the products, so both banks need the same product."""
+
+    def test_two_databases_act_as_one(self) -> None:
+        self.compare(DRIVER, 0)
+
+
+class Sessions(Shop):
+    def test_caught_error_undoes_only_its_statement(self) -> None:
+        self.connect(DRIVER, pool_pre_ping=True)
+        with self.Session.begin() as session:
+            session.add_all([Order(id=1), Invoice(id=1)])
+            with self.assertRaises(exc.IntegrityError):
+                session.execute(insert(Order).values(id=1))
+        self.expect_rows(1, 1)
+
+    def test_second_database_does_not_end_a_stream(self) -> None:
+        self.connect(DRIVER)
+        OBSERVERS[0].execute("INSERT INTO session_order (id) VALUES (1), (2), (3), (4)")
+        with self.Session.begin() as session:
+            for id in session.scalars(select(Order.id).execution_options(yield_per=1)):
+                session.execute(insert(Invoice).values(id=id))
+        self.expect_rows(4, 4)
+
+    def test_close_within_a_block_fails_only_after_a_write(self) -> None:
+        self.connect(DRIVER)
+        with self.client.transaction(), self.Session() as session:
+            session.scalars(select(Order)).all()
+        with self.assertRaisesRegex(gavel.Aborted, "was closed"), self.client.transaction(), self.Session() as session:
+            session.execute(select(func.add_order(1)), bind_arguments={"mapper": Order})
+        self.expect_rows(0, 0)
+
+    def test_lone_branch_outlasts_its_reservation(self) -> None:
+        self.connect(DRIVER)
+        with self.Session(timeout=0.5) as session:
+            session.execute(insert(Invoice).values(id=1))
+            time.sleep(1)
+            session.commit()
+        self.expect_rows(0, 1)
+
+    def test_fixture_rolls_back(self) -> None:
+        self.connect(DRIVER)
+        with gavel.testing.rollback(self.client):
+            with self.Session.begin() as session:
+                session.add_all([Order(id=1), Invoice(id=1)])
+            with self.client.transaction(), self.Session.begin() as session:
+                session.add(Order(id=2))
+                self.assertEqual(session.scalars(select(Order.id)).all(), [1, 2])
+        self.expect_rows(0, 0)
+
+    def test_caught_misuse_of_the_driver_fails_the_block(self) -> None:
+        self.connect(DRIVER)
+        calls: list[Any] = [
+            lambda c: c.query("ROLLBACK TO missing"),
+            lambda c: c.autocommit(True),
+            lambda c: c.begin(),
+            lambda c: c.query("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE"),
+            lambda c: c.connect() if DRIVER == "pymysql" else c.change_user("app", "", NAMES[0]),
+        ]
+        for call in calls:
+            with self.assertRaises(gavel.Aborted), self.client.transaction(*NAMES) as tx:
+                connection = tx.join(NAMES[0]).connection.dbapi_connection
+                connection.query("INSERT INTO session_order (id) VALUES (1)")
+                self.assertRaises((gavel.Aborted, connection.Error), call, connection)
+        self.expect_rows(0, 0)
+
+    def test_procedure_with_its_own_transaction_rolls_back(self) -> None:
+        self.connect(DRIVER)
+        for model in Order, Invoice:
+            with self.assertRaisesRegex(gavel.Aborted, "a procedure"), self.Session.begin() as session:
+                session.execute(text("CALL add_alone()"), bind_arguments={"mapper": model})
+        with self.Session.begin() as session:
+            session.execute(text("CALL add_within()"), bind_arguments={"mapper": Order})
+            session.add(Invoice(id=1))
+        self.expect_rows(1, 1)
+
+    def test_level_before_the_join_is_refused(self) -> None:
+        self.connect(DRIVER)
+        with self.engines[0].connect() as pooled:
+            connection = pooled.connection.dbapi_connection
+            connection.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+            with self.assertRaisesRegex(ValueError, "would be lost"), self.client.transaction() as tx:
+                tx.join(NAMES[0], connection)
+
+    def test_snapshots_are_refused(self) -> None:
+        self.connect(DRIVER)
+        with self.assertRaisesRegex(TypeError, "needs PostgreSQL"):
+            self.client.run(self.fail, *NAMES, global_isolation="repeatable read")
+        self.expect_rows(0, 0)

@@ -1,0 +1,110 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+)
+
+const (
+	djangoAtMySQL = "django test --settings=project.engine.settings " +
+		"--testrunner=project.runner.Runner project.mysql"
+	sessionsAtMySQL = "unittest at_mysql.Sessions"
+)
+
+// setUpPythonAtMySQL creates the tables. Its result builds the command line that runs a module.
+func (w *world) setUpPythonAtMySQL(
+	t *testing.T, dir, driver string,
+) func(arguments string, env ...string) []string {
+	for bank, m := range w.mysql {
+		rig.Must(t, m.Exec(t.Context(), `CREATE TABLE IF NOT EXISTS session_order
+				(id int PRIMARY KEY, code int UNIQUE, CHECK (code >= 0))`,
+			"CREATE TABLE IF NOT EXISTS session_invoice LIKE session_order",
+			`CREATE FUNCTION IF NOT EXISTS add_order(n int) RETURNS int DETERMINISTIC
+				BEGIN INSERT INTO session_order (id) VALUES (n); RETURN n; END`,
+			"CREATE PROCEDURE IF NOT EXISTS add_within() SELECT add_order(1)",
+			`CREATE PROCEDURE IF NOT EXISTS add_alone() BEGIN
+				DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
+				START TRANSACTION; DO add_order(1); COMMIT; END`,
+			"GRANT ALL ON "+bank+".* TO app", "GRANT ALL ON test_"+bank+".* TO app"))
+	}
+	path := pythonPath(dir) + ":" + dir + "/tests/misuse:" + dir + "/tests/sessions"
+	python := []string{languages.PythonEnvironment(t, root), "-m"}
+	return func(arguments string, env ...string) []string {
+		return slices.Concat([]string{"env", path, "CACHE=off", "DRIVER=" + driver},
+			w.listMySQLEnv(), env, python, strings.Fields(arguments))
+	}
+}
+
+func pythonMySQLMutant(behaviour, file, old, new, says string) mutant {
+	return mutant{behaviour: behaviour, library: "pymysql", file: "gavel/" + file + ".py",
+		old: old, new: new, says: says}
+}
+
+// pythonMySQLMutants are for the layout mariadb-mysql.
+func pythonMySQLMutants() []mutant {
+	const branch, guard, xa = "_mysql/branch", "_mysql/guard", "_mysql/transactions"
+	const reservations, moved = "_transport/reservations", "changed by -30 and +30"
+	m := pythonMySQLMutant
+	service := m("attached-service", branch, "finish_attached(await_decision())",
+		"finish_attached(None)", "without need")
+	service.library = "django"
+	return []mutant{
+		m("error-ignored", guard, "number in sql.FATAL", "False", moved),
+		m("paused-process", xa, "sql.IDLE_MARGIN_SECONDS", "600", "stays locked"),
+		m("retries", "_mysql/driver", "number in sql.CONFLICTS", "False", "led to 1 attempts"),
+		m("mysql-timeout", guard, "self.driver.run_separately, kill", "self.driver.disconnect",
+			"stays locked"),
+		m("mysql-hidden-commit", branch, "not was_open and", "False and", "whose update remains"),
+		m("mysql-addresses", "_mysql/server", `not registered.get("system")`, "True",
+			"is registered"),
+		m("mysql-refusals", branch, "if scope.locks:", "if False:", moved),
+		m("mysql-session", branch, "self._xa.unlock", "bool", "the session after a rollback"),
+		m("mysql-settings", "_mysql/server", `self._row[3] != "1"`, "False", "a crash could lose"),
+		m("mysql-barrier-waits", guard, "run_blocking(self.barrier.wait())", "pass", "22012"),
+
+		m("attached-metadata-lock", branch, `"mayStayAttached"`, `""`, "no metadata lock"),
+		m("attached-old-begin", branch, `"mayStayAttached"`, `"branch"`, "without support"),
+		m("attached-visible", "_core/attached", "if pending else", "if False else", "did not wait"),
+		m("attached-no-release", "_core/attached", ` and at.get("released")`, "",
+			"a commit without a release"),
+		m("attached-lost-reply", branch, "commits is not None and ", "", "changed by +0 and +30"),
+		m("attached-late", branch, ">= limit / 1000", "< 0", "reused after a late commit"),
+		service,
+
+		m("native-lock-timeout", guard, "return self.is_enclosed or", "return True or",
+			"want SQLSTATE 40001"),
+		m("native-implicit-commit", guard, "if self.is_unnamed:", "if False:", "changed by +1"),
+		m("native-no-coordinator", xa, "self._driver.run(sql.CHECK_GUARD)", "", "a hidden commit"),
+		m("native-no-coordinator", reservations, "os.getpid() in self._outages", "False",
+			"has waited"),
+		m("native-alone", "_core/commit", "branch.needs_two_phases()", "False",
+			"one phase is unsafe: true"),
+		m("native-draining", reservations, `"RESOURCE_UNAVAILABLE"`, `"OTHER"`, "one database"),
+		m("native-retry", "_core/commit", "_needs_coordinator.get()", "False",
+			"no coordinator was available"),
+	}
+}
+
+// pythonMySQLProgramMutants have the arguments of Python in place of a behaviour.
+func pythonMySQLProgramMutants() []mutant {
+	const engine, branch = "django/mysql/base", "_mysql/branch"
+	m := pythonMySQLMutant
+	return []mutant{
+		m(djangoAtMySQL, engine, "raise fail_as_unjoined(", "print(", "test_driver_call"),
+		m(djangoAtMySQL, engine, "and not database.gavel_adapter", "and False",
+			"test_atomic_migration"),
+		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
+		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
+		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),
+		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
+		m(sessionsAtMySQL, "_mysql/guard", "SESSION_MODE.match", "XA.match", "test_caught_misuse"),
+		m(sessionsAtMySQL, "_mysql/guard", "map(ROLLBACK_TO.match", "map(XA.match",
+			"test_caught_misuse"),
+	}
+}
