@@ -86,6 +86,9 @@ class Psycopg2Driver(PostgresDriver):
             base: type = type(cursor)
         connection.cursor_factory = guard_cursors(base)
 
+    def needs_guard_from_begin(self) -> bool:
+        return True  # A cursor's constructor, as in DictCursor(connection), calls no method of the connection.
+
     def blocks_greenlets(self) -> bool:
         return has_greenlets() and extensions.get_wait_callback() is None
 

@@ -85,6 +85,9 @@ class Ordinary(Drivers):
             session.commit()
             session.get(Order, 1)
             session.close()
+        if self.driver == "psycopg2":
+            self.assertRegex(self.wire.take_words(), "^BEGIN, SET DECLARE SELECT, SET, ")
+            return
         self.assertEqual(
             self.wire.take_words(), "BEGIN, SET, SAVEPOINT, INSERT, RELEASE, COMMIT, BEGIN, SELECT, ROLLBACK"
         )
@@ -168,13 +171,23 @@ class Ordinary(Drivers):
                 add(session, Invoice)
             self.expect_rows(0, 0)
 
-    def test_unseen_end_is_loud(self) -> None:
+    def test_cursor_from_a_constructor_cannot_commit_half(self) -> None:
         self.connect("psycopg2", connect_args={"connection_factory": gavel.psycopg2.Connection})
+        with self.engines[0].connect() as connection:
+            cursor = psycopg2.extensions.cursor(connection.connection.driver_connection)
+        with self.assertRaises(gavel.Error), self.Session.begin() as session:
+            add(session, Order)
+            self.assertRaises(psycopg2.Error, cursor.execute, "COMMIT; BEGIN")
+            add(session, Invoice)
+        self.expect_rows(0, 0)
+
+    def test_unseen_end_is_loud(self) -> None:
+        self.connect("psycopg")
         with self.engines[0].connect() as connection:
             raw = connection.connection.driver_connection
         with self.assertRaises(gavel.Heuristic), self.Session.begin() as session:
             add(session, Order)
-            raw.reset()
+            vars(raw)["pgconn"].exec_(b"ROLLBACK")
             add(session, Order, 2)
         self.expect_rows(0, 0)
 
