@@ -3,6 +3,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
@@ -58,6 +59,30 @@ final class NativeChecks {
   @Test
   void programsBehaveAsOnPlainJdbcWithoutCoordinator() throws Exception {
     comparePrograms(newManager("DEAD_URL"), 1);
+  }
+
+  @Test
+  void procedureCannotHideItsOwnTransaction() throws SQLException {
+    runAtEach("CREATE PROCEDURE hide(own INT) BEGIN DECLARE EXIT HANDLER FOR "
+        + "SQLEXCEPTION BEGIN END; IF own THEN START TRANSACTION; END IF; END");
+    List<String> banks = List.of("bank_a", "bank_b");
+    try (Gavel gavel = Gavel.builder().nativeMysql(true).build()) {
+      for (List<Integer> used : List.of(List.of(0), List.of(1), List.of(0, 1), List.of(1, 0))) {
+        Gavel.Block<String, Boolean, SQLException> call = sql -> gavel.transaction(Options.over(),
+            tx -> {
+              Connection last = null;
+              for (int i : used) {
+                last = tx.join(banks.get(i), pools.get(i));
+              }
+              return last.prepareCall(sql).execute();
+            });
+        call.run("CALL hide(0)");
+        for (String sql : List.of("CALL hide(1)", "{call hide(1)}")) {
+          String message = assertThrows(AbortedException.class, () -> call.run(sql)).getMessage();
+          assertTrue(message.contains("stored procedure"), message);
+        }
+      }
+    }
   }
 
   @Test

@@ -27,6 +27,7 @@ abstract class MysqlBranch extends Branch {
   /** The space and the comments before the first word of a statement. */
   static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
   private static final Pattern XA = Pattern.compile(START + "XA\\b");
+  private static final Pattern CALL = Pattern.compile("(?:^|[;{])" + START + "CALL\\b");
   static final Pattern ROLLBACK_TO = Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
 
   final MysqlSession session;
@@ -39,6 +40,8 @@ abstract class MysqlBranch extends Branch {
   private final PoolStalls poolStalls;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
+  /** It is null until the first CALL with nativeMysql. */
+  private Long boundariesBeforeCall;
 
   static boolean supports(String product) {
     return "MySQL".equalsIgnoreCase(product) || "MariaDB".equalsIgnoreCase(product);
@@ -145,6 +148,9 @@ abstract class MysqlBranch extends Branch {
           + "back to a savepoint, or end the transaction", "25P02", earlier);
     }
     try {
+      if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(CALL.asPredicate())) {
+        boundariesBeforeCall = session.countBoundaries();
+      }
       T result = call.run();
       firstError = null;
       return result;
@@ -193,6 +199,13 @@ abstract class MysqlBranch extends Branch {
   void checkNoFailure() throws SQLException {
     if (firstError != null) {
       throw firstError;
+    }
+  }
+
+  /** A procedure's handler can hide that XA has rejected a statement, and skip the other work. */
+  void checkProcedures() throws SQLException {
+    if (boundariesBeforeCall != null && session.countBoundaries() != boundariesBeforeCall) {
+      throw failByStray("START TRANSACTION, COMMIT or ROLLBACK in a stored procedure", null);
     }
   }
 

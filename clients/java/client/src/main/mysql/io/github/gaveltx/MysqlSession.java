@@ -1,6 +1,7 @@
 package io.github.gaveltx;
 
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -130,6 +131,19 @@ final class MysqlSession {
       return false;
     } catch (SQLException answer) {
       return answer.getErrorCode() == MysqlSql.IN_TRANSACTION;
+    }
+  }
+
+  /** Counts BEGIN, COMMIT and ROLLBACK statements, even if they have failed in a procedure. */
+  long countBoundaries() throws SQLException {
+    try (Statement statement = createStatement();
+        ResultSet rows = statement.executeQuery("SHOW SESSION STATUS WHERE Variable_name IN "
+            + "('Com_begin', 'Com_commit', 'Com_rollback')")) {
+      long count = 0;
+      while (rows.next()) {
+        count += rows.getLong(2);
+      }
+      return count;
     }
   }
 

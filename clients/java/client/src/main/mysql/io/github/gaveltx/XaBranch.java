@@ -144,6 +144,7 @@ final class XaBranch extends MysqlBranch {
       session.refresh();
       return null;
     }
+    checkProcedures();
     Map<String, ?> evidence = session.buildEvidence(insertRow());
     session.query("XA END " + xid);
     state = State.ENDED;
@@ -213,6 +214,7 @@ final class XaBranch extends MysqlBranch {
   @Override
   void sendCommit() throws SQLException {
     checkNoFailure();
+    checkProcedures();
     if (!beganAlone) {
       session.refresh(); // The test mode refuses what a prepare would refuse.
     }
