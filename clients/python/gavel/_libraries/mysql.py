@@ -21,7 +21,7 @@ from .._tasks import run_blocking
 from .._threads import has_greenlets
 from .compatibility import PrivateNames, require_version
 
-_PYMYSQL = PrivateNames("PyMySQL", "_sock", optional=["_rfile", "_result"])
+_PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result")
 # Libraries recognize a closed connection and a deadlock by these numbers.
 _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
 

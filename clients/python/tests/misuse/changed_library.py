@@ -73,6 +73,14 @@ async def use_sqlalchemy() -> None:
     Session()
 
 
+def use_pymysql() -> None:
+    """The names are checked before the connection is used."""
+    import pymysql
+
+    with gavel.Client(plain_commit=True).transaction() as tx:
+        tx.join("bank_a", pymysql.Connection(defer_connect=True))
+
+
 def use_django() -> None:
     import django
 

@@ -8,7 +8,6 @@ import faulthandler
 import importlib
 import pkgutil
 import re
-import sys
 import unittest
 from pathlib import Path
 from unittest import mock
@@ -32,7 +31,8 @@ def list_declarations() -> set[PrivateNames]:
 
 
 def describe_refusal(library: str, name: str) -> str:
-    return rf"{library} {sys.modules[library.lower()].__version__} is not supported, because it lacks .*\b{name}\b"
+    version = importlib.import_module(library.lower()).__version__
+    return rf"{library} {version} is not supported, because it lacks .*\b{name}\b"
 
 
 class TestPrivateNames(unittest.TestCase):
