@@ -9,15 +9,16 @@ import (
 
 // A batch of commits needs less CPU time than separate calls, but its commits wait for each other's
 // disk syncs. So batches pay only if syncs are quick, and calls spend most of their time in queues.
-// The fastest recent call shows a round trip with a sync, and the median adds the queues.
+// A fast recent call shows a round trip with a sync, and the median adds the queues. The fast call
+// is the 5th percentile, because a few calls join a slow sync just before its end.
 //
-//	fastest call   median call         cause                          concurrent calls
+//	fast call      median call         cause                          concurrent calls
 //	slow           any                 disk, standby or network       Config.Workers
-//	quick          near the fastest    none                           Config.Workers
+//	quick          near the fast call  none                           Config.Workers
 //	quick          far above it        a CPU is saturated             congestedCalls
 const (
 	quickCall        = protocol.Instant(1500 * time.Microsecond)
-	congestionFactor = 4
+	congestionFactor = 3
 	congestedCalls   = 2
 	// maxBatchDelay limits the wait of a message for running calls, which may hang.
 	maxBatchDelay = protocol.Instant(20 * time.Millisecond)
@@ -37,8 +38,8 @@ func (c *congestion) recordCall(startedAt, now protocol.Instant) {
 	c.durations[c.count] = now - startedAt
 	if c.count++; c.count == len(c.durations) {
 		slices.Sort(c.durations[:])
-		fastest, median := c.durations[0], c.durations[c.count/2]
-		c.count, c.isCongested = 0, fastest < quickCall && median > congestionFactor*fastest
+		fast, median := c.durations[c.count/20], c.durations[c.count/2]
+		c.count, c.isCongested = 0, fast < quickCall && median > congestionFactor*fast
 	}
 	if c.isCongested {
 		c.limitUntil = now + maxBatchDelay

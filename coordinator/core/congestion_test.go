@@ -8,9 +8,10 @@ import (
 
 func TestOnlyCongestionBatchesCommits(t *testing.T) {
 	for name, c := range map[string]struct {
-		fastest, usual protocol.Instant
-		want           int
-	}{"slow disk": {5e6, 30e6, 8}, "idle": {4e5, 8e5, 8}, "saturated": {4e5, 5e6, congestedCalls}} {
+		fast, usual     protocol.Instant
+		fastCalls, want int
+	}{"slow disk": {5e6, 30e6, 50, 8}, "lucky calls": {4e5, 6e6, 3, 8}, "idle": {4e5, 8e5, 50, 8},
+		"saturated": {4e5, 5e6, 50, congestedCalls}} {
 		d := newDriver(t, 1)
 		d.core.cfg.Workers = 16
 		var running []*Call
@@ -22,12 +23,15 @@ func TestOnlyCongestionBatchesCommits(t *testing.T) {
 			return isLate
 		}
 		startCommit := func() { d.commit(d.begin("a", "b")); d.run() }
-		duration := c.fastest
-		for range len(congestion{}.durations) {
+		duration := c.fast
+		for i := range len(congestion{}.durations) {
+			if i == c.fastCalls {
+				duration = c.usual
+			}
 			startCommit()
 			d.tick(duration)
 			d.core.Answered(running[0], d.answer(running[0]))
-			running, duration = nil, c.usual
+			running = nil
 		}
 		for range 8 {
 			startCommit()
