@@ -96,6 +96,13 @@ class EngineWrapper(BaseDatabaseWrapper):  # type: ignore[misc]
             self._enter_if_new()
             super().ensure_connection()
 
+    def temporary_connection(self) -> Any:
+        """Django closes a connection that it has opened to read the server's version. That would fail the block."""
+        self._enter_if_new()
+        if self.gavel_adapter:
+            self.ensure_connection()
+        return super().temporary_connection()
+
     def _enter_if_new(self) -> None:
         """Covers a database that the project has added since the start of the block."""
         scope = None if self.gavel_adapter or self.gavel_ordinary else current_scope()

@@ -1,6 +1,7 @@
 """Runs with a coordinator, and with Django's own test runner without one."""
 
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from django import db
@@ -87,3 +88,15 @@ class TestWithCommits(TransactionTestCase):
             create_both()
             raise KeyError
         self.assertEqual(count_both(), (0, 0))
+
+    def test_first_block_of_a_thread_commits(self) -> None:
+        def create() -> None:
+            Order.objects.create()
+            list(Invoice.objects.select_for_update(skip_locked=True))  # Django reads the server's version first.
+            Invoice.objects.create()
+
+        with ThreadPoolExecutor(1) as thread:
+            created = thread.submit(transaction.atomic(create))
+            thread.submit(connections.close_all).result()
+        created.result()
+        self.assertEqual(count_both(), (1, 1))
