@@ -31,6 +31,10 @@ func (w *world) setUpPythonAtMySQL(
 			`CREATE PROCEDURE IF NOT EXISTS add_alone() BEGIN
 				DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
 				START TRANSACTION; DO add_order(1); COMMIT; END`,
+			"CREATE PROCEDURE IF NOT EXISTS create_temporary() CREATE TEMPORARY TABLE t (n int)",
+			`CREATE PROCEDURE IF NOT EXISTS try_statement(s text) BEGIN
+				DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
+				SET @s = s; PREPARE s FROM @s; EXECUTE s; END`,
 			"GRANT ALL ON "+bank+".* TO app", "GRANT ALL ON test_"+bank+".* TO app"))
 	}
 	path := pythonPath(dir) + ":" + dir + "/tests/misuse:" + dir + "/tests/sessions"
@@ -102,6 +106,8 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),
+		m(sessionsAtMySQL, "_mysql/guard", "|truncate", "", "test_swallowed_ddl"),
+		m(djangoAtMySQL, "django/_backend", "def temporary_", "def unused_", "test_first_block"),
 		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
 		m(sessionsAtMySQL, "_mysql/guard", "SESSION_MODE.match", "XA.match", "test_caught_misuse"),
 		m(sessionsAtMySQL, "_mysql/guard", "map(ROLLBACK_TO.match", "map(XA.match",

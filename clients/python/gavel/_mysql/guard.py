@@ -25,7 +25,8 @@ T = TypeVar("T")
 _CANCEL_LIMIT = 5.0
 # The program may own the connection, so a retry needs the session to survive.
 _KILL_STATEMENT = sql.KILL_SESSION.replace("KILL CONNECTION", "KILL QUERY")
-_COUNT_ENDS = "SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')"
+# The server counts these statements even if XA rejects them.
+_ENDS = "begin|commit|rollback|truncate|lock_tables|(alter|rename)_table|(create|drop)_(index|view)"
 _IMPLICIT_COMMIT = (
     "the block has sent a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES): run it "
     "outside the transaction"
@@ -49,7 +50,7 @@ class Guard(Branch):
         #: Each use of the connection holds it.
         self.call_mutex = threading.RLock()
         self._last_statements: list[str] = []
-        # The result of _COUNT_ENDS before the first stored program.
+        # The result of _count_ends before the first stored program.
         self._end_counts: list[str] = []
         self._cancel_mutex = threading.Lock()
         self._cancel: Future[None] | None = None
@@ -107,12 +108,16 @@ class Guard(Branch):
             self.continue_text(lambda: self.driver.run("DO 0"))
 
     def check_procedures(self) -> None:
-        """A procedure's handler can swallow the refusal of its own transaction, and then its work is missing."""
+        """A procedure's handler can swallow the refusal of its transaction or DDL, and then its work is missing."""
         if self._end_counts and self._count_ends() != self._end_counts:
-            raise self.fail("a procedure has tried to begin or end a transaction: call it outside the block")
+            raise self.fail("a procedure has tried DDL, or to begin or end a transaction: call it outside the block")
 
     def _count_ends(self) -> list[str]:
-        return self.continue_text(lambda: self.driver.run(_COUNT_ENDS))
+        server = self.driver.session.server
+        # MySQL includes temporary tables in these counts, and allows them unless XA PREPARE detaches.
+        tables = "|(create|drop)_table" if server and (server.is_mariadb or server.detaches) else ""
+        count = f"SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_({_ENDS}{tables})$'"
+        return self.continue_text(lambda: self.driver.run(count))
 
     def fail(self, why: str, cause: BaseException | None = None) -> Error:
         return self.scope.fail(why, resource=self.resource, cause=cause)

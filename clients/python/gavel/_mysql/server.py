@@ -27,9 +27,9 @@ class Server:
         self.database = int(row[14])
         #: XA PREPARE detaches the branch from its session.
         self.detaches = self._is_on(10)
-        self._is_mariadb = "MariaDB" in row[0]
+        self.is_mariadb = "MariaDB" in row[0]
         #: With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a prepared branch.
-        self.can_commit_in_one_phase = not (self._is_mariadb and self._is_on(4))
+        self.can_commit_in_one_phase = not (self.is_mariadb and self._is_on(4))
 
     def update(self, row: list[str]) -> Server:
         """Takes a later row of READ_SERVER. Raises if the session or the database has changed."""
@@ -73,8 +73,8 @@ class Server:
         # Servers and proxies may add the prefix for clients that know only MySQL.
         version = re.match(r"(?:5\.5\.5-)?(\d+)\.(\d+)\.(\d+)", self._row[0])
         if version is None:
-            return not self._is_mariadb
-        return tuple(map(int, version.groups())) < ((10, 5, 2) if self._is_mariadb else (8, 0, 30))
+            return not self.is_mariadb
+        return tuple(map(int, version.groups())) < ((10, 5, 2) if self.is_mariadb else (8, 0, 30))
 
     def _is_on(self, column: int) -> bool:
         return self._row[column] not in ("0", "OFF")  # In MariaDB 12, read_only is a word.

@@ -8,7 +8,7 @@ from typing import Any
 
 import test_differential
 from banks import NAMES
-from shop import OBSERVERS, Invoice, Order, Shop
+from shop import OBSERVERS, Invoice, Order, Shop, clear_tables
 from sqlalchemy import exc, func, insert, select, text
 
 import gavel.testing
@@ -91,6 +91,23 @@ class Sessions(Shop):
             session.execute(text("CALL add_within()"), bind_arguments={"mapper": Order})
             session.add(Invoice(id=1))
         self.expect_rows(1, 1)
+
+    def test_swallowed_ddl_rolls_back(self) -> None:
+        def call(model: Any, statement: str) -> None:
+            with self.Session.begin() as session:
+                session.add_all([Order(id=1), Invoice(id=1)])
+                session.connection({"mapper": model}).exec_driver_sql("CALL try_statement(%s)", (statement,))
+
+        self.connect(DRIVER)
+        for model, observer in zip((Order, Invoice), OBSERVERS):
+            for statement in "TRUNCATE session_order", "DROP TABLE IF EXISTS scratch", "CREATE TABLE scratch (n int)":
+                self.assertRaisesRegex(gavel.Aborted, "a procedure", call, model, statement)
+            self.expect_rows(0, 0)
+            if "MariaDB" in observer.execute("SELECT @@version").fetchone()[0]:
+                call(model, "CALL create_temporary()")
+                clear_tables()
+            else:
+                self.assertRaisesRegex(gavel.Aborted, "a procedure", call, model, "CALL create_temporary()")
 
     def test_level_before_the_join_is_refused(self) -> None:
         self.connect(DRIVER)
