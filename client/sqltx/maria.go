@@ -42,7 +42,7 @@ type mariaSession struct {
 	isChanged bool
 	// unjudged is the last statement's error, until judgeError has found its effect.
 	unjudged error
-	// boundaries has the counters of boundariesSQL before the first CALL, or is empty.
+	// boundaries has the result of CountEndsSQL before the first CALL, or is empty.
 	boundaries string
 	// needsKill is true if the connection was closed while a statement ran.
 	needsKill bool

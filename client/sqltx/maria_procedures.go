@@ -9,19 +9,16 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// XA refuses START TRANSACTION, COMMIT and ROLLBACK. A procedure's handler for SQLEXCEPTION can
+// XA refuses START TRANSACTION, COMMIT, ROLLBACK and DDL. A handler for SQLEXCEPTION can
 // hide that error, and skip the procedure's work. The session counts the refused statements too, so
 // a branch compares the counters before its first CALL and at its end.
-
-const boundariesSQL = `SHOW SESSION STATUS
-	WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')`
 
 var (
 	// mayCallProcedure also matches within literals, which only costs two queries.
 	mayCallProcedure = regexp.MustCompile(`(?i)\b(BEGIN|CALL|EXECUTE)\b`)
 
-	errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACTION, COMMIT or " +
-		"ROLLBACK, so its work may be incomplete; remove these statements from the procedure")
+	errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACTION, COMMIT, " +
+		"ROLLBACK or DDL, so its work may be incomplete; remove these statements from it")
 )
 
 func (s *mariaSession) watchProcedures(ctx context.Context, text string) (err error) {
@@ -48,7 +45,7 @@ func (s *mariaSession) judgeBeforeEnd(ctx context.Context) error {
 func (s *mariaSession) readBoundaries(ctx context.Context) (string, error) {
 	ctx, end := s.proxy.withStop(ctx)
 	defer end()
-	rows, err := s.conn.QueryContext(ctx, boundariesSQL)
+	rows, err := s.conn.QueryContext(ctx, xabranch.CountEndsSQL)
 	if err != nil {
 		return "", fmt.Errorf("sqltx: read the session's counters: %w", err)
 	}

@@ -128,16 +128,18 @@ func (s *nativeShop) testPhases() {
 }
 
 func (s *nativeShop) testProcedures() {
-	for name, first := range map[string]string{"plain": "DO 1", "hiding": "START TRANSACTION"} {
+	for name, first := range map[string]string{"plain": "DO 1", "hiding": "START TRANSACTION",
+		"creating": "CREATE TABLE copy (n INT)"} {
 		err := s.server.Exec(s.t.Context(), "CREATE PROCEDURE stock."+name+`() BEGIN
 			DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END; `+first+"; "+takeOne+"; END")
 		if err != nil {
 			s.t.Fatal(err)
 		}
 	}
-	for _, before := range (steps{s.pay, s.deliver}) {
+	for _, do := range []steps{{s.pay, s.run("CALL hiding()")}, {s.deliver, s.run("CALL hiding()")},
+		{s.pay, s.run("CALL creating()")}} {
 		err := s.client.InTx(s.t.Context(), func(ctx context.Context) error {
-			return errors.Join(before(ctx), s.run("CALL hiding()")(ctx))
+			return errors.Join(do[0](ctx), do[1](ctx))
 		})
 		if err == nil || !strings.Contains(err.Error(), "a procedure has run") {
 			s.t.Errorf("got %v, want a rollback because of the procedure", err)

@@ -106,7 +106,7 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),
-		m(sessionsAtMySQL, "_mysql/guard", "|truncate", "", "test_swallowed_ddl"),
+		m(sessionsAtMySQL, "_mysql/branch_sql", "|truncate", "", "test_swallowed_ddl"),
 		m(djangoAtMySQL, "django/_backend", "def temporary_", "def unused_", "test_first_block"),
 		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
 		m(sessionsAtMySQL, "_mysql/guard", "SESSION_MODE.match", "XA.match", "test_caught_misuse"),

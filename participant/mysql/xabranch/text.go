@@ -7,6 +7,10 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 )
 
+// CountEndsSQL returns the session's counters, as name and value, of statements that XA refuses. A
+// refused statement counts even if a procedure's handler has hidden its error.
+const CountEndsSQL = branchsql.CountEnds
+
 var plainWords = strings.Split(branchsql.PlainWords, "|")
 
 // Classify reports whether text may end an ordinary transaction, and whether it may leave a

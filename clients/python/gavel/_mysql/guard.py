@@ -25,8 +25,6 @@ T = TypeVar("T")
 _CANCEL_LIMIT = 5.0
 # The program may own the connection, so a retry needs the session to survive.
 _KILL_STATEMENT = sql.KILL_SESSION.replace("KILL CONNECTION", "KILL QUERY")
-# The server counts these statements even if XA rejects them.
-_ENDS = "begin|commit|rollback|truncate|lock_tables|(alter|rename)_table|(create|drop)_(index|view)"
 _IMPLICIT_COMMIT = (
     "the block has sent a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES): run it "
     "outside the transaction"
@@ -113,11 +111,7 @@ class Guard(Branch):
             raise self.fail("a procedure has tried DDL, or to begin or end a transaction: call it outside the block")
 
     def _count_ends(self) -> list[str]:
-        server = self.driver.session.server
-        # MySQL includes temporary tables in these counts, and allows them unless XA PREPARE detaches.
-        tables = "|(create|drop)_table" if server and (server.is_mariadb or server.detaches) else ""
-        count = f"SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_({_ENDS}{tables})$'"
-        return self.continue_text(lambda: self.driver.run(count))
+        return self.continue_text(lambda: self.driver.run(sql.COUNT_ENDS))
 
     def fail(self, why: str, cause: BaseException | None = None) -> Error:
         return self.scope.fail(why, resource=self.resource, cause=cause)

@@ -308,7 +308,7 @@ export class MysqlBranch implements Branch, Owner {
   async #checkProcedures(): Promise<void> {
     if (this.#boundariesBeforeCall === undefined || this.#state.failure) return;
     if ((await this.#session.countBoundaries()) !== this.#boundariesBeforeCall) {
-      this.#failByStray("START TRANSACTION, COMMIT or ROLLBACK in a stored procedure");
+      this.#failByStray("START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure");
     }
   }
 

@@ -135,9 +135,9 @@ export class Session {
     this.#server = this.server.update(await this.#readRow(text.READ_SERVER));
   }
 
-  /** Counts the session's BEGIN, COMMIT and ROLLBACK statements, including those that have failed in a procedure. */
+  /** Counts the session's BEGIN, COMMIT, ROLLBACK and DDL statements, including those that have failed in a procedure. */
   async countBoundaries(): Promise<number> {
-    const rows = await this.run("SHOW SESSION STATUS WHERE Variable_name IN ('Com_begin', 'Com_commit', 'Com_rollback')");
+    const rows = await this.run(text.COUNT_ENDS);
     return (rows as string[][]).reduce((sum, [, count]) => sum + Number(count), 0);
   }
 

@@ -48,6 +48,11 @@ const (
 	Commit     = `COMMIT AND NO CHAIN NO RELEASE`
 	Rollback   = `ROLLBACK AND NO CHAIN NO RELEASE`
 
+	// MySQL counts temporary tables as tables, and allows them unless XA PREPARE detaches.
+	CountEnds = `SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(begin|commit|rollback` +
+		`|truncate|lock_tables|(alter|rename)_table|(create|drop)_(index|view|table))$' /*!80029 ` +
+		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table') */`
+
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))`
 	InsertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
@@ -95,6 +100,7 @@ func Texts() []Constant[string] {
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
 		{"KILL_SESSION", `KILL CONNECTION IF(@@server_id = $1, $2, 0)`,
 			"Takes server_id and session. A new connection may lead to another server."},
+		{"COUNT_ENDS", CountEnds, "Counts statements that XA refuses, even within a procedure."},
 		{"PLAIN_WORDS", PlainWords, "The first words of statements that cannot commit."},
 	}
 }

@@ -205,7 +205,7 @@ abstract class MysqlBranch extends Branch {
   /** A procedure's handler can hide that XA has rejected a statement, and skip the other work. */
   void checkProcedures() throws SQLException {
     if (boundariesBeforeCall != null && session.countBoundaries() != boundariesBeforeCall) {
-      throw failByStray("START TRANSACTION, COMMIT or ROLLBACK in a stored procedure", null);
+      throw failByStray("START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure", null);
     }
   }
 

@@ -134,11 +134,10 @@ final class MysqlSession {
     }
   }
 
-  /** Counts BEGIN, COMMIT and ROLLBACK statements, even if they have failed in a procedure. */
+  /** Counts BEGIN, COMMIT, ROLLBACK and DDL statements, even if they have failed in a procedure. */
   long countBoundaries() throws SQLException {
     try (Statement statement = createStatement();
-        ResultSet rows = statement.executeQuery("SHOW SESSION STATUS WHERE Variable_name IN "
-            + "('Com_begin', 'Com_commit', 'Com_rollback')")) {
+        ResultSet rows = statement.executeQuery(MysqlSql.COUNT_ENDS)) {
       long count = 0;
       while (rows.next()) {
         count += rows.getLong(2);

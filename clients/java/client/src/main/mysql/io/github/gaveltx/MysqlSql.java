@@ -93,6 +93,12 @@ final class MysqlSql {
   static final String KILL_SESSION =
       "KILL CONNECTION IF(@@server_id = $1, $2, 0)";
 
+  /** Counts statements that XA refuses, even within a procedure. */
+  static final String COUNT_ENDS =
+      "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(begin|commit|rollback|truncate|"
+      + "lock_tables|(alter|rename)_table|(create|drop)_(index|view|table))$' /*!80029 AND "
+      + "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table') */";
+
   /** The first words of statements that cannot commit. */
   static final String PLAIN_WORDS =
       "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
