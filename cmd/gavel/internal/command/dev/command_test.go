@@ -153,7 +153,7 @@ func TestPastedCommandsMoveMoney(t *testing.T) {
 	enterClone(t)
 	dir := private(t)
 	d := start(t)
-	want(t, d.text, "bank_b       PostgreSQL", "(970 + 1030 = 2000)", "InTx")
+	want(t, d.text, "bank_b       PostgreSQL", "(970 + 1030 = 2000)", "docs/guides/go.md")
 	paste := d.pasted()
 	want(t, sh(t, paste), "COMMITTED", "alice | 940", "bob | 1060")
 

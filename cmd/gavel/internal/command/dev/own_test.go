@@ -132,7 +132,7 @@ func (d *devProcess) stop() {
 func TestNextRunFinishesTransactions(t *testing.T) {
 	servers, flags := startOwnBanks(t, 2, map[string]string{"fsync": "off"})
 	d := start(t, flags...)
-	want(t, d.text, "// Go", "# Python", "// TypeScript", "// Java")
+	want(t, d.text, "/go.md", "/python.md", "/typescript.md", "/java.md")
 	for i, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		deposit(t, servers, d, servers[1].Kill)
 		d.end(signal)

@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -65,6 +66,9 @@ func (t *Target) ExplainHTTPError(
 	op, isOp := errors.AsType[*net.OpError](err)
 	if hasNoResponse && request.Timeout() || isOp && op.Op == "dial" {
 		return err
+	}
+	if !hasNoResponse { // A server with TLS responds to plaintext with status 400.
+		return cmp.Or(findTLSMismatch(ctx, creds, addr), err)
 	}
 	switch probeErr := t.askPorts(ctx, creds, overGRPC, addr).err; {
 	case probeErr == nil:

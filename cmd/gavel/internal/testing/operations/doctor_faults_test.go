@@ -270,7 +270,7 @@ func TestFixInServerLogChecksThisCoordinator(t *testing.T) {
 	clitest.Eventually(t, "the fix is logged", func() bool {
 		return strings.Contains(s.Log(), "gavel doctor")
 	})
-	clitest.Paste(t, s.Log(), "gavel doctor").
+	clitest.Paste(t, strings.ReplaceAll(s.Log(), " doctor", " doctor --all"), "gavel doctor").
 		Want(t, exit.Failure, s.GRPC+" answers", `ALTER ROLE "app" LOGIN`)
 }
 

@@ -86,7 +86,7 @@ func TestSharedLogNamesItsOwner(t *testing.T) {
 			return clitest.Run(t, "tx", "ls", "--config", file).Code == exit.OK
 		})
 		clitest.Eventually(t, "doctor reports the one that is down", func() bool {
-			r := clitest.Run(t, "doctor", "--config", down)
+			r := clitest.Run(t, "doctor", "--all", "--config", down)
 			return r.Code != exit.OK && strings.Contains(r.Out, owner.GRPC+" answers") &&
 				strings.Contains(r.Out, dead+" does not answer")
 		})
