@@ -20,7 +20,7 @@ const (
 	quickCall        = protocol.Instant(1500 * time.Microsecond)
 	congestionFactor = 3
 	congestedCalls   = 2
-	// maxBatchDelay limits the wait of a message for running calls, which may hang.
+	// maxBatchDelay is how long the limit lasts while no Commit call returns. Calls may hang.
 	maxBatchDelay = protocol.Instant(20 * time.Millisecond)
 )
 
