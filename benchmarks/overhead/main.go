@@ -69,7 +69,8 @@ const introduction = `
 The table has the CPU time of one transaction with gavel, as a multiple of the time with the
 framework's own engine, session class or JpaTransactionManager. **Above 1, gavel costs more.** Plain
 commit is on, and one caller uses one PostgreSQL. Each figure is the median of %d rounds in which
-both programs ran in turn, with minimum and maximum in brackets.
+both programs ran in turn, with minimum and maximum in brackets. Python uses psycopg 3;
+psycopg2 costs more, because gavel guards each of its transactions.
 
 `
 
