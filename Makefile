@@ -212,23 +212,21 @@ bench: bench-report ## what a commit costs, against the same by hand, and how fa
 	@echo "report: $(BENCH)/report.{json,md,svg}, $(BENCH)/{shared,pglog,reads,isolation}.md"
 
 .PHONY: bench-publish
-bench-publish: ## put the report of the last make bench into docs
-	cp $(BENCH)/report.svg docs/bench.svg
-	{ sed '/^<!-- The reports below/q' $(BENCH_PAGE); sed 1d $(BENCH)/report.md; \
-		cat $(BENCH)/{reads,isolation,shared,pglog}.md; } > $(BENCH)/bench.md
-	cp $(BENCH)/bench.md $(BENCH_PAGE)
-
-.PHONY: bench-levels
-bench-levels: build ## measure only the isolation levels of writers, and replace their section in docs; four minutes
-	mkdir -p $(BENCH)
-	$(RUN_ISOLATION)
+bench-publish: ## put the reads and isolation levels of the last make bench into docs
+	$(call publish_section,$(BENCH)/reads.md)
 	$(call publish_section,$(BENCH)/isolation.md)
 
+.PHONY: bench-levels
+bench-levels: build ## measure consistent reads and the isolation levels of writers, for docs; seven minutes
+	mkdir -p $(BENCH)
+	$(RUN_READS) -out $(BENCH)/reads.md $(READS_ARGS)
+	$(RUN_ISOLATION)
+	$(MAKE) bench-publish
+
 .PHONY: bench-pglog
-bench-pglog: ## measure only the log in PostgreSQL and replicas, and replace their section in docs; five minutes
+bench-pglog: build ## measure only the log in PostgreSQL and replicas; five minutes
 	mkdir -p $(BENCH)
 	$(RUN_PGLOG)
-	$(call publish_section,$(BENCH)/pglog.md)
 
 .PHONY: bench-overhead
 bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one database, for docs; five minutes
@@ -237,11 +235,7 @@ bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one d
 	$(call publish_section,$(BENCH)/overhead.md)
 
 .PHONY: bench-sdk
-bench-sdk: bench-report ## run only gavel bench, and replace its report in docs; 80 seconds a round
-	cp $(BENCH)/report.svg docs/bench.svg
-	{ sed '/^<!-- The reports below/q' $(BENCH_PAGE); sed 1d $(BENCH)/report.md; \
-		echo; sed -n '/^## Consistent reads/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
-	cp $(BENCH)/bench.md $(BENCH_PAGE)
+bench-sdk: bench-report ## run only gavel bench; 80 seconds a round
 
 .PHONY: bench-workers bench-peers bench-mysql bench-recovery bench-overload
 bench-workers: build

@@ -38,7 +38,7 @@ func pages() map[string]string {
 		"/console/docs":               "v1.2.3",
 		"/console/docs/operations":    "GavelHeuristicOutcome",
 		"/console/docs/operations.md": "GavelHeuristicOutcome",
-		"/console/docs/bench":         "bench.svg",
+		"/console/docs/bench":         "peers.svg",
 	}
 }
 

@@ -193,7 +193,9 @@ func rewriteLink(dir, link string) string {
 	return repositoryURL + strings.TrimPrefix(path.Join("/docs", file), "/") + anchor
 }
 
-// imageHandler serves the pictures of the docs.
-func imageHandler() http.Handler {
-	return http.StripPrefix(docsPath+"/", http.FileServerFS(docs.Files))
+// imageHandler serves a picture of the docs.
+func imageHandler(name string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.ServeFileFS(w, r, docs.Files, name)
+	})
 }
