@@ -206,8 +206,12 @@ func mysqlSession(c *trial, bank string) {
 	mark := sql(bank, "SET @mark = '"+c.account+"'")
 	o := c.attemptOnly(ignore(c.transferThen(mark, fail)), isClean, isKept)
 	c.expect(o, "the session after a rollback", ok)
+	setKey := sql(bank, "SET @last_key = LAST_INSERT_ID(987654321)")
+	// A slow commit closes the connection, and a new session has no key.
+	hasKey := local(bank, sql(bank, "SELECT 1 / CAST(LAST_INSERT_ID() = "+
+		"COALESCE(@last_key, 0) AND @gavel_insert_id IS NULL AS int)"))
 	c.expectKeptSession(bank, "a commit", func() {
-		c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
+		c.expectCommit(c.attemptOnly(c.transferThen(setKey), isClean, hasKey))
 	})
 	c.expectAttached(bank, productOf(c.mysql[bank]) == "mariadb")
 	c.openAccount()

@@ -400,3 +400,32 @@ func TestRollbackAfterUse(t *testing.T) {
 		t.Errorf("the connection is used on: %v", err)
 	}
 }
+
+func TestBranchKeepsLastInsertID(t *testing.T) {
+	// Without its lock, the branch resets the session with another statement.
+	for _, work := range []string{"DO 1", "DO RELEASE_ALL_LOCKS()"} {
+		// A slow commit closes the connection.
+		await(t, "a commit that keeps its connection", func() bool {
+			const want = "18446744073709551610"
+			s := connect(t)
+			b := s.begin(newName())
+			s.run(work + ", LAST_INSERT_ID(" + want + ")")
+			v := b.Prepare(t.Context(), xabranch.PrepareOptions{KeepConnection: true})
+			if v.Vote != txn.VoteYes {
+				t.Fatalf("vote %v: %s", v.Vote, v.Reason)
+			}
+			if !b.IsAttached() {
+				connect(t).finish(true, b.Name())
+			} else if err := b.FinishAttached(t.Context(), true); err != nil {
+				t.Fatal(err)
+			}
+			if errors.Is(s.PingContext(t.Context()), sql.ErrConnDone) {
+				return false
+			}
+			if got := s.ask("SELECT LAST_INSERT_ID()"); got != want {
+				t.Errorf("%s: LAST_INSERT_ID() is %s, want %s", work, got, want)
+			}
+			return true
+		})
+	}
+}

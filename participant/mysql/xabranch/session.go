@@ -47,7 +47,8 @@ func (b *Branch) unlockSession(ctx context.Context) error {
 		return err
 	}
 	// Only a setting has changed, or the application has released the lock.
-	return exec(ctx, b.conn, b.fillSQL("SET SESSION wait_timeout = IF(RELEASE_LOCK($1), $3, $3)"))
+	return exec(ctx, b.conn, b.fillSQL("SET SESSION wait_timeout = IF(RELEASE_LOCK($1), $3, $3), "+
+		branchsql.RestoreInsertID))
 }
 
 // checkSameSession returns ErrPooled or ErrMoved if the session or its database has changed.

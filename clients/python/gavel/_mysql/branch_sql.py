@@ -64,17 +64,19 @@ INSERT_ROW = (
     "''), IF(~0 + ((CRC32(CONCAT_WS(',', CONNECTION_ID(), CAST(COALESCE(DATABASE(), '') AS "
     "BINARY), @@server_id, @@read_only, @@innodb_flush_log_at_trx_commit, "
     "@@global.binlog_format, @@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare "
-    "*/)) = $2) IS NOT TRUE) = 0, 0, IF(0 /*!80029 + @@xa_detach_on_prepare */, 0, "
-    "CONNECTION_ID())), CURRENT_USER())"
+    "*/)) = $2 AND (@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL) IS NOT TRUE) = 0, 0, "
+    "IF(0 /*!80029 + @@xa_detach_on_prepare */, 0, CONNECTION_ID())), CURRENT_USER())"
 )
 
-#: Takes name, fingerprint and the session's wait_timeout. Undoes LOCK.
+#: Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, and restores the
+#: LAST_INSERT_ID() from before INSERT_ROW.
 UNLOCK = (
     "SET SESSION wait_timeout = IF(~0 + ((IF(CRC32(CONCAT_WS(',', CONNECTION_ID(), "
     "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
     "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
     "/*!80029 + @@xa_detach_on_prepare */)) = $2, RELEASE_LOCK($1), 0)) IS NOT TRUE) = 0, 0, "
-    "$3)"
+    "$3), last_insert_id = COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), "
+    "@gavel_insert_id = NULL"
 )
 
 #: Marks the start of an ordinary transaction.
@@ -94,9 +96,11 @@ KILL_SESSION = (
 
 #: Counts statements that XA refuses, even within a procedure.
 COUNT_ENDS = (
-    "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(begin|commit|rollback|truncate|"
-    "lock_tables|(alter|rename)_table|(create|drop)_(index|view|table))$' /*!80029 AND "
-    "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table') */"
+    "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND "
+    "Variable_name RLIKE '^Com_(begin|rollback|truncate|lock_tables|analyze|check|flush|"
+    "optimize|repair|reset|set_password|(alter|create|drop|rename|grant|revoke|install|"
+    "uninstall).*)$' AND Variable_name NOT RLIKE 'temporary' /*!80029 AND "
+    "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */"
 )
 
 #: The first words of statements that cannot commit.

@@ -40,6 +40,14 @@ const (
 	then    = `) IS NOT TRUE) = 0, 0, `
 )
 
+// The branch's row replaces the program's LAST_INSERT_ID(), so INSERT_ROW saves that value. MySQL
+// deprecates an assignment within an expression, but a SET would cost a round trip.
+const saveInsertID = `(@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL`
+
+// RestoreInsertID is the part of a SET that restores LAST_INSERT_ID(), if the branch has a row.
+const RestoreInsertID = `last_insert_id = ` +
+	`COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), @gavel_insert_id = NULL`
+
 // The statements of a branch. [Texts] describes each of them.
 const (
 	CheckIdle  = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`
@@ -49,17 +57,21 @@ const (
 	Rollback   = `ROLLBACK AND NO CHAIN NO RELEASE`
 
 	// MySQL counts temporary tables as tables, and allows them unless XA PREPARE detaches.
-	CountEnds = `SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(begin|commit|rollback` +
-		`|truncate|lock_tables|(alter|rename)_table|(create|drop)_(index|view|table))$' /*!80029 ` +
-		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table') */`
+	// Com_commit keeps the result from being empty.
+	CountEnds = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
+		`AND Variable_name RLIKE '^Com_(begin|rollback|truncate|lock_tables|analyze|check|flush` +
+		`|optimize|repair|reset|set_password` +
+		`|(alter|create|drop|rename|grant|revoke|install|uninstall).*)$' ` +
+		`AND Variable_name NOT RLIKE 'temporary' /*!80029 ` +
+		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */`
 
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))`
 	InsertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
-		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2` + then +
+		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2 AND ` + saveInsertID + then +
 		`IF(` + detaches + `, 0, CONNECTION_ID())), CURRENT_USER())`
 	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
-		` = $2, RELEASE_LOCK($1), 0)` + then + `$3)`
+		` = $2, RELEASE_LOCK($1), 0)` + then + `$3), ` + RestoreInsertID
 
 	SetGuard   = `SAVEPOINT gavel_guard`
 	CheckGuard = `RELEASE SAVEPOINT gavel_guard`
@@ -95,7 +107,8 @@ func Texts() []Constant[string] {
 		{"LOCK", Lock, "Takes name, fingerprint, the session's wait_timeout, and the idle limit " +
 			"in seconds. Gets the branch's user lock. After CHECK_FAILED nothing has changed."},
 		{"INSERT_ROW", InsertRow, "Takes name and fingerprint. The generated key is the xid."},
-		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK."},
+		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, " +
+			"and restores the LAST_INSERT_ID() from before INSERT_ROW."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
 		{"KILL_SESSION", `KILL CONNECTION IF(@@server_id = $1, $2, 0)`,
