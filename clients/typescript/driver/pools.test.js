@@ -97,6 +97,13 @@ test("a separate transaction in a full pool causes a warning, and still commits"
   await separate;
 });
 
+test("a timeout in a cycle of separate transactions names the cure", async (t) => {
+  const { gavel, read } = await open(t, "pg", 1);
+  const runInner = () => gavel.transaction(["bank_a"], (tx) => read(tx, 0), { separate: true, timeout: 2000 });
+  const outer = gavel.transaction(["bank_a"], (tx) => read(tx, 0).then(runInner), { timeout });
+  await assert.rejects(outer, { reason: "TRANSACTION_EXPIRED", message: /pool of bank_a.*REQUIRES_NEW.*make the pool larger/ });
+});
+
 test("a short wait of a separate transaction causes no warning", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(process, "emitWarning", assert.fail);
@@ -106,6 +113,8 @@ test("a short wait of a separate transaction causes no warning", async (t) => {
   gate.connect(outer, "bank_a");
   await gate.request({ ...outer, requests: [], outer }, "bank_a", pool, 1, timeout);
   t.mock.timers.tick(4000);
+  assert.match(String(gate.explainTimeout(outer)), /make the pool larger/);
+  assert.equal(gate.explainTimeout({ ...outer, requests: [] }), undefined);
   gate.leave(outer);
   t.mock.timers.tick(timeout);
 });

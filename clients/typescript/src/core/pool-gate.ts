@@ -6,6 +6,7 @@ import { emitWarning } from "../base/errors.js";
 const overdueAfter = 1000;
 // How long a cycle with a separate transaction lasts before its warning.
 const nestedCycleDelay = 5000;
+const nestedCycleCure = "make the pool larger than the number of concurrent callers";
 // Limits History.unused. Above half of it, names count as mostly unused.
 const maxUnused = 16;
 // It is subtracted from History.unused for a user without an unused name.
@@ -116,6 +117,14 @@ export class PoolGate {
     if (removed.length > 0) this.#admitAll();
   }
 
+  /** Returns the cause and the cure if the user, or its separate transaction, waits for a pool that has had a cycle. */
+  explainTimeout(user: PoolUser): string | undefined {
+    // The first timeout ends the cycle, so the other members need `hadNestedCycle`.
+    const stuck = this.#findNestedWaiter()?.pool;
+    const waiter = [...this.#nested.keys()].find(({ pool, user: inner }) => (pool === stuck || pool.hadNestedCycle) && listNesting(inner).includes(user));
+    return waiter && `${describeNestedCycle(waiter)}: ${nestedCycleCure}`;
+  }
+
   #admitRequest(request: Request): void {
     if (!this.#delayed.delete(request)) return;
     request.state = "admitted";
@@ -150,11 +159,7 @@ export class PoolGate {
     this.#nestedTimer = undefined;
     if (!waiter || waiter.pool.hadNestedCycle) return;
     waiter.pool.hadNestedCycle = true;
-    emitWarning(
-      `probable deadlock in the connection pool of ${waiter.resource}, whose transactions keep all connections while their ` +
-        "separate transactions, such as REQUIRES_NEW, wait for more",
-      "make the pool larger than the number of concurrent callers",
-    );
+    emitWarning(describeNestedCycle(waiter), nestedCycleCure);
   }
 
   #findNestedWaiter(): Request | undefined {
@@ -219,6 +224,11 @@ export class PoolGate {
     for (let i = cycle.findIndex(isOutside); i >= 0; i = cycle.findIndex(isOutside)) cycle.splice(i, 1);
     return cycle;
   }
+}
+
+function describeNestedCycle({ resource }: Request): string {
+  return `probable deadlock in the connection pool of ${resource}, whose transactions keep all connections while their ` +
+    "separate transactions, such as REQUIRES_NEW, wait for more";
 }
 
 /** Returns a user and the transactions around it. */

@@ -89,6 +89,7 @@ export class State {
   overridesThrown = false;
   #findPolicy: () => Policy;
   readonly #service: Service;
+  readonly #poolGate: PoolGate;
   readonly #timeout: number;
   readonly #deadline: number;
   readonly #timer: NodeJS.Timeout;
@@ -112,6 +113,7 @@ export class State {
     this.hasRetries = hasRetries;
     this.locks = locks;
     this.#service = service;
+    this.#poolGate = settings.poolGate;
     this.#timeout = timeout;
     this.#onFailure = onFailure;
     this.#deadline = performance.now() + timeout;
@@ -300,9 +302,10 @@ export class State {
   }
 
   #failAtTimeout(): Error {
+    const advice = this.scope.poolUser && this.#poolGate.explainTimeout(this.scope.poolUser);
     return this.#interruptWork(new AbortedError(
       `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
-        "changes remain",
+        `changes remain${advice ? `; ${advice}` : ""}`,
       { id: this.id, reason: "TRANSACTION_EXPIRED" },
     ));
   }
