@@ -22,21 +22,21 @@ async function openBank(t, name = "pg", options = {}, size = 3) {
   return { ...account, gavel, sides, addBoth, pool: bank_b, duplicate: `INSERT INTO acct VALUES ('${account.id}', 0)` };
 }
 
-const serializable = {
-  pg: async (pool, run) => {
+const withLevel = {
+  pg: async (pool, level, run) => {
     const connection = await pool.getConnection();
-    await connection.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE");
+    await connection.query(`SET TRANSACTION ISOLATION LEVEL ${level}`);
     await connection.beginTransaction();
     await run(connection).then(() => connection.commit()).finally(() => connection.release());
   },
-  knex: (db, run) => db.transaction(run, { isolationLevel: "serializable" }),
-  kysely: (db, run) => db.transaction().setIsolationLevel("serializable").execute(run),
-  drizzle: (db, run) => db.transaction(run, { isolationLevel: "serializable" }),
-  typeorm: (db, run) => db.transaction("SERIALIZABLE", run),
-  sequelize: (db, run) => db.transaction({ isolationLevel: "SERIALIZABLE" }, run),
+  knex: (db, level, run) => db.transaction(run, { isolationLevel: level }),
+  kysely: (db, level, run) => db.transaction().setIsolationLevel(level).execute(run),
+  drizzle: (db, level, run) => db.transaction(run, { isolationLevel: level }),
+  typeorm: (db, level, run) => db.transaction(level.toUpperCase(), run),
+  sequelize: (db, level, run) => db.transaction({ isolationLevel: level.toUpperCase() }, run),
 };
 
-for (const [name, runSerializable] of Object.entries(serializable)) {
+for (const [name, runAtLevel] of Object.entries(withLevel)) {
   test(`${name}: a caught error means the same with and without gavel`, async (t) => {
     const { gavel, sides, id, duplicate, readBalances } = await openBank(t, name);
     const work = async () => {
@@ -59,10 +59,23 @@ for (const [name, runSerializable] of Object.entries(serializable)) {
 
   test(`${name}: an inner transaction cannot raise the level`, async (t) => {
     const { gavel, sides: [{ library, db }], id, readBalances } = await openBank(t, name);
-    const work = () => runSerializable(db, (handle) => library.add(handle, id, 1));
+    const work = () => runAtLevel(db, "serializable", (handle) => library.add(handle, id, 1));
     await assert.rejects(gavel.transaction(banks, () => work().catch(() => undefined)), /cannot raise the isolation level/);
     await gavel.transaction(banks, work, { isolation: "serializable" });
     assert.deepEqual(await readBalances(), [1, 0]);
+  });
+
+  test(`${name}: REPEATABLE READ joins a branch that has this level`, async (t) => {
+    const { gavel, sides, id, readBalances } = await openBank(t, name);
+    const work = async () => {
+      for (const { library, db } of sides) await runAtLevel(db, "repeatable read", (handle) => library.add(handle, id, 1));
+    };
+    await gavel.transaction(banks, work);
+    await assert.rejects(gavel.transaction(banks, () => work().then(fail)), RangeError);
+    for (const option of ["isolation", "globalIsolation"]) {
+      await assert.rejects(gavel.transaction(banks, () => work().catch(() => undefined), { [option]: "read committed" }), /cannot raise/);
+    }
+    assert.deepEqual(await readBalances(), [1, 1]);
   });
 
   test(`${name}: the test mode rolls back and commits without a coordinator`, async (t) => {
@@ -82,6 +95,46 @@ for (const [name, runSerializable] of Object.entries(serializable)) {
     assert.deepEqual(await readBalances(), [1, 1]);
   });
 }
+
+/** Runs each statement of a script on one connection of each bank. "+" stands for the increment. */
+async function runScript({ sides, increment }, script) {
+  for (const { db } of sides) {
+    const connection = await db.getConnection();
+    for (const text of script.split("; ")) await (text === "+" ? connection.execute(increment) : connection.query(text));
+    connection.release();
+  }
+}
+
+test("scripts without BEGIN mean the same with and without gavel", async (t) => {
+  for (const script of [
+    "+; COMMIT; +",
+    "BEGIN; +; COMMIT; COMMIT; ROLLBACK",
+    "BEGIN; SET autocommit = 1; +; COMMIT",
+    "SET autocommit=0; +; COMMIT; +; COMMIT; SET autocommit=1; +",
+    "SET @@session.autocommit = OFF; +; SET SESSION autocommit = true",
+    "SET autocommit=0; BEGIN; +; SAVEPOINT s; +; ROLLBACK TO s; COMMIT; SELECT 1",
+  ]) await t.test(script, async (t) => {
+    const bank = await openBank(t, "pg", {}, 1);
+    await assert.rejects(bank.gavel.transaction(banks, () => runScript(bank, script).then(fail)), RangeError);
+    await bank.gavel.transaction(banks, () => runScript(bank, script));
+    const balances = await bank.readBalances();
+    await runScript(bank, script);
+    assert.deepEqual(await bank.readBalances(), balances.map((balance) => 2 * balance));
+  });
+});
+
+test("a script that leaves work uncommitted rolls back, and autocommit stays on", async (t) => {
+  const bank = await openBank(t, "pg", {}, 1);
+  for (const [script, message] of Object.entries({
+    "SET autocommit=0; +; COMMIT; +": /ended before an inner transaction/,
+    "SET autocommit=0; +; ROLLBACK; SET autocommit=1": /inner transaction has rolled back/,
+    "BEGIN; +; SET autocommit=1; ROLLBACK": /inner transaction has rolled back/,
+    "COMMIT; +; ROLLBACK": /only the end of the function/,
+    "SET autocommit=0, @a=0; +; SET autocommit=1, @a=1": /only the end of the function/,
+  })) await assert.rejects(bank.gavel.transaction(banks, () => runScript(bank, script)), message);
+  await bank.addBoth();
+  assert.deepEqual(await bank.readBalances(), [1, 1]);
+});
 
 test("Knex joins through its connectionPool", async (t) => {
   const { gavel, pool, increment, readBalances } = await openBank(t);
@@ -145,16 +198,20 @@ for (const [message, mistake] of Object.entries(mistakes)) {
   });
 }
 
-test("a procedure cannot hide that its own transaction has failed", async (t) => {
+test("a procedure cannot hide that its own transaction or its DDL has failed", async (t) => {
   const { gavel, sides, id, increment, addBoth, readBalances } = await openBank(t);
   for (const { db } of sides) {
     await db.query(`CREATE PROCEDURE \`${id}\`(step INT) BEGIN
       DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
-      CASE step WHEN 1 THEN START TRANSACTION; WHEN 2 THEN COMMIT; WHEN 3 THEN ROLLBACK; ELSE SAVEPOINT s; ROLLBACK TO s; END CASE;
+      CASE step WHEN 1 THEN START TRANSACTION; WHEN 2 THEN COMMIT; WHEN 3 THEN ROLLBACK;
+        WHEN 4 THEN DROP TABLE IF EXISTS missing; WHEN 5 THEN DROP TRIGGER IF EXISTS missing; WHEN 6 THEN ANALYZE TABLE acct;
+        ELSE SAVEPOINT s; ROLLBACK TO s; END CASE;
       ${increment};
     END`);
     const call = (step) => db.execute(`CALL \`${id}\`(?)`, [step]);
-    for (const step of [1, 2, 3]) await assert.rejects(gavel.transaction(banks, () => call(step).then(addBoth)), /in a stored procedure/);
+    for (const step of [1, 2, 3, 4, 5, 6]) await assert.rejects(gavel.transaction(banks, () => call(step).then(addBoth)), /in a stored procedure/);
+    const callIndirectly = () => db.query(`PREPARE s FROM 'CALL \`${id}\`(4)'`).then(() => db.query("EXECUTE s"));
+    await assert.rejects(gavel.transaction(banks, callIndirectly), /in a stored procedure/);
     await gavel.transaction([], () => call(0).then(addBoth));
   }
   assert.deepEqual(await readBalances(), [3, 3]);

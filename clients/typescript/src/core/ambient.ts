@@ -32,11 +32,12 @@ export class Ambient implements Router {
     if (!registration) return undefined;
     const { resource, source } = registration;
     const { attempt } = this;
+    const join = () => attempt.join(resource, source);
     return {
       transaction: attempt,
-      join: () => attempt.join(resource, source),
+      join,
       client: () => attempt.joined(resource).client(),
-      begin: async (isolation) => await this.begin(isolation),
+      begin: async (isolation) => await this.begin(isolation, () => join().then(() => attempt.joined(resource).readIsolation?.())),
       refuseUnjoined: () => this.refuseUnjoined(resource),
       deferHook: (hook) => this.hasOutcome && this.isOpen && attempt.hooks.push(hook) > 0,
       runSeparately: (work, isolation) => attempt.settings.runSeparately(resource, work, isolation),
@@ -61,14 +62,10 @@ export class Ambient implements Router {
     return new TypeError(advice);
   }
 
-  protected begin(isolation: string | undefined): Promise<Block> {
+  /** `readDefault` returns the level of the one branch that the block is for. */
+  protected async begin(isolation: string | undefined, readDefault?: () => Promise<string | undefined>): Promise<Block> {
     const { attempt } = this;
     attempt.checkOpen();
-    if (rankIsolation(isolation) > rankIsolation(this.isolation)) {
-      throw this.fail(new TypeError(
-        `an inner transaction cannot raise the isolation level to ${String(isolation)}; pass isolation to the outer transaction`,
-      ));
-    }
     const block: Block = {
       commit: () => new Promise((resolve) => {
         attempt.checkOpen();
@@ -81,7 +78,14 @@ export class Ambient implements Router {
       },
     };
     attempt.openBlocks.add(block);
-    return Promise.resolve(block);
+    const rank = rankIsolation(isolation);
+    try {
+      if (rank < 0 || rank <= rankIsolation(this.isolation ?? (readDefault && (await readDefault())))) return block;
+      throw new TypeError(`an inner transaction cannot raise the isolation level to ${String(isolation)}; pass isolation to the outer transaction`);
+    } catch (error) {
+      attempt.openBlocks.delete(block);
+      throw this.fail(error);
+    }
   }
 }
 

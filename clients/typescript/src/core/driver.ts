@@ -29,6 +29,8 @@ export interface Branch {
   client(): object;
   /** Runs a statement as if the program had sent it. */
   execute(statement: string): Promise<unknown>;
+  /** Returns the isolation level at which the branch runs. */
+  readIsolation?(): Promise<string | undefined>;
   /** Checks the deferred constraints, and leaves them deferred. */
   checkConstraints(): Promise<unknown>;
   /** Takes the result of `encodeMessage`. Throws a TypeError at once if the branch cannot publish. */

@@ -8,9 +8,9 @@ import type { Routing } from "../core/policy.js";
 import { endCommand, isMysql, overrideMembers, textOf } from "../mysql/mysql2.js";
 import type { Command, Connection } from "../mysql/mysql2.js";
 import { Session } from "../mysql/session.js";
-import { split } from "../mysql/text.js";
+import { parseAutocommit, split } from "../mysql/text.js";
 import type { Connector } from "./connector.js";
-import { BlockInterceptor, checkUnjoined, findRoute } from "./route.js";
+import { BlockInterceptor, checkUnjoined, endStatement, findRoute } from "./route.js";
 
 /** A pool of mysql2/promise, whose connections have the type T. */
 export interface MysqlPromisePool<T> {
@@ -88,12 +88,48 @@ function watchClient(key: object, connection: Connection): Connection {
   return connection;
 }
 
+/** Adds the inner transactions that have no BEGIN. XA cannot turn autocommit on again, so the session keeps its setting. */
+class AutocommitInterceptor extends BlockInterceptor {
+  #isAutocommit = true;
+  // No statement has followed the last COMMIT, so a ROLLBACK has nothing to undo.
+  #isCommitted = false;
+
+  override intercept(text: string): Promise<unknown> | undefined {
+    const [autocommit, end] = [parseAutocommit(text), endStatement.exec(text)];
+    if (autocommit !== undefined) return this.#setAutocommit(autocommit);
+    if (end?.[1]) return this.#commitBlock();
+    if (end) return super.intercept(text) ?? (this.#isCommitted ? Promise.resolve() : undefined);
+    this.#isCommitted = false;
+    const begun = super.intercept(text);
+    // Programs often read or restore settings after their last COMMIT.
+    if (!this.#isAutocommit && !split(text).every((statement) => /^(?:SELECT|SHOW|SET)\b/i.test(statement))) this.#beginBlock();
+    return begun;
+  }
+
+  async #setAutocommit(isOn: boolean): Promise<void> {
+    const commits = isOn && !this.#isAutocommit && this.isOpen;
+    this.#isAutocommit = isOn;
+    if (commits) await this.#commitBlock();
+  }
+
+  /** Has no effect within a block. An error fails the transaction, and the block's COMMIT reports it. */
+  #beginBlock(): void {
+    super.intercept("BEGIN")?.catch(() => undefined);
+  }
+
+  #commitBlock(): Promise<unknown> | undefined {
+    this.#beginBlock();
+    this.#isCommitted = true;
+    return super.intercept("COMMIT");
+  }
+}
+
 async function borrowClient(route: Route): Promise<Connection> {
   await route.join();
-  const [connection, block] = [route.client() as Connection, new BlockInterceptor(route)];
+  const [connection, block] = [route.client() as Connection, new AutocommitInterceptor(route)];
   const addCommand = (command: Command) => {
-    const text = textOf(command) ?? "";
-    const done = block.interceptModes(text) ?? block.intercept(text);
+    const text = textOf(command);
+    const done = text && (block.interceptModes(text) ?? block.intercept(text));
     if (!done) return runInBlock(block.id, () => connection.addCommand(command));
     done.then(() => endCommand(command, null), (error: unknown) => endCommand(command, error as Error));
     return command;

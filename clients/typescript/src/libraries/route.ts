@@ -71,7 +71,8 @@ export function markLocal<A extends unknown[], R>(keys: object[], callback: (...
 }
 
 const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
-const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
+/** The group matches if the statement commits. */
+export const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
 const modeStatement = /^\s*SET\s+TRANSACTION\b[\w\s,]*(?:;\s*)?$/i;
 const sessionLevelStatement = /^\s*SET\s+SESSION\s+TRANSACTION\s+ISOLATION\b/i;
 const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
@@ -85,6 +86,10 @@ export class BlockInterceptor {
   #sessionLevel: string | undefined;
 
   constructor(private readonly route: Route) {}
+
+  get isOpen(): boolean {
+    return this.#open !== undefined;
+  }
 
   /** Checks the level of a SET TRANSACTION that precedes BEGIN, as at MySQL. Returns undefined for any other text. */
   interceptModes(text: string): Promise<unknown> | undefined {

@@ -16,7 +16,7 @@ import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, override
 import type { Callback, Command, Connection } from "./mysql2.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { isCall, mayCommit, parseSavepoint, split } from "./text.js";
+import { isCall, mayCommit, maySet, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 
 // How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
@@ -57,6 +57,8 @@ export class MysqlBranch implements Branch, Owner {
   // With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT from `split`.
   #mayHaveCommitted = false;
   #boundariesBeforeCall: number | undefined;
+  #isolation: string | undefined;
+  #hasSetAutocommit = false;
   #finished: Promise<void> | undefined;
   #released: Promise<void> | undefined;
 
@@ -104,6 +106,10 @@ export class MysqlBranch implements Branch, Owner {
 
   execute(statement: string): Promise<unknown> {
     return runQuery(this.#view, statement);
+  }
+
+  readIsolation(): Promise<string | undefined> {
+    return this.#enqueueStep(() => this.#loadIsolation());
   }
 
   /** No constraint is deferred. */
@@ -185,7 +191,8 @@ export class MysqlBranch implements Branch, Owner {
       await this.finish();
       // No commit can follow: the coordinator has rolled back, or this process will never ask it for the commit.
       if (this.isAttached && outcome.kind === "rolled back") await this.#endAttached("ROLLBACK", text.LATE_ROLLBACK_MILLIS);
-      if (this.#status !== "clean") this.#disconnect();
+      // After a failure, the program could not turn autocommit on again. The connection's next user would lose its writes.
+      if (this.#status !== "clean" || (this.#hasSetAutocommit && this.#state.failure)) this.#disconnect();
       if (this.#transaction) this.#session.owner = undefined;
       try {
         await runOutside(() => this.lease.release?.(outcome, this.#status !== "clean"));
@@ -250,6 +257,7 @@ export class MysqlBranch implements Branch, Owner {
     const transaction = (this.#transaction = answer ? new XaTransaction(session, answer, () => state.left()) : new OrdinaryTransaction(session));
     const modes = [level && `ISOLATION LEVEL ${level}`, answer?.readOnly && "READ ONLY"].filter(Boolean);
     session.owner = this;
+    this.#isolation = level;
     this.#status = "unknown";
     try {
       await transaction.admit(!state.id);
@@ -271,11 +279,19 @@ export class MysqlBranch implements Branch, Owner {
     if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
   }
 
+  async #loadIsolation(): Promise<string | undefined> {
+    this.#state.check();
+    return (this.#isolation ??= await this.#session.readIsolation());
+  }
+
   async #executeCommand(command: Command): Promise<void> {
     const state = this.#state;
     const statements = split(textOf(command) ?? "");
     try {
       this.#checkCommand(command, statements);
+      this.#hasSetAutocommit ||= statements.some((statement) => maySet(statement, "autocommit"));
+      // The branch keeps its level when the session's level changes, and the server shows only the session's level.
+      if (statements.some((statement) => isCall(statement) || maySet(statement, "isolation"))) await this.#loadIsolation();
       if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#session.countBoundaries();
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
     } catch (error) {

@@ -135,6 +135,11 @@ export class Session {
     this.#server = this.server.update(await this.#readRow(text.READ_SERVER));
   }
 
+  /** Reads the level of the session's next transaction. The variable's name depends on the server. */
+  async readIsolation(): Promise<string | undefined> {
+    return (await this.#readRow("SHOW SESSION VARIABLES WHERE Variable_name IN ('transaction_isolation', 'tx_isolation')"))[1];
+  }
+
   /** Counts the session's BEGIN, COMMIT, ROLLBACK and DDL statements, including those that have failed in a procedure. */
   async countBoundaries(): Promise<number> {
     const rows = await this.run(text.COUNT_ENDS);

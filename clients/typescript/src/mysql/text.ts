@@ -5,6 +5,7 @@ import { PLAIN_WORDS } from "./branch-sql.js";
 const simpleStart = /^\s*(?:SELECT|INSERT|UPDATE|DELETE)\b/i;
 const plainStart = new RegExp(`^[(\\s]*(?:${PLAIN_WORDS})\\b`, "i");
 const savepoint = /^(SAVEPOINT|RELEASE|ROLLBACK(?=(?:\s+WORK)?\s+TO\b))\b.*?([^`"]+(?=[`"]$)|[^\s`"]+$)/is;
+const autocommit = /^\s*SET\s+(?:(?:SESSION|LOCAL)\s+|@@(?:SESSION\.|LOCAL\.)?)?autocommit\s*:?=\s*(?:(1|ON|'ON'|TRUE)|0|OFF|'OFF'|FALSE)[\s;]*$/i;
 // The content of an executable comment counts as SQL.
 const delimiter = /[;'"`]|\/\*M?!\d*|\/\*.*?(?:\*\/|$)|(?:#|--(?=\s))[^\n]*|$/gs;
 
@@ -36,8 +37,19 @@ export function parseSavepoint(statement: string): SavepointCommand | undefined 
   return tag && name ? { tag: tag.toUpperCase(), name: name.toLowerCase() } : undefined;
 }
 
+/** Reports whether a statement may run a procedure, or a compound statement of MariaDB. */
 export function isCall(statement: string): boolean {
-  return /^CALL\b/i.test(statement);
+  return /^(?:CALL|EXECUTE|BEGIN)\b/i.test(statement);
+}
+
+export function maySet(statement: string, setting: "autocommit" | "isolation"): boolean {
+  return /^SET\b/i.test(statement) && statement.toLowerCase().includes(setting);
+}
+
+/** Returns the new value if a text only sets the session's autocommit. */
+export function parseAutocommit(text: string): boolean | undefined {
+  const match = autocommit.exec(text);
+  return match ? match[1] !== undefined : undefined;
 }
 
 export function mayCommit(statement: string): boolean {
