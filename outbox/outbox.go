@@ -2,7 +2,7 @@
 // does the work of `gavel outbox relay` inside a program that has no gavel server.
 //
 //	relay, err := outbox.Start(outbox.Config{
-//		Resources: map[string]string{"bank_a": "env:BANK_A"},
+//		Resources: map[string]string{"bank_a": "env:COORD_A"},
 //		Publish:   map[string]string{"*": "env:KAFKA"},
 //	})
 //	…

@@ -3,8 +3,8 @@
 # coordinators on one machine, so it does not survive the end of that machine.
 #
 #   export LOG_URL='postgres://gavel_log:PASSWORD@db-log/gavel'
-#   export BANK_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' BANK_B='postgres://…'
-#   gavel init witness --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
+#   export COORD_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' COORD_B='postgres://…'
+#   gavel init witness --resource bank_a=env:COORD_A --resource bank_b=env:COORD_B --apply
 #   docker compose -f deploy/ha/compose.postgres.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
 #
@@ -22,8 +22,9 @@ x-gavel: &gavel
   security_opt: ["no-new-privileges:true"]
   environment:
     LOG_URL: ${LOG_URL:?must be the URL of the database for the log}
-    BANK_A: ${BANK_A:?must be the URL of a database}
-    BANK_B: ${BANK_B:?must be the URL of a database}
+    # Up to 0.5.0, the names were BANK_A and BANK_B. If an older Compose insists on them, give them any value.
+    COORD_A: ${COORD_A:-${BANK_A:?set COORD_A to the URL of a database}}
+    COORD_B: ${COORD_B:-${BANK_B:?set COORD_B to the URL of a database}}
 
 x-coordinator: &coordinator
   <<: *gavel
@@ -35,8 +36,8 @@ x-coordinator: &coordinator
     - --data=env:LOG_URL
     - --grpc=0.0.0.0:7440
     - --http=0.0.0.0:7441
-    - --resource=bank_a=env:BANK_A
-    - --resource=bank_b=env:BANK_B
+    - --resource=bank_a=env:COORD_A
+    - --resource=bank_b=env:COORD_B
     - --insecure
   depends_on:
     log-init: {condition: service_completed_successfully}
@@ -58,8 +59,8 @@ services:
       - init
       - --if-missing
       - --lossless=${LOSSLESS:-false}
-      - --resource=bank_a=env:BANK_A
-      - --resource=bank_b=env:BANK_B
+      - --resource=bank_a=env:COORD_A
+      - --resource=bank_b=env:COORD_B
       - env:LOG_URL
     restart: "no"
 

@@ -2,7 +2,7 @@
 # Each machine runs one of both in a real installation: kubernetes/ and systemd/ have that. This file has all on
 # one machine, so it does not survive the end of that machine.
 #
-#   export BANK_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' BANK_B='postgres://…'
+#   export COORD_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' COORD_B='postgres://…'
 #   docker compose -f deploy/ha/compose.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
 #   docker compose -f deploy/ha/compose.yaml kill gavel-1
@@ -53,12 +53,13 @@ x-coordinator: &coordinator
     - --witness=/var/lib/gavel
     - --grpc=0.0.0.0:7440
     - --http=0.0.0.0:7441
-    - --resource=bank_a=env:BANK_A
-    - --resource=bank_b=env:BANK_B
+    - --resource=bank_a=env:COORD_A
+    - --resource=bank_b=env:COORD_B
     - --insecure
   environment:
-    BANK_A: ${BANK_A:?must be the URL of a database}
-    BANK_B: ${BANK_B:?must be the URL of a database}
+    # Up to 0.5.0, the names were BANK_A and BANK_B. If an older Compose insists on them, give them any value.
+    COORD_A: ${COORD_A:-${BANK_A:?set COORD_A to the URL of a database}}
+    COORD_B: ${COORD_B:-${BANK_B:?set COORD_B to the URL of a database}}
   depends_on:
     log-init: {condition: service_completed_successfully}
   healthcheck:

@@ -74,6 +74,7 @@ func services(t *testing.T, name string) []box {
 // databases is the environment that an operator sets. It names the boxes of newBankBoxes.
 func databases() map[string]string {
 	return map[string]string{"BANK_A": "grpc://bank-a:7450", "BANK_B": "grpc://bank-b:7450",
+		"COORD_A": "grpc://bank-a:7450", "COORD_B": "grpc://bank-b:7450",
 		"LOG_URL": "postgres://db-log/gavel"}
 }
 

@@ -26,6 +26,8 @@ func checkLogInPostgres(t *testing.T, files map[string][]box) {
 			} {
 				env[variable] = s.DSN(testdb.NewDatabase(t, s))
 			}
+			// The chart's defaults read BANK_, and the Compose file reads COORD_.
+			env["COORD_A"], env["COORD_B"] = env["BANK_A"], env["BANK_B"]
 			surviveWithoutVolumes(t, all, env)
 		})
 	}

@@ -79,7 +79,11 @@ func checkSharedLog(n namespace) {
 		if m.Kind != "StatefulSet" || m.Metadata.Name != "gavel" {
 			continue
 		}
-		if want := m.Spec.Template.Spec.Containers[0].Args; !slices.Equal(got, want) {
+		want := m.Spec.Template.Spec.Containers[0].Args
+		for i, arg := range want { // The page replaces the chart's default keys.
+			want[i] = strings.Replace(arg, "=env:BANK_", "=env:COORD_", 1)
+		}
+		if !slices.Equal(got, want) {
 			n.t.Errorf("the arguments are %q, want %q", got, want)
 		}
 	}

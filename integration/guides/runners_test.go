@@ -16,7 +16,7 @@ import (
 func TestRunnersStartACoordinator(t *testing.T) {
 	t.Parallel()
 	r, servers := newReader(t), map[string]*pghost.Server{}
-	for _, bank := range []string{"BANK_A", "BANK_B"} {
+	for _, bank := range []string{"ADMIN_A", "ADMIN_B"} {
 		servers[bank] = testdb.StartPostgres(t,
 			pghost.Config{Settings: map[string]string{"fsync": "off"}},
 			"CREATE TABLE acct AS SELECT 100 AS bal")
@@ -30,8 +30,8 @@ func TestRunnersStartACoordinator(t *testing.T) {
 		r.run(command)
 		moved += count
 		const assert = "DO 'BEGIN ASSERT (SELECT bal FROM acct) = %d; END'"
-		testdb.Exec(t, servers["BANK_A"], "postgres", fmt.Sprintf(assert, 100-moved))
-		testdb.Exec(t, servers["BANK_B"], "postgres", fmt.Sprintf(assert, 100+moved))
+		testdb.Exec(t, servers["ADMIN_A"], "postgres", fmt.Sprintf(assert, 100-moved))
+		testdb.Exec(t, servers["ADMIN_B"], "postgres", fmt.Sprintf(assert, 100+moved))
 	}
 
 	r.write("conftest.py", "{{testing-your-application.md: pytest.fixture}}")

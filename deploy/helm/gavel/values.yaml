@@ -4,6 +4,7 @@ imagePullSecrets: []
 
 # The databases and services that take part, as in --resource. env:KEY is an entry of databaseSecret, since a URL holds a
 # password. Helm adds your entries to these two; bank_a: null removes one.
+# Set each to the entry with the coordinator's URL, such as env:COORD_A. The defaults keep the Secrets of 0.5.0 and older working.
 databases:
   bank_a: env:BANK_A
   bank_b: env:BANK_B

@@ -31,6 +31,20 @@ func TestHighlyAvailable(t *testing.T) {
 	}
 }
 
+func TestReleasedVariablesAreTheFallback(t *testing.T) {
+	env := types.Mapping{"LOG_URL": "log", "BANK_A": "old", "BANK_B": "app", "COORD_B": "new"}
+	for _, file := range []string{"compose.yaml", "compose.postgres.yaml"} {
+		p, err := loadIn(t.Context(), "deploy/ha", read(t, "deploy/ha/"+file), env)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := p.Services["gavel-1"].Environment
+		if a, b := *got["COORD_A"], *got["COORD_B"]; a != "old" || b != "new" {
+			t.Errorf("%s: got the URLs %q and %q, want old and new", file, a, b)
+		}
+	}
+}
+
 // TestLogInPostgres holds the file without volumes to the same facts.
 func TestLogInPostgres(t *testing.T) {
 	env := databases()
@@ -68,7 +82,7 @@ func TestHighlyAvailableFactsCanFail(t *testing.T) {
 }
 
 func databases() types.Mapping {
-	return types.Mapping{"BANK_A": "postgres://db-a/bank", "BANK_B": "postgres://db-b/bank"}
+	return types.Mapping{"COORD_A": "postgres://db-a/bank", "COORD_B": "postgres://db-b/bank"}
 }
 
 func loopbackOnly(p *types.Project) []string {

@@ -8,6 +8,6 @@ def parse_database(variable: str) -> dict[str, object]:
     return {"ENGINE": "django.db.backends.postgresql", "NAME": "bank", **login}
 
 
-DATABASES = {"default": parse_database("BANK_A"), "billing": parse_database("BANK_B")}
+DATABASES = {"default": parse_database("ADMIN_A"), "billing": parse_database("ADMIN_B")}
 INSTALLED_APPS = ["django_suite.Config"]
 TEST_RUNNER = "gavel.django.test.Runner"

@@ -88,7 +88,7 @@ func Command(io ui.IO) *cobra.Command {
   gavel bench --clients 16 --duration 5s --report report.md --report report.json
   gavel bench --lines all
   gavel bench --clients 256 --loads wrong-rows,errors,locked
-  gavel bench --lines server-classic-applied --resource a=env:BANK_A --resource b=env:BANK_B`,
+  gavel bench --lines server-classic-applied --resource a=env:ADMIN_A --resource b=env:ADMIN_B`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error

@@ -48,7 +48,7 @@ func cures() map[string]func(*operator) {
 		"outage":        (*operator).endOutage,
 		"stalled-topic": func(o *operator) { o.receiver.isDown.Store(false) },
 		"dead-message": func(o *operator) {
-			o.gavel("outbox", "retry", "--all", "--resource", "bank_a=env:BANK_A")
+			o.gavel("outbox", "retry", "--all", "--resource", "bank_a=env:COORD_A")
 		},
 		"dead-coordinator": func(o *operator) {
 			if err := o.coordinator.Launch(o.t.Context()); err != nil {
@@ -119,7 +119,7 @@ func cures() map[string]func(*operator) {
 			o.gavel("log", "init", "--replaces", lost, o.logDir())
 			// The client does not know the outcome, and nothing was paid.
 			o.gavel("recover", "--apply", "--roll-back", lost, "--log", o.logDir(), "--resource",
-				"bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B")
+				"bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B")
 			if err := o.restart(o.t.Context()); err != nil {
 				o.t.Fatal(err)
 			}
@@ -197,7 +197,7 @@ func (o *operator) doctor(words ...string) {
 	o.t.Helper()
 	clitest.Run(o.t, "doctor", "--old", "1ms", "--data", o.logDir(),
 		"--coordinator", o.coordinator.GRPC, "--http", o.coordinator.HTTP,
-		"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B", "--tls-ca",
+		"--resource", "bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B", "--tls-ca",
 		o.tls.CA).Want(o.t, exit.Failure, words...)
 }
 

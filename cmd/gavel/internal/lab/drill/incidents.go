@@ -108,7 +108,7 @@ func stageSecondLog(ctx context.Context, s *site) error {
 		return err
 	}
 	s.second = child.Coordinator(s.coordinator.Binary, s.dir(), "second", "--data", log,
-		"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B")
+		"--resource", "bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B")
 	s.second.Env = s.coordinator.Env
 	return s.second.Launch(ctx)
 }

@@ -103,7 +103,7 @@ func openSite(ctx context.Context, binary string) (_ *site, err error) {
 	}
 	s.coordinator = &child.Process{Binary: binary, Journal: filepath.Join(s.dir(), "gavel.log"),
 		Args: []string{"coordinator", "--data", s.logDir(), "--sweep", "1s",
-			"--explain", "--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B",
+			"--explain", "--resource", "bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B",
 			"--publish", "paid=" + s.receiver.URL}}
 	if err := testdb.InitLog(s.logDir()); err != nil {
 		return nil, err
@@ -213,7 +213,7 @@ func (s *site) address(bank int, role string) string {
 
 // envVariable gives the address that the coordinator has, for an environment.
 func (s *site) envVariable(bank int) string {
-	return strings.ToUpper(s.banks[bank].Name()) + "=" + s.address(bank, "gavel") +
+	return []string{"COORD_A", "COORD_B"}[bank] + "=" + s.address(bank, "gavel") +
 		"&gavel_owner_role=gavel_owner"
 }
 
