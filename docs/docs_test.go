@@ -58,6 +58,21 @@ func TestGuidesAreShort(t *testing.T) {
 	}
 }
 
+func TestUserPagesUseOneTermForEachThing(t *testing.T) {
+	for _, page := range glob(t, "docs/*.md", "docs/guides/*.md", "docs/operations/*.md") {
+		text := strings.ToLower(strings.Join(strings.Fields(readProse(t, page)), " "))
+		for synonym, term := range map[string]string{
+			"database standby": "standby server",
+			"log snapshot":     "checkpoint",
+			"recovery label":   "recovery rule",
+		} {
+			if strings.Contains(text, synonym) {
+				t.Errorf("%s says %q, want %q", page, synonym, term)
+			}
+		}
+	}
+}
+
 // listLinks returns the page's links into the repository, relative to the repository's root.
 func listLinks(t *testing.T, page string) (targets []string) {
 	t.Helper()
@@ -81,7 +96,7 @@ func listAnchors(t *testing.T, page string) (anchors []string) {
 		name := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
 		anchors = append(anchors, strings.ReplaceAll(name, " ", "-"))
 	}
-	for _, m := range regexp.MustCompile(`<a id="(\w+)">`).
+	for _, m := range regexp.MustCompile(`<a id="([\w-]+)">`).
 		FindAllStringSubmatch(readProse(t, page), -1) {
 		anchors = append(anchors, m[1])
 	}

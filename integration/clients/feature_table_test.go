@@ -48,9 +48,12 @@ func TestFeatureTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The pattern omits the rows with a dagger, for which the contract has no behaviour.
 	rows := regexp.MustCompile(`(?m)^\| (?:Feature|\[(.+)\]\(\S+\)) \| (.+) \|$`).
 		FindAllStringSubmatch(string(page), -1)
+	// The contract has no behaviour for these features.
+	rows = slices.DeleteFunc(rows, func(row []string) bool {
+		return row[1] == "Idempotency keys" || row[1] == "Snapshots and serializable"
+	})
 	if len(rows) != 1+len(featureRows) {
 		t.Fatalf("got %d rows, want a header and %d features", len(rows), len(featureRows))
 	}

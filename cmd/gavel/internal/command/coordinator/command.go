@@ -31,7 +31,7 @@ const long = `Run a coordinator. It decides transactions, writes the decisions t
 finishes every branch, even after a crash.
 
 Run gavel init first. It sets up the databases, creates the log, and writes the settings file for
---config. If the log is in PostgreSQL or etcd, a standby can take over.
+--config. If the log is in PostgreSQL or etcd, a standby coordinator can take over.
 
 Each resource is NAME=URL, with one of these URLs:
 
@@ -39,7 +39,7 @@ Each resource is NAME=URL, with one of these URLs:
   grpc://HOST:PORT      a sidecar (gavel participant)
   postgres://...        a PostgreSQL database; ?gavel_owner_role=ROLE sets the owner role of
                         prepared branches; ?gavel_read_only=true allows only reads, and also
-                        works with a database standby
+                        works with a standby server
   mysql://...           a MariaDB or MySQL database
   kv:DIR                an embedded key-value store; kv:DIR?max_size=8GiB
 

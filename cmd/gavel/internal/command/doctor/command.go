@@ -42,7 +42,8 @@ Pass the coordinator's settings file, or the same flags. The checks also run whi
 coordinator is down. A stopped coordinator is a FAIL, or a warning if you pass only --data or
 --resource.
 
-With a settings file, the command also warns about what production needs, such as a standby.
+With a settings file, the command also warns about what production needs, such as a standby
+coordinator.
 
 A check that cannot run is shown as skip, with the reason. It does not count as a failure.
 

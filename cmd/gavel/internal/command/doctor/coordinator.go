@@ -127,7 +127,7 @@ func checkPeakSlots(r txn.ResourceInfo) checkup.Finding {
 		fix = fmt.Sprintf("ALTER SYSTEM SET max_prepared_transactions = %d; -- in Patroni or at "+
 			"a managed server, set max_prepared_transactions to %[1]d, in its parameters; "+
 			"skip this if a higher value awaits a restart; "+
-			"then restart, standbys first: they must not have less", 2*r.PreparedLimit)
+			"then restart, standby servers first: they must not have less", 2*r.PreparedLimit)
 	}
 	return checkup.Warn(subject, fix, "%s", what)
 }

@@ -27,10 +27,10 @@ func checkSettings(set settings.Coordinator) (found []checkup.Finding) {
 			"silent-client is not set, so a frozen application keeps its locks until its timeout",
 			`add the line "silent-client: 5s" to the file, and restart the coordinator`},
 		{isInDirectory,
-			"a log in a directory allows no standby: rows stay locked until a restart",
+			"a log in a directory allows no standby coordinator: rows stay locked until a restart",
 			"if a restart takes too long for you, see docs/operations/availability.md"},
 		{isInDirectory && set.Witness == "",
-			"the log has no witness, so a restored snapshot of its disk may go unnoticed",
+			"the log has no witness, so a restored volume snapshot may go unnoticed",
 			`add the line "witness: DIR" to the file, with a directory on another disk`},
 		{isExposed && set.TLS().IsZero(),
 			"the coordinator accepts other machines without TLS",
@@ -54,9 +54,9 @@ func (o *options) checkStandbys(r health.Report) []checkup.Finding {
 	case *r.Standbys == 0:
 		return []checkup.Finding{checkup.Warn(subject,
 			"start a second coordinator with the same settings, on another machine",
-			"no standby is connected: rows stay locked while this coordinator is down")}
+			"no standby coordinator is connected: rows stay locked while this one is down")}
 	}
-	return []checkup.Finding{checkup.OK(subject, "connected standbys: %d", *r.Standbys)}
+	return []checkup.Finding{checkup.OK(subject, "connected standby coordinators: %d", *r.Standbys)}
 }
 
 // checkDatabaseTLS warns if the certificate of a PostgreSQL on another machine is not verified.

@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 )
 
-const adoptLong = `Give a copy of a log its own identity, so that a coordinator can use it. The copy
+const adoptLong = `Give a copy of a log its own id, so that a coordinator can use it. The copy
 can be a restored backup, a copied directory, a restored etcd cluster, or a PostgreSQL database that
 may have lost commits in a failover.
 
@@ -29,7 +29,7 @@ permanently fences the old log at its witnesses, so never give a test copy produ
 func adoptCommand(io ui.IO) *cobra.Command {
 	return withPlaceArg(&cobra.Command{
 		Use:   "adopt PLACE",
-		Short: "Give a copy of a log its own identity",
+		Short: "Give a copy of a log its own id",
 		Long:  adoptLong,
 		Example: `  gavel log adopt /var/lib/gavel-restored
   gavel log adopt postgres://gavel@db1,db2/gavel

@@ -16,7 +16,7 @@ import (
 )
 
 const moveLong = `Move a log between a directory, PostgreSQL and etcd. Stop all coordinators
-first. The log keeps its identity, transactions, outcomes and idempotency keys. The next
+first. The log keeps its id, transactions, outcomes and idempotency keys. The next
 coordinator finishes the decided transactions.
 
 If the command is interrupted, run it again. Until then, the log may be unusable in both

@@ -69,7 +69,7 @@ const statLong = `Describe a log. It changes nothing and can run while a coordin
 func statCommand(io ui.IO) *cobra.Command {
 	return withPlaceArg(&cobra.Command{
 		Use:     "stat PLACE",
-		Short:   "Show a log's identity, epoch and size, and whether it was closed cleanly",
+		Short:   "Show a log's id, epoch and size, and whether it was closed cleanly",
 		Long:    statLong,
 		Example: "  gavel log stat /var/lib/gavel\n  gavel log stat /var/lib/gavel -o json",
 	}, func(ctx context.Context, at string, format ui.Format) error {
@@ -106,7 +106,8 @@ func (s statistics) print(io ui.IO, at string) {
 			s.Torn)},
 		{"snapshot", fmt.Sprintf("LSN %d, %d on disk", s.Snapshot, s.Snapshots)},
 		{"size", fmt.Sprintf("%s in %d segments", ui.FormatSize(s.Bytes), s.Segments)},
-		{"content", fmt.Sprintf("%d records in %d frames since the snapshot", s.Records, s.Frames)},
+		{"content", fmt.Sprintf("%d records in %d frames since the checkpoint",
+			s.Records, s.Frames)},
 		{"keys", fmt.Sprintf("%s of idempotency keys in %d tables", ui.FormatSize(s.TableBytes),
 			s.Tables)},
 	}

@@ -36,7 +36,7 @@ func checkPostgresLog(ctx context.Context, io ui.IO, text string) []Finding {
 	found := append([]Finding{server}, checkFailovers(status, exit.QuotePlace(text))...)
 	// Without its standby, the server would let each reading of the log wait.
 	if lacksStandby(status) {
-		unread := Skip("log", "", "the log was not read: that would wait for the standby")
+		unread := Skip("log", "", "the log was not read: that would wait for the standby server")
 		unread.isLogUnread = true
 		found = append(found, unread)
 	} else {
@@ -54,7 +54,7 @@ func CheckLogStandbys(s pglog.Status, declare, withdraw string) (faults []Findin
 	const replicate = "make replication synchronous (synchronous_standby_names)"
 	if lacksStandby(s) {
 		faults = append(faults, Fail("log",
-			"SHOW synchronous_standby_names; -- start the standby that it names",
+			"SHOW synchronous_standby_names; -- start the standby server that it names",
 			"the server has no synchronous standby connected, so every decision waits"))
 	}
 	switch {
@@ -69,8 +69,8 @@ func CheckLogStandbys(s pglog.Status, declare, withdraw string) (faults []Findin
 			"accept or adopt the log"))
 	case !s.WaitsForStandby:
 		faults = append(faults, Warn("log", replicate+", or withdraw the declaration:\n"+withdraw,
-			"failovers are declared lossless, but every standby is asynchronous: a failover to "+
-				"one can roll back a part of a committed transaction"))
+			"failovers are declared lossless, but every standby server is asynchronous: "+
+				"a failover to one can roll back a part of a committed transaction"))
 	}
 	return faults
 }
@@ -91,7 +91,7 @@ func checkFailovers(s pglog.Status, at string) []Finding {
 			"each, until gavel log accept or adopt")}
 	case s.WaitsForStandby:
 		return []Finding{OK("log",
-			"failovers are declared lossless, and commits wait for a standby")}
+			"failovers are declared lossless, and commits wait for a standby server")}
 	}
 	return []Finding{OK("log", "failovers are declared lossless; the server shows no standby, as "+
 		"with replicated storage")}
@@ -123,7 +123,7 @@ func checkBloat(s pglog.Status) []Finding {
 	case dead >= maxDeadBytes:
 		return []Finding{Warn("log", "VACUUM VERBOSE; -- in the log's database, as its role: "+
 			"counts the rows that must stay", "%s: autovacuum is off or too slow, or a long "+
-			"transaction, a replication slot or a standby's feedback holds it back", what)}
+			"transaction, a replication slot or a standby server's feedback holds it back", what)}
 	}
 	return nil
 }

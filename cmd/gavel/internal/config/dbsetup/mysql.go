@@ -266,7 +266,7 @@ func (s *MySQL) explainError(err error) error {
 	case numUnknownAccount:
 		e.Code, e.Do = exit.Usage, "Name accounts that exist at the server, as USER@HOST."
 	case numReadOnly:
-		e.Do = "Give the URL of the primary: this server is a replica."
+		e.Do = "Give the URL of the primary: this is a standby server."
 	case numNoTable, numNoColumn:
 		return s.unusableError(err)
 	}

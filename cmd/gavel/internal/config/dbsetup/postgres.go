@@ -156,7 +156,7 @@ func (s *Session) explainRefusal(err error, suggest func() string) error {
 	case "42704":
 		e.Code, e.Do = exit.Usage, "Name roles that exist in the database."
 	case "25006":
-		e.Do = "Give the URL of the primary: this server is a standby."
+		e.Do = "Give the URL of the primary: this is a standby server."
 	case "55P03":
 		e.Do = "Run this again when the transactions that use gavel's tables have ended."
 	}

@@ -136,7 +136,7 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 		"call (gavel exec), with the role of URL; omit URL for a sidecar that has --sql")
 	AddPublish(fs, c.Publish)
 	input.PathVar(fs, &c.Access, "access", c.Access, "YAML `FILE` with each client's permissions "+
-		"(gavel access --help); by default, all clients share one identity")
+		"(gavel access --help); by default, all clients count as one")
 	fs.StringSliceVar(&c.AcceptForeign, "accept-foreign", nil,
 		"accept resource `NAME` although another log has prepared branches there")
 	fs.StringSliceVar(&c.AcceptIdentity, "accept-identity", nil,

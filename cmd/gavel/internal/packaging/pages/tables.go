@@ -34,7 +34,7 @@ func insertTable(page, name, table string) (string, error) {
 // labelTable explains the labels of the recovery table.
 func labelTable() string {
 	var b strings.Builder
-	b.WriteString("| label | what was found | alarming |\n|---|---|---|\n")
+	b.WriteString("| rule | what was found | alarming |\n|---|---|---|\n")
 	for l := protocol.Label('A'); l <= 'Z'; l++ {
 		if l.Because() == protocol.Label('V').Because() {
 			continue

@@ -228,7 +228,7 @@ func errorView(r *http.Request, err error) view {
 	case wire.ReasonOf(err) == string(txn.ReasonNotRecorded):
 		v.Title, v.Status = "Done, and not on record yet", http.StatusAccepted
 	case wire.ReasonOf(err) == string(txn.ReasonStandby):
-		v.Title, v.Status = "This is a standby", http.StatusServiceUnavailable
+		v.Title, v.Status = "This is a standby coordinator", http.StatusServiceUnavailable
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled,
 		code == codes.Internal, code == codes.ResourceExhausted:
 		v.Title, v.Status = "No answer", http.StatusServiceUnavailable

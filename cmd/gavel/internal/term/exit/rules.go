@@ -65,7 +65,7 @@ func rules() []rule {
 			coordinator.ErrManyKeys),
 		ruleFor(Refused, "No transaction was changed.", "The log is older than its last use, for "+
 			"example a snapshot of its volume. Find the newest copy. If that is lost, `gavel log "+
-			"adopt DIR` gives this one its own identity.", participant.ErrRegression),
+			"adopt DIR` gives this one its own id.", participant.ErrRegression),
 		ruleFor(Refused, "No transaction was changed.", "Another coordinator has taken over this "+
 			"log, or a copy of it. Find it, and use that one.", participant.ErrFenced),
 		ruleFor(Refused, nothingChanged, "Choose another place, or use the log that is there.",
@@ -141,7 +141,7 @@ func matchCopied(err error) *Error {
 		What: c.Dir + " is a copy of a log: it was restored, or moved between file systems",
 		Data: nothingChanged + " The original log may hold decisions that this copy lacks.",
 		Do: fmt.Sprintf("Use the original. If it is lost, `gavel log adopt %s` gives this copy "+
-			"its own identity.", QuotePlace(c.Dir))}
+			"its own id.", QuotePlace(c.Dir))}
 }
 
 // matchMoved is for a log that has given up its place.

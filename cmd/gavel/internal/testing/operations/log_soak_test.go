@@ -33,7 +33,7 @@ func TestDoctorFindsFaultsOfTheLogsServer(t *testing.T) {
 	standby := addStandby(t, r, primary)
 	clitest.Run(t, "log", "accept", r.Log, "--lossless").Want(t, exit.OK)
 	doctor().Want(t, down, "act as a coordinator: app")
-	doctor().Want(t, down, "every standby is asynchronous", "--lossless=false")
+	doctor().Want(t, down, "every standby server is asynchronous", "--lossless=false")
 
 	testdb.Exec(t, primary, "gavel", "BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'old'")
 	testdb.Exec(t, primary, "gavel", `INSERT INTO gavel.log_lease

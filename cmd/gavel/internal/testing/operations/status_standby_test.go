@@ -37,7 +37,7 @@ func TestLostStandbyIsReported(t *testing.T) {
 	defer release()
 	stopped, killed := start(), start()
 	awaitPage("/metrics", "\ngavel_standbys_lost 0\n")
-	awaitPage("/console/", "2 standbys can take it over")
+	awaitPage("/console/", "2 standby coordinators can take it over")
 
 	stopped.Terminate(t, syscall.SIGTERM)
 	clitest.Run(t, "status", "--http", owner.HTTP+","+stopped.HTTP).

@@ -112,7 +112,7 @@ func (s *setup) readLogStatus(ctx context.Context, text string) error {
 // warnOfSwitchover adds doctor's findings about the standbys of the log's server to the plan.
 func (s *setup) warnOfSwitchover(sec *section, isNewLog bool) {
 	if s.logStatusErr != nil { // The log works without access to the statistics views.
-		sec.note("the server's standbys were not checked: " + s.logStatusErr.Error())
+		sec.note("the standby servers were not checked: " + s.logStatusErr.Error())
 		return
 	}
 	declare := s.formatCommand("log", "accept", "--lossless")

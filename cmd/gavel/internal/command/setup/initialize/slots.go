@@ -47,7 +47,7 @@ func (s *setup) planSlots(sec *section, d *database) {
 		task = fmt.Sprintf("At %s, %s. Then restart it.", server, advice)
 	default:
 		sec.addComment("As a superuser, outside of a transaction. Then restart the server, " +
-			"after its standbys have the same value.")
+			"after its standby servers have the same value.")
 		sec.addSQL(advice)
 		if !f.isSuperuser {
 			task = fmt.Sprintf("Have a superuser run this at %s, then restart it:\n%s", server,
@@ -58,7 +58,8 @@ func (s *setup) planSlots(sec *section, d *database) {
 			s.setSlotsStep(d, advice, len(s.plan.tasks)))
 	}
 	if f.hasStandbys {
-		task += "\nFirst give its standbys the same value and restart them, or they stop replaying."
+		task += "\nFirst give its standby servers the same value and restart them, " +
+			"or they stop replaying."
 	}
 	s.plan.tasks = append(s.plan.tasks, task)
 }

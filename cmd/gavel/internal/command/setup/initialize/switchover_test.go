@@ -21,7 +21,7 @@ import (
 func TestInitAndDoctorExplainASwitchover(t *testing.T) {
 	const (
 		stops     = "switchover stops all coordinators"
-		loses     = "every standby is asynchronous"
+		loses     = "every standby server is asynchronous"
 		replicate = "make replication synchronous"
 	)
 	s := newSite(t, "10")
@@ -71,7 +71,7 @@ func TestInitAndDoctorExplainASwitchover(t *testing.T) {
 	runDoctor().Want(t, exit.Unreachable, loses, "--lossless=false")
 
 	s.exec("gavel", "REVOKE SELECT ON pg_stat_replication FROM PUBLIC")
-	s.init().Want(t, exit.OK, "standbys were not checked")
+	s.init().Want(t, exit.OK, "standby servers were not checked")
 	s.exec("gavel", "GRANT SELECT ON pg_stat_replication TO PUBLIC")
 
 	name := s.query("postgres", "SELECT upper(application_name) FROM pg_stat_replication")

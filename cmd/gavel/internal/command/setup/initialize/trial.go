@@ -109,7 +109,8 @@ func (s *setup) addResources(ctx context.Context, conn *remote.Client) error {
 		}
 		fmt.Fprintf(s.io.Out, "\nThe running coordinator has loaded %s.\n", d.name)
 		if logstore.IsShared(s.set.Data) && s.isFirst("standbys") {
-			fmt.Fprintln(s.io.Out, "Restart its standbys with the new settings and secrets.")
+			fmt.Fprintln(s.io.Out,
+				"Restart its standby coordinators with the new settings and secrets.")
 		}
 	}
 	if len(tasks) > 0 {
