@@ -20,7 +20,7 @@ from ._execute import Executed, Statement
 from ._legacy import LegacyPolicy
 from ._libraries.branches import TEXTS
 from ._libraries.find_adapter import find_adapter
-from ._libraries.mysql import record_connect_arguments
+from ._libraries.mysql import patch_mysql_drivers
 from ._libraries.pools import find_source
 from ._policy import Policy
 from ._scope import current_scope
@@ -73,7 +73,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
-        record_connect_arguments()
+        patch_mysql_drivers()
         self._registry = Registry(find_adapter, TEXTS, LegacyPolicy())
 
     def __enter__(self) -> Client:

@@ -36,7 +36,7 @@ from .branches import create_branch, create_write_detector
 from .compatibility import PrivateNames, require_version
 from .driver_adapter import DriverAdapter
 from .find_driver import find_driver, unwrap
-from .mysql import record_connect_arguments
+from .mysql import patch_mysql_drivers
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
@@ -124,7 +124,7 @@ class _LocalBlock:
 
 def check_supported(database: Any, policy: Policy) -> None:
     if database.vendor == "mysql":
-        record_connect_arguments()
+        patch_mysql_drivers()
     elif database.vendor != "postgresql":
         raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL or MySQL")
     require_version("Django", django.__version__, "4.2" if policy.manages_django else "3.2")
@@ -237,7 +237,8 @@ def watch_statements(connection: Any) -> None:
 
     def create_cursor(*args: Any, **kwargs: Any) -> Any:
         if not _is_ordinary_statement(connection):
-            _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
+            with add_django_class(connection):
+                _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
         return create(*args, **kwargs)
 
     connection.create_cursor = create_cursor
@@ -245,11 +246,24 @@ def watch_statements(connection: Any) -> None:
 
 def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     database = context["connection"]
-    if not _is_ordinary_statement(database):
+    if _is_ordinary_statement(database):
+        return execute(sql, params, many, context)
+    with add_django_class(database):
         _admit_statement(database)  # The cursor may be older than the transaction.
         if adapter := get_adapter(database):
             adapter.record_statement(sql)
-    return execute(sql, params, many, context)
+        return execute(sql, params, many, context)
+
+
+@contextlib.contextmanager
+def add_django_class(database: Any) -> Iterator[None]:
+    """Gives Aborted the class of its cause, for an `except` within the block."""
+    try:
+        yield
+    except Aborted as error:
+        if adapter := getattr(database, "gavel_adapter", None):
+            raise adapter.scope.owner.add_native_class(error) from error.__cause__
+        raise
 
 
 def _is_ordinary_statement(database: Any) -> bool:

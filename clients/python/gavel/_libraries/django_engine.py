@@ -25,6 +25,7 @@ from .django import (
     ADAPTER_ATTRIBUTES,
     DatabaseAdapter,
     acting_locally,
+    add_django_class,
     enter_database,
     exempt_aliases,
     get_adapter,
@@ -168,7 +169,8 @@ class EngineAdapter(DatabaseAdapter):
     @contextlib.contextmanager
     def connect_late(self) -> Iterator[None]:
         """Encloses Django's connect(), which forgets all open blocks."""
-        self.scope.check()
+        with add_django_class(self.database):
+            self.scope.check()
         with pass_pool_gate(self.database, self.scope), self.suspend_block():
             yield
 

@@ -15,7 +15,7 @@ from .._branch.driver import Status, shut_down, unjoined_checks
 from .._errors import Aborted
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
-from .._mysql.text import BEGIN, END, NEXT_MODE, split_text
+from .._mysql.text import BEGIN, END, leaves_next_mode, split_text
 from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
 from .._threads import has_greenlets
@@ -24,6 +24,8 @@ from .compatibility import PrivateNames, require_version
 _PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result")
 # Libraries recognize a closed connection and a deadlock by these numbers.
 _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
+# A connection that never joins must not pay for parsing its long texts.
+_MAX_UNGUARDED_TEXT = 1000
 
 
 class _Driver(MysqlDriver):
@@ -32,6 +34,7 @@ class _Driver(MysqlDriver):
         self._connection, self._cursor_class = connection, sys.modules[f"{package}.cursors"].Cursor
         if not hasattr(connection, "_gavel_base"):
             connection._gavel_session = Session()
+            connection._gavel_session.has_next_mode = vars(connection).pop("_gavel_has_next_mode", False)
             connection.__class__ = _derive_guarded_class(connection.__class__)
         self.session = connection._gavel_session
 
@@ -64,6 +67,7 @@ class PymysqlDriver(_Driver):
     def __init__(self, connection: Any) -> None:
         require_version("PyMySQL", ".".join(map(str, sys.modules["pymysql"].VERSION[:3])), "1.0")
         _PYMYSQL.require(connection)
+        patch_mysql_drivers()
         super().__init__(connection, "pymysql")
 
     def read_sqlstate(self, error: Exception) -> str:
@@ -85,7 +89,7 @@ class PymysqlDriver(_Driver):
 class MysqlclientDriver(_Driver):
     def __init__(self, connection: Any) -> None:
         require_version("mysqlclient", ".".join(map(str, sys.modules["MySQLdb"].version_info[:3])), "2.1")
-        record_connect_arguments()
+        patch_mysql_drivers()
         super().__init__(connection, "MySQLdb")
         # The library may refuse calls of other threads during a statement.
         self._descriptor = connection.fileno() if connection.open else -1
@@ -117,24 +121,51 @@ class MysqlclientDriver(_Driver):
         return has_greenlets()
 
 
-def record_connect_arguments() -> None:
-    """Only a second connection can cancel a statement, and mysqlclient forgets settings such as those for TLS."""
+def patch_mysql_drivers() -> None:
+    """Makes the imported drivers record the facts from before a connection's first join."""
     if "MySQLdb._mysql" in sys.modules:
-        _patch_constructor()
+        from MySQLdb.connections import Connection
+
+        _record_arguments(Connection)
+        _record_next_mode(Connection)
+    if base := getattr(sys.modules.get("pymysql.connections"), "Connection", None):
+        _record_next_mode(base)
 
 
 @functools.cache
-def _patch_constructor() -> None:
-    from MySQLdb.connections import Connection
+def _record_next_mode(base: Any) -> None:
+    """The servers do not show a pending SET TRANSACTION. From the first join on, the guard records it."""
 
-    original = Connection.__init__
+    def wrap(original: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(original)
+        def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
+            result, fields = original(connection, *args, **kwargs), vars(connection)
+            if "_gavel_session" not in fields:
+                text = args[0] if args else kwargs.get("sql", kwargs.get("query", "COMMIT"))
+                statements = split_text(_decode_text(text[:_MAX_UNGUARDED_TEXT]))
+                fields["_gavel_has_next_mode"] = leaves_next_mode(statements, fields.get("_gavel_has_next_mode", False))
+            return result
+
+        return method
+
+    base.query, base.commit, base.rollback = map(wrap, (base.query, base.commit, base.rollback))
+
+
+@functools.cache
+def _record_arguments(base: Any) -> None:
+    """Only a second connection can cancel a statement, and mysqlclient forgets settings such as those for TLS."""
+    original = base.__init__
 
     @functools.wraps(original)
     def connect(connection: Any, *args: Any, **kwargs: Any) -> None:
         original(connection, *args, **kwargs)
         connection._gavel_arguments = args, kwargs
 
-    Connection.__init__ = connect
+    base.__init__ = connect
+
+
+def _decode_text(text: Any) -> str:
+    return text if isinstance(text, str) else str(text, "latin-1")
 
 
 # Each of these functions takes the connection, the library's call, and that call's arguments.
@@ -150,12 +181,12 @@ def _send_text(connection: Any, send: Send, text: str) -> Any:
     for statement in split_text(text):
         is_open = session.may_have_transaction or BEGIN.match(statement) or not connection.get_autocommit()
         session.may_have_transaction = bool(is_open) and not END.match(statement)
-        session.has_next_mode = bool(NEXT_MODE.match(statement))
+        session.has_next_mode = leaves_next_mode([statement], session.has_next_mode)
     return send()
 
 
 def _send_query(connection: Any, send: Send, text: Any, unbuffered: bool = False) -> Any:
-    result = _send_text(connection, send, text if isinstance(text, str) else str(text, "latin-1"))
+    result = _send_text(connection, send, _decode_text(text))
     if unbuffered:
         _note_stream(connection)
     return result

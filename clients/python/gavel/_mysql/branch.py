@@ -102,6 +102,8 @@ class MysqlBranch(Guard):
             try:
                 return self.watch_call(send)
             except BaseException as error:
+                if self._state is _State.OPEN:
+                    self.check_rollback_only(error)
                 had_failed = self.scope.has_failed()
                 self.record_error(error)
                 if not (get_error_number(error) or isinstance(error, CheckError)):

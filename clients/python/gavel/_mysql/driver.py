@@ -30,7 +30,7 @@ class Session:
     server: Server | None = None
     #: mysqlclient does not show whether a transaction is open, so the guard follows the calls.
     may_have_transaction = False
-    #: The last statement was a SET TRANSACTION, which the start of a branch would discard.
+    #: A SET TRANSACTION awaits its transaction. The start of a branch would discard it.
     has_next_mode = False
     #: The program may still be fetching the rows of its last statement.
     is_streaming = False

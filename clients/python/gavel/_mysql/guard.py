@@ -29,6 +29,9 @@ _IMPLICIT_COMMIT = (
     "the block has sent a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES): run it "
     "outside the transaction"
 )
+_HIDDEN_DEADLOCK = (
+    "the server has ended the branch, probably for a deadlock whose error was caught, as by a procedure's handler"
+)
 _LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options"
 
 
@@ -120,6 +123,21 @@ class Guard(Branch):
         if isinstance(error, Exception) and not self.scope.has_failed():
             self.scope.database_errors.record(self.resource, sqlstate(error))
 
+    def check_rollback_only(self, error: BaseException) -> None:
+        """MariaDB has one error number for an implicit commit, and for any statement after a deadlock."""
+        if get_error_number(error) != sql.WRONG_XA_STATE or self.scope.has_failed():
+            return
+        try:
+            self.watch_call(lambda: self.driver.run(sql.SET_GUARD))  # Only an active branch accepts a savepoint.
+        except BaseException as failure:
+            if get_error_number(failure) != sql.WRONG_XA_STATE:
+                self.fail(str(error), error)
+                self.driver.close()
+                raise
+            vars(error)["sqlstate"] = "40001"
+            self.record_error(error)
+            self.fail(_HIDDEN_DEADLOCK, error)
+
     def record_hidden_error(self, error: BaseException | None) -> None:
         pass
 
@@ -168,6 +186,7 @@ class Guard(Branch):
         """Fails the transaction unless it is still whole. Raises the transaction's error if that says more."""
         scope, number = self.scope, get_error_number(error)
         was_rolled_back, self.may_be_rolled_back = self.may_be_rolled_back, True
+        self.check_rollback_only(error)
         if number == sql.WRONG_XA_STATE:
             self.fail(_IMPLICIT_COMMIT, error)
         elif number == sql.IN_TRANSACTION:

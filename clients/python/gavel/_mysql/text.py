@@ -21,7 +21,8 @@ BEGIN = re.compile(r"BEGIN(?:\s+WORK)?$|START\s+TRANSACTION\b", re.I)
 END = re.compile(rf"(?!{_ROLLBACK_TO}\b)(?:COMMIT|ROLLBACK)\b", re.I)
 #: The statement may run a handler for errors.
 PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
-NEXT_MODE = re.compile(r"SET\s+TRANSACTION\b", re.I)
+_NEXT_MODE = re.compile(r"SET\s+(?:TRANSACTION|@@(?:tx|transaction)_(?:isolation|read_only))\b", re.I)
+_KEEPS_NEXT_MODE = re.compile(r"(?:SET|USE)\b", re.I)
 SESSION_MODE = re.compile(
     r"SET\s+(?:(?:SESSION|LOCAL)\s+TRANSACTION|.*\b(?:tx|transaction)_isolation\s*:?=)", re.I | re.S
 )
@@ -33,6 +34,14 @@ def split_text(text: str) -> list[str]:
     if ";" not in text and _SIMPLE_START.match(text):
         return [text]
     return list(filter(None, map(str.strip, _QUOTE_OR_COMMENT.sub(" ", text).split(";"))))
+
+
+def leaves_next_mode(statements: list[str], has_mode: bool) -> bool:
+    """Reports whether a SET TRANSACTION awaits its transaction after the statements. `has_mode` is the state before."""
+    for statement in statements:
+        is_kept = has_mode and _KEEPS_NEXT_MODE.match(statement) and not SESSION_MODE.match(statement)
+        has_mode = bool(is_kept or _NEXT_MODE.match(statement))
+    return has_mode
 
 
 def fill_text(template: str, *literals: object) -> str:

@@ -166,10 +166,15 @@ class OrdinaryBlock(OrdinaryTransaction):
         with self.mutex:
             if not self.scope.is_ordinary:
                 self.adopt()
-            if adopted := self._inner_blocks.pop().adopted:
-                adopted.__exit__(*details)
-            else:
+            inner = self._inner_blocks.pop()
+            if inner.adopted:
+                inner.adopted.__exit__(*details)
+                return
+            try:
                 self._call_locally(self._methods.exit, self._atomic, *details)
+            finally:
+                if inner.savepoint and self._driver.status() is Status.CLOSED:
+                    self._database.needs_rollback = False  # The outermost block would roll back without an error.
 
     def adopt(self) -> None:
         """Any thread may call it. The dormant databases enter at the first call in the block's own thread."""
@@ -263,12 +268,12 @@ class OrdinaryBlock(OrdinaryTransaction):
 
 class _InnerBlock:
     def __init__(self, outer: OrdinaryBlock, savepoint: str | None) -> None:
-        self._outer, self._savepoint = outer, savepoint
+        self._outer, self.savepoint = outer, savepoint
         self.adopted: Savepoints | None = None
 
     def adopt(self, adapter: EngineAdapter) -> None:
-        self.adopted = Savepoints(adapter.scope, savepoint=self._savepoint is not None)
-        self.adopted.adopt(adapter, self._savepoint)
+        self.adopted = Savepoints(adapter.scope, savepoint=self.savepoint is not None)
+        self.adopted.adopt(adapter, self.savepoint)
 
     def __exit__(self, *details: Any) -> None:
         self._outer.exit_inner(*details)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import importlib
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import test_differential
 from banks import NAMES
+from driver.library import parse_mysql_url
 from shop import OBSERVERS, Invoice, Order, Shop, clear_tables
 from sqlalchemy import exc, func, insert, select, text
 
@@ -24,6 +28,10 @@ class Differential(test_differential.Comparison):
 
 
 class Sessions(Shop):
+    def connect_bare(self, name: str = NAMES[0]) -> Any:
+        module = importlib.import_module("MySQLdb" if DRIVER == "mysqldb" else DRIVER)
+        return self.enterContext(module.connect(**parse_mysql_url(os.environ[name.upper()])))
+
     def test_caught_error_undoes_only_its_statement(self) -> None:
         self.connect(DRIVER, pool_pre_ping=True)
         with self.Session.begin() as session:
@@ -116,6 +124,54 @@ class Sessions(Shop):
             connection.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
             with self.assertRaisesRegex(ValueError, "would be lost"), self.client.transaction() as tx:
                 tx.join(NAMES[0], connection)
+
+    def test_mode_before_the_first_join_is_refused(self) -> None:
+        def join(*statements: str) -> None:
+            connection = self.connect_bare()
+            for statement in statements:
+                connection.commit() if statement == "COMMIT" else connection.cursor().execute(statement)
+            self.client.run(lambda tx: tx.join(NAMES[0], connection))
+
+        self.connect(DRIVER)
+        mode = "SET TRANSACTION READ ONLY"
+        for statements in [mode], [mode, "SET @tenant = 1"]:
+            self.assertRaisesRegex(ValueError, "would be lost", join, *statements)
+        join(mode, "COMMIT")
+        join("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+
+    def test_swallowed_deadlock_is_retryable(self) -> None:
+        self.connect(DRIVER)
+        add = "INSERT INTO session_order (id) VALUES "
+        for name in NAMES:
+            victim, winner = self.connect_bare(name), self.connect_bare(name)
+            for last in "DO 0", add + "(9)":
+                with self.assertRaises((gavel.Aborted, victim.Error)) as caught, self.client.transaction() as tx:
+                    tx.join(name, victim).query(add + "(1)")
+                    winner.query(add + "(2), (3), (4), (5), (6), (7), (8)")  # The smaller transaction is the victim.
+                    with ThreadPoolExecutor(1) as thread:
+                        waiting = thread.submit(winner.query, add + "(1)")
+                        victim.query(f"CALL try_statement('{add}(2)')")
+                    waiting.result()
+                    victim.query(last)
+                winner.rollback()
+                self.assertIn("deadlock", str(caught.exception))
+                self.assertTrue(gavel.retryable(caught.exception))
+        self.expect_rows(0, 0)
+
+    def test_statement_lists_are_refused(self) -> None:
+        self.connect(DRIVER)
+        for name in NAMES:
+            for method in "begin_statements", "prepare_statements", "begin_sql", "prepare_sql":
+                with self.assertRaisesRegex(TypeError, "need PostgreSQL"), self.client.transaction() as tx:
+                    getattr(tx, method)(name)
+
+    def test_asyncio_is_refused(self) -> None:
+        async def join() -> None:
+            async with self.client.transaction() as tx:
+                await tx.join(NAMES[0], self.connect_bare())
+
+        self.connect(DRIVER)
+        self.assertRaisesRegex(TypeError, "MySQL or MariaDB would block", asyncio.run, join())
 
     def test_snapshots_are_refused(self) -> None:
         self.connect(DRIVER)

@@ -28,7 +28,7 @@ from ..asyncpg import AsyncpgDriver
 from ..branches import create_branch
 from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, unwrap
-from ..mysql import record_connect_arguments
+from ..mysql import patch_mysql_drivers
 from . import private_names
 from .patches import replace_method, screen_methods
 from .pools import admit_session, run_from_library
@@ -578,7 +578,7 @@ def check_bind_type(bind: Any) -> None:
     if bind.dialect.name in ("mysql", "mariadb"):
         if bind.dialect.driver not in ("pymysql", "mysqldb"):
             raise TypeError(f"the driver {bind.dialect.driver} cannot join. {MYSQL}")
-        record_connect_arguments()
+        patch_mysql_drivers()
     elif bind.dialect.name != "postgresql":
         raise TypeError(f"a database of the dialect {bind.dialect.name} cannot join: use PostgreSQL or MySQL")
 

@@ -15,7 +15,7 @@ from ..._branch.driver import unjoined_checks
 from ..._libraries.django import fail_as_unjoined
 from ..._libraries.django_engine import EngineAdapter, list_engine_aliases
 from ..._libraries.find_driver import find_driver, unwrap
-from ..._libraries.mysql import record_connect_arguments
+from ..._libraries.mysql import patch_mysql_drivers
 from ..._scope import current_scope
 from .._backend import EngineWrapper
 
@@ -70,7 +70,7 @@ class DatabaseWrapper(EngineWrapper, base.DatabaseWrapper):  # type: ignore[misc
         super().__init__(*args, **kwargs)
 
     def get_new_connection(self, conn_params: Any) -> Any:
-        record_connect_arguments()
+        patch_mysql_drivers()
         connection = super().get_new_connection(conn_params)
         find_driver(connection)  # It installs the guard.
         return connection

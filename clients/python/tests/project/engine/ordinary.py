@@ -8,7 +8,7 @@ from contextvars import copy_context
 from typing import Any
 from unittest import mock
 
-from django.db import DataError, IntegrityError, connection, connections, transaction
+from django.db import DataError, IntegrityError, OperationalError, connection, connections, transaction
 from django.test import TransactionTestCase
 from wire import Wire
 
@@ -127,6 +127,34 @@ class TestOrdinary(TransactionTestCase):
             late = copy_context()
         self.assertRaises(gavel.Refused, late.run, create_both)
         self.assertEqual(count_both(), (0, 0))
+
+    def kill_first_connection(self) -> None:
+        pid = query("default", "SELECT pg_backend_pid()")
+        with contextlib.closing(connection.Database.connect(os.environ["BANK_A"])) as other:
+            other.cursor().execute("SELECT pg_terminate_backend(%s, 60000)", [pid])
+
+    def test_lost_connection_has_the_class_of_django(self) -> None:
+        for second in "connected", "closed", "joined":
+            connections["billing"].close() if second == "closed" else count_both()
+            with self.subTest(second), self.assertRaises(OperationalError) as outer, transaction.atomic():
+                create_both() if second == "joined" else Order.objects.create()
+                self.kill_first_connection()
+                with self.assertRaises(Exception) as first:
+                    (Order if second == "joined" else Invoice).objects.count()
+                self.assertIsInstance(first.exception, OperationalError)
+                with self.assertRaises(gavel.Aborted) as inner:
+                    Invoice.objects.count()
+                self.assertIsInstance(inner.exception, OperationalError)
+            self.assertIsInstance(outer.exception, gavel.Aborted)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_inner_block_cannot_hide_a_lost_connection(self) -> None:
+        for work in Order.objects.create, bool:
+            with self.assertRaises(gavel.Aborted), transaction.atomic():
+                Order.objects.create()
+                with self.assertRaises(OperationalError), transaction.atomic():
+                    self.kill_first_connection()
+                    work()
 
     def test_failures_are_loud(self) -> None:
         def run(work: Callable[[], Any]) -> Any:
