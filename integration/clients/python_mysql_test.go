@@ -109,6 +109,8 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, "_mysql/branch_sql", "|truncate", "", "test_swallowed_ddl"),
 		m(djangoAtMySQL, "django/_backend", "def temporary_", "def unused_", "test_first_block"),
 		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
+		m(sessionsAtMySQL, "_libraries/mysql", `"_gavel_session" not in fields`, "False",
+			"test_mode_before"),
 		m(sessionsAtMySQL, "_mysql/guard", "SESSION_MODE.match", "XA.match", "test_caught_misuse"),
 		m(sessionsAtMySQL, "_mysql/guard", "map(ROLLBACK_TO.match", "map(XA.match",
 			"test_caught_misuse"),

@@ -79,6 +79,10 @@ class Driver(abc.ABC):
         """Reports whether the process uses gevent, and no other greenlet can run during a statement."""
         return False
 
+    def set_idle_autocommit(self, is_on: bool) -> None:
+        """Sets the mode of a blocking connection to PostgreSQL that is known to have no transaction."""
+        raise NotImplementedError
+
     def renew(self) -> None:
         """Must come before the object serves another transaction, because the program may change its connection."""
 

@@ -81,6 +81,9 @@ class AsyncpgDriver(PostgresDriver):
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self._protocol.plans.open_branch(self, statements, self._send_guard)
 
+    async def set_late_guard(self, statements: Sequence[str]) -> None:
+        await self._protocol.plans.open_branch(self, statements, self.execute)
+
     async def _send_guard(self, statements: Sequence[str]) -> bool:
         return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
 

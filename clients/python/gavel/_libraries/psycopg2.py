@@ -86,6 +86,9 @@ class Psycopg2Driver(PostgresDriver):
             base: type = type(cursor)
         connection.cursor_factory = guard_cursors(base)
 
+    def set_idle_autocommit(self, is_on: bool) -> None:
+        self._connection.autocommit = is_on
+
     def needs_guard_from_begin(self) -> bool:
         return True  # A cursor's constructor, as in DictCursor(connection), calls no method of the connection.
 

@@ -340,9 +340,15 @@ class PostgresBranch(Guard):
             await self._note_locks()
 
     async def _declare_cursor(self, first: list[str], *, begins: bool = False) -> None:
-        guard = self.statements.set_guard(self._application, self._find_history())
         if self.lacks_marker and not self.scope.id:  # An adopted transaction has no timeout yet.
-            guard = [sql.DECLARE_GUARD, self.statements.set_marker(), "SHOW transaction_isolation"]
+            guard = [sql.DECLARE_GUARD, self.statements.set_marker()]
+            if not (self.opening or first):
+                await self.driver.set_late_guard(guard)
+                self.has_cursor, self.lacks_marker = True, False
+                return
+            guard.append("SHOW transaction_isolation")
+        else:
+            guard = self.statements.set_guard(self._application, self._find_history())
         begin = await self.driver.begin() if begins else []
         self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
         self.has_cursor, self.lacks_marker = True, False

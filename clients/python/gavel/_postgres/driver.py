@@ -69,6 +69,10 @@ class PostgresDriver(Driver):
         """Runs statements whose last result is the level, and reports whether that level is above READ COMMITTED."""
         return not (await self.fetch(statements))[0].startswith("read ")
 
+    async def set_late_guard(self, statements: Sequence[str]) -> None:
+        """Is `set_guard` after the first query, when the level no longer matters."""
+        await self.execute(statements)
+
     @abc.abstractmethod
     async def commit(self, statements: Sequence[str]) -> None:
         """Runs statements, and commits if they succeed. Raises NotReplicatedError if a standby may lack the commit."""

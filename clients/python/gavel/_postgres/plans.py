@@ -51,14 +51,14 @@ class PlanCache:
         self._verified: str | None = None
 
     async def open_branch(
-        self, driver: PostgresDriver, statements: Sequence[str], send: Callable[[Sequence[str]], Awaitable[bool]]
-    ) -> bool:
+        self, driver: PostgresDriver, statements: Sequence[str], send: Callable[[Sequence[str]], Awaitable[T]]
+    ) -> T:
         """Sends the statements of `set_guard`. It uses a plan only if the branch can begin again without it."""
         last, opening, self.was_used = statements[-1], None, False
         if isinstance(last, Filled) and driver.status() is Status.IDLE:
             opening = self._build_execute(last.template, last.literals)
         try:
-            keeps_snapshot = await send([*statements[:-1], opening or last])
+            result = await send([*statements[:-1], opening or last])
         except Exception as error:
             if not (opening and is_missing_plan(error)):
                 raise
@@ -68,7 +68,7 @@ class PlanCache:
         self.was_used = opening is not None
         if self.is_enabled and self._uses:
             await self._prepare_due(driver)
-        return keeps_snapshot
+        return result
 
     def rewrite(self, template: str) -> str:
         """Returns an EXECUTE if a statement without parameters is prepared, or else the statement."""

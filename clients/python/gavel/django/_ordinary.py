@@ -89,7 +89,8 @@ class OrdinaryBlock(OrdinaryTransaction):
         self._skips_django = not database.queries_logged and database.gavel_has_plain_blocks
         if self._skips_django:
             database.commit_on_exit, database.needs_rollback = True, False
-            database.autocommit = database.connection.autocommit = False
+            self._driver.set_idle_autocommit(False)
+            database.autocommit = False
             database.in_atomic_block = True
             database.atomic_blocks.append(self._atomic)
         else:
@@ -236,7 +237,8 @@ class OrdinaryBlock(OrdinaryTransaction):
         if self.committed and self._skips_django:
             database.atomic_blocks.pop()
             database.in_atomic_block = database.errors_occurred = False
-            database.autocommit = database.connection.autocommit = True
+            self._driver.set_idle_autocommit(True)
+            database.autocommit = True
             return
         if self._driver.status() is Status.CLOSED:
             database.close()  # Django connects again at the next query.

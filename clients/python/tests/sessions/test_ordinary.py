@@ -306,9 +306,7 @@ class Ordinary(Drivers):
                 if id == 8:
                     send(session, "DO $$BEGIN EXECUTE 'DEALLOCATE ALL'; END$$")
                 add(session, Invoice, id)
-        self.assertEqual(
-            words, "BEGIN, INSERT, DECLARE SET SHOW, SELECT, SET SET SAVEPOINT EXECUTE CLOSE PREPARE EXECUTE"
-        )
+        self.assertEqual(words, "BEGIN, INSERT, DECLARE SET, SELECT, SET SET SAVEPOINT EXECUTE CLOSE PREPARE EXECUTE")
         self.expect_rows(9, 9)
 
 

@@ -37,6 +37,7 @@ _DEFERRABLE_MODES = {None: [], True: ["DEFERRABLE"], False: ["NOT DEFERRABLE"]}
 _CONNECTION = PrivateNames(
     "psycopg",
     "wait",
+    "_autocommit",
     "_commit_gen",
     "_rollback_gen",
     "_num_transactions",
@@ -89,6 +90,9 @@ class PsycopgDriver(PostgresDriver):
         """The library chooses its wait function at its import, which may precede the patch."""
         return has_greenlets() and not self.asynchronous and waiting.wait is getattr(waiting, "wait_c", None)
 
+    def set_idle_autocommit(self, is_on: bool) -> None:
+        self._connection._autocommit = is_on  # The public setter runs a whole operation to check the status.
+
     def needs_guard_from_begin(self) -> bool:
         connection = self._connection
         wait: _Wait = connection.wait
@@ -139,6 +143,9 @@ class PsycopgDriver(PostgresDriver):
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self._plans.open_branch(self, statements, self._send_guard)
+
+    async def set_late_guard(self, statements: Sequence[str]) -> None:
+        await self._plans.open_branch(self, statements, self.execute)
 
     async def _send_guard(self, statements: Sequence[str]) -> bool:
         return not (await self._send_query(statements))[-1].get_value(0, 0).startswith(b"read ")

@@ -61,6 +61,7 @@ class TestOrdinary(TransactionTestCase):
             self.assertRegex(wire.take_words(), "^BEGIN,? [A-Z ]*DECLARE")
             return
         self.assertEqual(wire.take_words(), "BEGIN, SELECT, SAVEPOINT, INSERT, RELEASE, COMMIT")
+        self.assertTrue(connection.connection.autocommit)
         self.client.handler.make_view_atomic(view)()
         with self.assertRaises(KeyError), transaction.atomic():
             query("default", "select 1")
