@@ -17,8 +17,10 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.NestedRuntimeException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.support.TransactionTemplate;
 
 /** The tests of one application. The class path and the profile choose Atomikos or gavel. */
 final class BankChecks extends Checks {
@@ -83,6 +85,20 @@ final class BankChecks extends Checks {
     });
     expectRollback();
     assertEquals("ab", where(entry + 1));
+  }
+
+  /** A JpaTransactionManager finds no transaction to suspend under any JTA manager. */
+  @Test
+  void onlyTheJtaManagerSuspendsForNotSupported() throws SQLException {
+    var local = new TransactionTemplate(
+        new JpaTransactionManager(context.getBean("second", EntityManagerFactory.class)));
+    local.setPropagationBehavior(TransactionTemplate.PROPAGATION_NOT_SUPPORTED);
+    bookAndFail(entry, () -> {
+      local.executeWithoutResult(status -> b.update("INSERT INTO ledger VALUES (?)", entry + 1));
+      bank.runOutside(() -> b.update("INSERT INTO ledger VALUES (?)", entry + 2));
+    });
+    expectRollback();
+    assertEquals("/b", where(entry + 1) + "/" + where(entry + 2));
   }
 
   @Test
