@@ -1,11 +1,14 @@
 package checks;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import jakarta.persistence.EntityManagerFactory;
+import java.io.EOFException;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
@@ -25,8 +28,10 @@ import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
+import org.postgresql.util.PSQLException;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.ApplicationContext;
+import org.springframework.http.HttpStatus;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
@@ -35,6 +40,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestMapping;
+import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
 
@@ -56,6 +62,23 @@ final class DisconnectChecks extends Checks {
     @ExceptionHandler
     void rethrowError(Exception error) throws Exception {
       throw error;
+    }
+  }
+
+  @RestController
+  @RequestMapping("/status")
+  static class WithStatus extends Unhandled {
+    @ExceptionHandler
+    @ResponseStatus(HttpStatus.SERVICE_UNAVAILABLE)
+    void setStatus(Exception error) {}
+  }
+
+  @RestController
+  @RequestMapping("/body")
+  static class WithBody extends Unhandled {
+    @ExceptionHandler
+    String describeError(Exception error) {
+      return "failed";
     }
   }
 
@@ -115,10 +138,33 @@ final class DisconnectChecks extends Checks {
     return null;
   }
 
+  private static int postRequest(String url) {
+    return RestClient.create().post().uri(url)
+        .exchange((request, response) -> response.getStatusCode().value());
+  }
+
+  @Test
+  void statementThrowsTheDriversException() throws IOException {
+    DataSource bank = new DriverManagerDataSource(startRelays(A) + "&sslmode=disable");
+    trigger = "DELETE"; // An error of the first statement also fails the branch's opening.
+    try (Gavel gavel = Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build()) {
+      PSQLException error = assertThrows(PSQLException.class,
+          () -> gavel.transaction(Options.over(), tx -> {
+            Connection connection = tx.join("bank_a", bank);
+            write(connection, entry);
+            return connection.createStatement().execute("DELETE FROM public.ledger WHERE false");
+          }));
+      assertInstanceOf(EOFException.class, error.getCause());
+    } finally {
+      trigger = null;
+    }
+  }
+
   @Test
   void cutConnectionGivesStatus500() throws IOException {
     String bank = startRelays(A) + "&prepareThreshold=0&sslmode=disable";
-    try (var context = new SpringApplication(Application.class, Unhandled.class, Rethrowing.class)
+    try (var context = new SpringApplication(Application.class, Unhandled.class, Rethrowing.class,
+            WithStatus.class, WithBody.class)
         .run("--spring.config.name=checks", "--server.address=127.0.0.1", "--server.port=0",
             "--spring.datasource.url=" + bank + "&currentSchema=${SCHEMA}",
             "--gavel.address=" + startRelays(System.getenv("GAVEL_URL")),
@@ -134,16 +180,20 @@ final class DisconnectChecks extends Checks {
             Unhandled.work = program;
             hasCut = false;
             chooseEntry();
-            int status = RestClient.create().post().uri(url + path)
-                .exchange((request, response) -> response.getStatusCode().value());
+            int status = postRequest(url + path);
             if (status != 500 || !hasCut) {
               wrong.add(text + " " + name + " " + path + ": " + status + ", cut " + hasCut);
             }
           }
         });
       }
-      trigger = null;
       assertEquals(List.of(), wrong);
+      trigger = "DELETE";
+      Unhandled.work = listPrograms(context, bank, false).get("block");
+      assertEquals(503, postRequest(url + "/status/work"));
+      assertEquals(200, postRequest(url + "/body/work"));
+    } finally {
+      trigger = null;
     }
   }
 

@@ -312,7 +312,7 @@ abstract class Branch {
       result = runExclusively(true, call);
     } catch (SQLException e) {
       transaction.recordError(this, e);
-      throw Disconnects.disguise(transaction.explain(e));
+      throw transaction.explain(e);
     }
     transaction.checkNotFailed();
     // After an error, only a rollback to a savepoint succeeds.

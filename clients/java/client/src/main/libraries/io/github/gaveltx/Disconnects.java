@@ -14,6 +14,9 @@ import java.util.regex.Pattern;
  * Keeps a lost connection to a database or a coordinator from looking like a disconnect of an HTTP
  * client. Spring discards such an error, and answers with status 200. It looks for an EOFException
  * among the causes, and for two phrases in the message of the last cause.
+ *
+ * <p>This applies only to the causes of gavel's own errors. A statement must throw the driver's
+ * exception unchanged, because programs catch its class.
  */
 final class Disconnects {
   private static final Pattern PHRASES =
@@ -34,13 +37,6 @@ final class Disconnects {
       lost.addSuppressed(cause);
     }
     return cause instanceof SQLException sql ? copyWithCause(sql, lost) : lost;
-  }
-
-  /** Returns the error of a statement, or a substitute if the driver has lost its connection. */
-  static SQLException disguise(SQLException error) {
-    boolean isLost =
-        !(error instanceof GavelException) && String.valueOf(error.getSQLState()).startsWith("08");
-    return isLost ? (SQLException) disguise(error, error) : error;
   }
 
   /** Keeps the classes of JDBC by which frameworks translate a lost connection. */

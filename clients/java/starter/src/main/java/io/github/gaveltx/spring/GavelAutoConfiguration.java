@@ -37,7 +37,7 @@ import org.springframework.util.function.SingletonSupplier;
   "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration",
 })
 @ConditionalOnBooleanProperty(name = "gavel.enabled", matchIfMissing = true)
-@Import({PoolRegistrar.class, OutcomeMetrics.class})
+@Import({PoolRegistrar.class, OutcomeMetrics.class, WebErrors.class})
 public final class GavelAutoConfiguration {
   GavelAutoConfiguration() {}
 
