@@ -74,10 +74,14 @@ final class NativeChecks {
               for (int i : used) {
                 last = tx.join(banks.get(i), pools.get(i));
               }
+              if (sql.startsWith("EXECUTE")) {
+                last.createStatement().execute("PREPARE hidden FROM 'CALL hide(1)'");
+                return last.createStatement().execute(sql);
+              }
               return last.prepareCall(sql).execute();
             });
         call.run("CALL hide(0)");
-        for (String sql : List.of("CALL hide(1)", "{call hide(1)}")) {
+        for (String sql : List.of("CALL hide(1)", "{call hide(1)}", "EXECUTE hidden")) {
           String message = assertThrows(AbortedException.class, () -> call.run(sql)).getMessage();
           assertTrue(message.contains("stored procedure"), message);
         }

@@ -27,7 +27,9 @@ abstract class MysqlBranch extends Branch {
   /** The space and the comments before the first word of a statement. */
   static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
   private static final Pattern XA = Pattern.compile(START + "XA\\b");
-  private static final Pattern CALL = Pattern.compile("(?:^|[;{])" + START + "CALL\\b");
+  /** Matches a statement that may run a handler for errors. */
+  private static final Pattern CALL =
+      Pattern.compile("(?:^|[;{])" + START + "(?:CALL|EXECUTE|BEGIN)\\b");
   static final Pattern ROLLBACK_TO = Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
 
   final MysqlSession session;
