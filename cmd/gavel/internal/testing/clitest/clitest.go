@@ -30,7 +30,8 @@ type Result struct {
 // Run runs a command line to its end.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testmain.Timeout)
+	// A command such as init has many steps, and each step has its own limit.
+	ctx, cancel := context.WithTimeout(t.Context(), 5*testmain.Timeout)
 	defer cancel()
 	var out, errs testmain.Buffer
 	code := cli.Run(ctx, newIO(&out, &errs), args)
