@@ -44,7 +44,9 @@ func TestBrowserBehindAProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	begun, err := c.Begin(t.Context(), txn.BeginRequest{Label: "order"})
+	// The transaction must stay open while the browser starts.
+	request := txn.BeginRequest{Label: "order", Timeout: 5 * testmain.Timeout}
+	begun, err := c.Begin(t.Context(), request)
 	if err != nil {
 		t.Fatal(err)
 	}
