@@ -31,7 +31,7 @@ func TestDoctorFindsFaultsOfTheLogsServer(t *testing.T) {
 		"its server with resource next")
 	testdb.Exec(t, primary, "gavel", "CREATE ROLE app LOGIN IN ROLE gavel_log")
 	standby := addStandby(t, r, primary)
-	clitest.Run(t, "log", "accept", r.Log, "--lossless").Want(t, exit.OK)
+	clitest.Run(t, withResources(r, "log", "accept", r.Log, "--lossless")...).Want(t, exit.OK)
 	doctor().Want(t, down, "act as a coordinator: app")
 	doctor().Want(t, down, "every standby server is asynchronous", "--lossless=false")
 
