@@ -228,7 +228,7 @@ func (o *options) checkResources(
 	found = append(found, checkup.CheckResources(ctx, o.set.CallTimeout, checked)...)
 	if o.hasSettingsFile && checkup.ExitCode(found) == exit.OK {
 		for _, one := range checked {
-			found = append(found, checkup.CheckReserve(ctx, o.set.CallTimeout, one)...)
+			found = append(found, checkup.CheckReserve(ctx, o.set.CallTimeout, one, found)...)
 		}
 	}
 	return slices.Concat(found, applications,

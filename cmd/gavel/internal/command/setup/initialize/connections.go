@@ -3,18 +3,13 @@ package initialize
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
-
-// spareConnections is what a starting coordinator needs at a server in addition to its idle need.
-const spareConnections = 4
 
 type connectionFacts struct {
 	// limit is the number of connections for roles that are not superusers.
@@ -58,19 +53,16 @@ func (s *setup) planReserve(sec *section, d *database) {
 		sec.note("the server " + shortage + "; " + checkup.ConnectionsFix)
 		return
 	}
-	reserve := c.Needed + spareConnections
+	reserve := c.Needed + checkup.SpareConnections
 	roles = slices.Compact(slices.Sorted(slices.Values(roles)))
 	var advice string
 	switch {
 	case f.hasReserve || f.limit < reserve+len(roles):
 	case f.canReserve:
-		advice = fmt.Sprintf("\nGRANT pg_use_reserved_connections TO %s;\n%s -- needs a restart",
-			pgbranch.QuoteIdentifier(d.role),
-			d.pg.slots.Provider.SettingAdvice("reserved_connections", strconv.Itoa(reserve)))
+		advice = "\n" + checkup.FormatReserve(d.pg.slots.Provider, d.role, reserve)
 	default:
 		for _, role := range roles {
-			advice += fmt.Sprintf("\nALTER ROLE %s CONNECTION LIMIT %d;",
-				pgbranch.QuoteIdentifier(role), (f.limit-reserve)/len(roles))
+			advice += "\n" + checkup.FormatRoleLimit(role, (f.limit-reserve)/len(roles))
 		}
 	}
 	if advice != "" {

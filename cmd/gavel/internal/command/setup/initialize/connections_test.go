@@ -32,9 +32,12 @@ func TestConnectionShortageIsReported(t *testing.T) {
 
 func TestDoctorAdvisesToReserveConnections(t *testing.T) {
 	s, nowhere := newSite(t, "10"), testmain.RefusingAddr(t)
-	s.init(s.resource("orders"), "--application=app", "--apply").Want(t, exit.OK)
+	limit := s.findLine(s.initBoth("--apply").Want(t, exit.OK), `ALTER ROLE "app"`)
 	doctor := []string{"doctor", "--all", "--config", s.config, "--coordinator", nowhere}
-	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "warn  applications can take all")
-	s.exec("orders", "ALTER ROLE app CONNECTION LIMIT 20")
+	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "warn  applications can take all",
+		"fix: "+strings.TrimSpace(limit))
+	s.exec("orders", limit)
 	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "ok    connections are reserved")
+	s.exec("orders", "CREATE ROLE reports LOGIN")
+	clitest.Run(t, doctor...).Want(t, exit.Unreachable, "among these roles: app, reports")
 }
