@@ -120,6 +120,12 @@ func TestStatusNeedsNoConsole(t *testing.T) {
 		awaitCommand(t, "status --replicas env:LOG", exit.OK, "All is well")
 		awaitCommand(t, "check --replicas env:LOG", exit.OK, "GAVEL OK")
 		awaitCommand(t, "top --once --every 1ms --replicas env:LOG", exit.OK, "bank")
+		// A check that asks an HTTP address is skipped, with the advice to name another address.
+		doctor := clitest.Run(t, "doctor", "--all", "--replicas", "env:LOG").
+			Want(t, exit.OK, "its verdict has no incident")
+		if strings.Contains(doctor.Out, "--http") {
+			t.Errorf("doctor has asked an HTTP address:\n%s", doctor.Out)
+		}
 		rig.Must(t, r.Close())
 	}
 }
