@@ -25,13 +25,11 @@ func (s *setup) printApplicationLines() {
 	fmt.Fprintf(s.io.Out, "\nGive your application these variables. GAVEL_URL is also the "+
 		"console's address.\n\n    %s\n",
 		ui.ShellJoin(append(export, "GAVEL_URL="+strings.Join(urls, ","))...))
-	if s.hasOwnAuthority() {
-		s.printSignIn(urls[0])
-	}
 	if s.hasFile {
 		return
 	}
 	if s.hasOwnAuthority() {
+		s.printSignIn(urls[0])
 		fmt.Fprintf(s.io.Out, "\nCopy %s to the application's machine. Certificates last 90 days; "+
 			"renew them by\n\n    %s\n", certs,
 			ui.ShellJoin("gavel", "init", "certs", s.certificatePath(""), "--renew"))

@@ -23,6 +23,9 @@ func TestBrowserSignsInWithTheConsoleToken(t *testing.T) {
 	out := s.init(s.resource("orders"), "--application=app", "--grpc", testmain.ReservedAddr(t),
 		"--http", addr, "--host=localhost", "--apply").Want(t, exit.OK, "console-token").Out
 	startCoordinator(t, s.config)
+	if strings.Contains(s.init("--apply").Want(t, exit.OK).Out, "console-token") {
+		t.Error("a second run repeats how to sign in")
+	}
 	dir := filepath.Join(filepath.Dir(s.config), "secrets", "certs", "coordinator")
 	file := filepath.Join(dir, "console-token")
 	token := strings.TrimSpace(s.files()[file])
