@@ -160,7 +160,8 @@ func CheckLogNeighbors(found []Finding) (warnings []Finding) {
 		default:
 			warnings = append(warnings, Warn("log", fix, "the log shares its server with resource "+
 				"%s: a failover sets both back, so the resource is no witness, and an old "+
-				"prepared branch there can bloat the log's tables", f.Subject))
+				"prepared branch there can bloat the log's tables; servers that were copied "+
+				"from one data directory count as one server", f.Subject))
 		}
 	}
 	return warnings

@@ -159,7 +159,8 @@ func TestManagedServerNeedsNoSuperuser(t *testing.T) {
 func TestLogInEtcd(t *testing.T) {
 	s := newSite(t, "10")
 	data := "--data=" + testdb.Etcd(t, etcdhost.Config{Members: 1}).URL("bank")
-	s.initBoth(data, "--apply").Want(t, exit.OK, "create   a new log", trialPassed)
+	s.initBoth(data, "--apply").Want(t, exit.OK, "create   a new log", trialPassed,
+		"Start a standby coordinator")
 	// Its coordinator could take the log from one that only stalls.
 	s.initBoth(data, "--apply").Want(t, exit.Failure, "There was nothing to change",
 		"no trial commit")

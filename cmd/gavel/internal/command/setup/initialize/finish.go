@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 )
 
@@ -67,6 +68,11 @@ func (s *setup) finish(ctx context.Context) error {
 	if !isRunning {
 		fmt.Fprintf(s.io.Out, "\nStart the coordinator:\n\n    %s\n",
 			s.formatCommand("coordinator"))
+	}
+	if !isRunning && logstore.IsShared(s.set.Data) {
+		fmt.Fprintf(s.io.Out, "\nStart a standby coordinator with the same files on another "+
+			"machine.\nGive each coordinator its own address as --advertise. Then check both:"+
+			"\n\n    %s\n", s.formatCommand("doctor"))
 	}
 	s.printApplicationLines()
 	return nil

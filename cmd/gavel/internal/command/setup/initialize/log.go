@@ -147,7 +147,7 @@ func (s *setup) describeNewLog() string {
 	case s.isLossless:
 		return "a new log, which goes on after a failover of its server"
 	}
-	return "a new log, which stops after a failover of its server unless you give --lossless"
+	return "a new log, which stops after a failover of its server, because --lossless is not set"
 }
 
 func (s *setup) createLog(ctx context.Context) error {
@@ -262,9 +262,12 @@ func findLogAt(ctx context.Context, d *database) (evidence string, err error) {
 	return "", nil
 }
 
-// planWitnessDir gives a shared log a witness on this machine if no resource can be one.
+// planWitnessDir gives a shared log a witness on this machine if no resource can be one. The
+// coordinator cannot tell a copy of the log's server from a standby server, and accepts neither.
 func (s *setup) planWitnessDir(sec *section) {
-	canWitness := func(d *database) bool { return d.pg != nil && d.server != s.logServer }
+	canWitness := func(d *database) bool {
+		return d.pg != nil && parseSystemID(d.server) != parseSystemID(s.logServer)
+	}
 	if s.hasFile || !logstore.IsShared(s.set.Data) || slices.ContainsFunc(s.databases, canWitness) {
 		return
 	}

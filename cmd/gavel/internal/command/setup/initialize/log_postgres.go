@@ -120,6 +120,10 @@ func (s *setup) warnOfSwitchover(sec *section, isNewLog bool) {
 	if isNewLog && !s.apply {
 		declare, withdraw = "add --lossless to this command", "remove --lossless from this command"
 	}
+	if s.isLossless && !s.logStatus.IsLossless {
+		sec.add("warning", "--lossless does not change an existing log; instead, run:\n"+declare,
+			nil)
+	}
 	for _, f := range checkup.CheckLogStandbys(s.logStatus, declare, withdraw) {
 		sec.add("warning", f.What+"\nfix: "+f.Fix, nil)
 	}

@@ -87,6 +87,12 @@ func (t table) withMarkedSchema() table {
 const locationColumns = `(SELECT system_identifier FROM pg_control_system()) || ' ' ||
 	extract(epoch FROM pg_postmaster_start_time()), current_database()`
 
+// parseSystemID returns the system identifier in the first of locationColumns.
+func parseSystemID(server string) string {
+	id, _, _ := strings.Cut(server, " ")
+	return id
+}
+
 // factsSQL takes the coordinator's role and the owner role. Every role may run it.
 const factsSQL = `SELECT ` + locationColumns + `, current_setting('server_version_num'),
 	pg_is_in_recovery(), EXISTS (SELECT FROM pg_roles WHERE rolname = $1),

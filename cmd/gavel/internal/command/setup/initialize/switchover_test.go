@@ -63,6 +63,7 @@ func TestInitAndDoctorExplainASwitchover(t *testing.T) {
 	runInit().Want(t, exit.OK, stops, replicate, "add --lossless")
 	runInit("--lossless").Want(t, exit.OK, loses, "remove --lossless")
 	runInit("--apply").Want(t, exit.OK, stops, "gavel log accept --lossless --config")
+	runInit("--lossless").Want(t, exit.OK, "--lossless does not change an existing log")
 	// No coordinator runs, which is doctor's only FAIL.
 	runDoctor().Want(t, exit.Unreachable, stops, replicate, "--lossless")
 

@@ -54,11 +54,21 @@ func (s *setup) runTrial(ctx context.Context, direct []*database) (isRunning boo
 		return false, s.skipTrial("no coordinator owns the log", s.startTask(), s.trialTask())
 	}
 	if !isRunning {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
 		var stop func() error
-		if addr, stop, err = s.startCoordinator(ctx); err != nil {
+		if addr, stop, err = s.startCoordinator(ctx, cancel); err != nil {
 			return false, err
 		}
-		defer func() { err = cmp.Or(err, stop()) }()
+		defer func() {
+			// If the coordinator has failed, the trial's own error only says that it is gone.
+			if cause := stop(); cause != nil && err != nil {
+				err = s.trialError(cause)
+			} else {
+				err = cmp.Or(err, cause)
+			}
+		}()
 	}
 	conn, err := s.dial(addr)
 	if err != nil {
@@ -171,18 +181,23 @@ func (s *setup) findCoordinator(ctx context.Context) (addr string, canStart bool
 	return state.owner, state.epoch == 0, err
 }
 
-// startCoordinator serves on free ports of loopback until stop is called.
-func (s *setup) startCoordinator(ctx context.Context) (addr string, stop func() error, err error) {
+// startCoordinator serves on free ports of loopback until stop is called. cancel must cancel ctx,
+// and is also called when the coordinator exits.
+func (s *setup) startCoordinator(
+	ctx context.Context, cancel context.CancelFunc,
+) (addr string, stop func() error, err error) {
 	banner, out := io.Pipe()
 	quiet := s.io
 	quiet.Out, quiet.Err, quiet.Terminal = out, io.Discard, false
+	// The temporary address must not appear in the commands that init suggests.
+	quiet.Suggest = s.io.Suggest.WithFlags(map[string][]string{})
 	cmd := s.newCoordinator(quiet)
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"--config", s.file, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0",
 		"--advertise=", "--explain=false"})
-	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() {
+		defer cancel()
 		defer out.Close()
 		done <- cmd.ExecuteContext(ctx)
 	}()

@@ -170,3 +170,21 @@ func TestLogInPostgresNeedsAWitnessElsewhere(t *testing.T) {
 		"down=postgres://"+testmain.RefusingAddr(t)+"/down")...).Stop(t).Want(t, exit.OK)
 	awaitWitness(t, srv, "far", "epoch = 2")
 }
+
+// TestCopiedServerGetsAWitnessDirectory: the servers share a system identifier, as those from one
+// machine image do. Without the directory, the trial must report the coordinator's refusal.
+func TestCopiedServerGetsAWitnessDirectory(t *testing.T) {
+	s := newSite(t, "0")
+	copied := testdb.StartPostgres(t, pghost.Config{Name: "copy", StandbyOf: s.srv})
+	must(t, copied.Promote(t.Context()))
+	s.write(s.dir+".url", copied.TCPDSN("gavel"))
+	s.init(s.resource("orders"), "--application=app", "--data=file:"+s.dir+".url", "--apply").
+		Want(t, exit.Failure, "no resource can be the log's witness", "Restart the server")
+	s.restart()
+
+	s.write(s.config, strings.Replace(s.files()[s.config], "\nwitness:", "\n#witness:", 1))
+	r := s.init("--apply").Want(t, exit.Failure, "no witness outside its own server")
+	if strings.Contains(r.Err, "--coordinator") {
+		t.Error("the next step names the temporary coordinator")
+	}
+}
