@@ -70,7 +70,7 @@ func (s *setup) finish(ctx context.Context) error {
 			s.formatCommand("coordinator"))
 	}
 	if !isRunning && logstore.IsShared(s.set.Data) {
-		fmt.Fprintf(s.io.Out, "\nStart a standby coordinator with the same files on another "+
+		fmt.Fprintf(s.io.Out, "\nStart a standby coordinator with these settings on another "+
 			"machine.\nGive each coordinator its own address as --advertise. Then check both:"+
 			"\n\n    %s\n", s.formatCommand("doctor"))
 	}
