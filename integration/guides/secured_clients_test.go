@@ -15,7 +15,7 @@ import (
 )
 
 // TestSecuredClients: the clients prove their names by a certificate or a token, and are refused
-// without either.
+// without either. The error for a wrong address names the cure.
 func TestSecuredClients(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -29,10 +29,11 @@ func TestSecuredClients(t *testing.T) {
 	}
 	must(t, nil, gavel, "certs", "dev", in("certs"))
 	must(t, nil, gavel, "log", "init", in("log"))
-	url := "https://" + testproc.Serve(t, testproc.Command(
+	server := testproc.Serve(t, testproc.Command(
 		nil, gavel, "coordinator", "--data", in("log"), "--tls",
 		in("certs/coordinator"), "--access", in("access.yaml"), "--resource",
-		"store=kv:"+in("kv"))).HTTP
+		"store=kv:"+in("kv")))
+	url := "https://" + server.HTTP
 	// Without a client's certificate.
 	if err := os.Mkdir(in("authority"), 0o700); err != nil {
 		t.Fatal(err)
@@ -42,6 +43,7 @@ func TestSecuredClients(t *testing.T) {
 	}
 	for name, command := range securedPrograms(t) {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			byCertificate := []string{"GAVEL_URL=" + url, "GAVEL_TLS=" + in("certs/app")}
 			must(t, byCertificate, command...)
 			nameless := []string{"GAVEL_URL=" + url, "GAVEL_TLS=" + in("authority")}
@@ -49,6 +51,15 @@ func TestSecuredClients(t *testing.T) {
 			s := run(t, nameless, command...)
 			if s.code == 0 || !strings.Contains(s.text, "Refused") {
 				t.Errorf("a client without a name: exit %d\n%s", s.code, s.text)
+			}
+			for cure, env := range map[string][]string{
+				"HTTP address": {"GAVEL_URL=https://" + server.GRPC, byCertificate[1]},
+				"use https://": {"GAVEL_URL=http://" + server.HTTP},
+				"in GAVEL_TLS": {"GAVEL_URL=" + url},
+			} {
+				if s := run(t, env, command...); s.code == 0 || !strings.Contains(s.text, cure) {
+					t.Errorf("%s: exit %d, want an error with %q\n%s", env, s.code, cure, s.text)
+				}
 			}
 		})
 	}

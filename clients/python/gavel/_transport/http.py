@@ -142,7 +142,8 @@ class Endpoint:
             f"Content-Length: {len(body)}\r\n{headers}\r\n{body}"
         ).encode("ascii")
         self.is_grpc = False
-        sock, is_reusable = self._take_idle() or self._open_socket(), False
+        idle = self._take_idle()
+        sock, is_reusable = idle or self._open_socket(), False
         try:
             attempt.set_socket(sock)
             if sock.gettimeout() != timeout:
@@ -159,7 +160,11 @@ class Endpoint:
             if isinstance(error, ssl.SSLError) and any(alert in str(error.reason) for alert in _CERTIFICATE_ALERTS):
                 text = f"{self.url} does not accept this client's certificate, or wants one: {error}"
                 raise CallError(text, code="unauthenticated") from error
-            raise CallError(f"no answer from {self.url}: {error or type(error).__name__}") from error
+            text = f"no answer from {self.url}: {error or type(error).__name__}"
+            # With TLS, a gRPC server closes the connection without a greeting.
+            if self._certificates and not idle and not isinstance(error, TimeoutError):
+                text += "; if this is the gRPC port, use the coordinator's HTTP address"
+            raise CallError(text) from error
         finally:
             if is_reusable:
                 self._idle.append(sock)
@@ -189,7 +194,8 @@ class Endpoint:
             return secured
         except OSError as error:
             code = "unauthenticated" if isinstance(error, ssl.SSLCertVerificationError) else ""
-            raise CallError(f"no connection to {self.url}: {error}", code=code, unsent=True) from error
+            advice = "; check the URL's host, and the ca.pem in GAVEL_TLS" if code else ""
+            raise CallError(f"no connection to {self.url}: {error}{advice}", code=code, unsent=True) from error
 
     def _take_idle(self) -> socket.socket | None:
         """Returns an idle connection that has the current certificate, and that the coordinator has not closed."""

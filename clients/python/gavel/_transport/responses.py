@@ -67,7 +67,8 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
     if method in ISOLATION_METHODS and status == 404 and response is None:
         raise CallError(f"{url} does not have {method}", code="unimplemented")
     if not isinstance(response, dict) or (status == 200 and not is_valid(method, response)):
-        raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does")
+        advice = "; if the coordinator has TLS, use https://" if status == 400 and url.startswith("http:") else ""
+        raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does{advice}")
     infos = (d for d in _get_field(response, "details", list) if _get_field(d, "type", str) == "google.rpc.ErrorInfo")
     info = _get_field(next(infos, None), "debug", dict)
     named = _get_field(response.get("transaction"), "transactionId", str) or _get_field(

@@ -161,7 +161,10 @@ export function parseResponse(method: Method, request: object, status: number, t
   checkCommitId(asObject(asObject(body).transaction).transactionId);
   if (status === 200 && isObject(body) && validators[method](body, asObject(request))) return body;
   const summary = `${origin} answered HTTP ${String(status)}`;
-  if (status === 200 || !isObject(body)) throw new CallError(`${summary}, and not as a coordinator does`, "", { cause });
+  if (status === 200 || !isObject(body)) {
+    const advice = status === 400 && origin.startsWith("http:") ? "; if the coordinator has TLS, use https://" : "";
+    throw new CallError(`${summary}, and not as a coordinator does${advice}`, "", { cause });
+  }
   const details = Array.isArray(body.details) ? body.details.map(asObject) : [];
   const info = asObject(details.find(({ type }) => type === "google.rpc.ErrorInfo")?.debug);
   const metadata = Object.fromEntries(Object.entries(asObject(info.metadata)).map(([key, value]) => [key, asText(value)]));

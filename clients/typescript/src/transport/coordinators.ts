@@ -204,7 +204,13 @@ export class Coordinators {
         }
         const code = /CERT|UNKNOWN_CA|SIGNATURE/.test(cause.code ?? "") ? "unauthenticated" : "";
         const text = `${isConnected ? "no answer from" : "no connection to"} ${origin}: ${cause.message || String(cause.code)}`;
-        reject(new CallError(text, code, { isUnsent: !isConnected, isTimeout, cause }));
+        let advice = "";
+        if (code && !isConnected) advice = "; check the URL's host, and the ca.pem in GAVEL_TLS";
+        // With TLS, a gRPC server closes the connection without a greeting.
+        else if (!code && isSecure && isConnected && !isTimeout && !call.reusedSocket) {
+          advice = "; if this is the gRPC port, use the coordinator's HTTP address";
+        }
+        reject(new CallError(text + advice, code, { isUnsent: !isConnected, isTimeout, cause }));
       };
       call.on("socket", (socket) => {
         // The agent references the socket again when it reuses it.

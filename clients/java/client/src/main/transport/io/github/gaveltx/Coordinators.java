@@ -319,7 +319,9 @@ final class Coordinators {
       }
       return answer;
     } catch (IOException e) {
-      throw new CallFailure(status + ", and not as a coordinator does", "", e);
+      boolean mayLackTls = response.status() == 400 && endpoint.url.startsWith("http:");
+      throw new CallFailure(status + ", and not as a coordinator does"
+          + (mayLackTls ? "; if the coordinator has TLS, use https://" : ""), "", e);
     }
   }
 

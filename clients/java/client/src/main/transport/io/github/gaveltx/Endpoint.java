@@ -94,10 +94,11 @@ final class Endpoint {
     // A socket's timeout would cover neither a write nor a response that arrives slowly.
     Background.Task timeout = background.after(limit, connection::close);
     attempt.setConnection(connection);
+    boolean isNew = !connection.isConnected();
     boolean isSent = false;
     boolean isHealthy = false;
     try {
-      if (!connection.isConnected()) {
+      if (isNew) {
         openConnection(connection, context);
       }
       isSent = true;
@@ -117,6 +118,12 @@ final class Endpoint {
       closeIdle(); // The other connections may be dead too.
       String message = "no answer from " + url
           + (end.hasPassed() ? " in " + limit.toMillis() + " ms" : ": " + e);
+      if (isUntrusted(e)) {
+        message += "; check the URL's host, and the ca.pem in GAVEL_TLS";
+      } else if (context != null && isNew && isSent && !end.hasPassed()) {
+        // With TLS, a gRPC server closes the connection without a greeting.
+        message += "; if this is the gRPC port, use the coordinator's HTTP address";
+      }
       throw isSent
           ? new CallFailure(message, "", e)
           : CallFailure.notSent(message, isUntrusted(e) ? "unauthenticated" : "", e);
