@@ -16,8 +16,6 @@ type behaviour struct {
 	feature bool
 	// only names the row's libraries, if the others add nothing.
 	only string
-	// needsCurrentCoordinator excludes the row from the run with the previous release.
-	needsCurrentCoordinator bool
 }
 
 const (
@@ -119,18 +117,14 @@ func connectionBehaviours() []behaviour {
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},
 		{name: "execute", check: executes, only: oneOfEach},
-		{name: "next-begin", check: nextBegin, only: transports, needsCurrentCoordinator: true},
-		{name: "failure-reports", check: failureReports, needs: reportsFailures,
-			needsCurrentCoordinator: true},
+		{name: "next-begin", check: nextBegin, only: transports},
+		{name: "failure-reports", check: failureReports, needs: reportsFailures},
 
 		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},
-		{name: "changed-identity", check: changedIdentity, only: transports,
-			needsCurrentCoordinator: true},
-		{name: "unknown-database", check: unknownDatabase, feature: true,
-			needsCurrentCoordinator: true},
-		{name: "moved-database", check: movedDatabase, only: transports,
-			needsCurrentCoordinator: true},
+		{name: "changed-identity", check: changedIdentity, only: transports},
+		{name: "unknown-database", check: unknownDatabase, feature: true},
+		{name: "moved-database", check: movedDatabase, only: transports},
 	}
 }
 

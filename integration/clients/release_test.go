@@ -62,6 +62,6 @@ func TestReleasedSpringChecks(t *testing.T) {
 func TestReleasedCoordinator(t *testing.T) {
 	w := newWorld(t, func(c *rig.Config) { c.Gavel = releases.Previous().Build(t, "./cmd/gavel") })
 	w.runRows(t, behaviours(), func(l *library, b behaviour) bool {
-		return l.can(b) && l.isIn(oneOfEach) && !b.needsCurrentCoordinator
-	}, func(c *trial) { c.front.allowsPrefetch.Store(true) })
+		return l.can(b) && l.isIn(oneOfEach)
+	})
 }
