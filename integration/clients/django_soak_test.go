@@ -14,6 +14,7 @@ var djangoDrivers = []string{"DRIVER=psycopg", "DRIVER=psycopg2"}
 
 // TestDjangoUpstream runs the transaction tests of Django's source distribution.
 func TestDjangoUpstream(t *testing.T) {
+	t.Parallel()
 	w, python := newWorld(t), languages.PythonEnvironment(t, root)
 	for _, driver := range djangoDrivers {
 		got := w.runDjango(t, driver, python, "-m", "project.upstream", unpackDjangoTests(t))
@@ -33,6 +34,7 @@ func unpackDjangoTests(t *testing.T) string {
 
 // TestPythonMatchesMySQLBackends compares Django and SQLAlchemy with their own backends.
 func TestPythonMatchesMySQLBackends(t *testing.T) {
+	t.Parallel()
 	for _, layout := range []string{"mariadb-mariadb", "mysql-mysql"} {
 		t.Run(layout, func(t *testing.T) {
 			w := newMixedWorld(t, layout)
@@ -69,6 +71,7 @@ func (w *world) compareMySQLBackends(t *testing.T, driver string) {
 
 // TestLongDjangoEngine is TestDjangoEngine with both drivers, more programs and pytest-django.
 func TestLongDjangoEngine(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	for _, driver := range djangoDrivers {
 		w.runDjangoEngine(t, driver, "PROGRAMS=200")

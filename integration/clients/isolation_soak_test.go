@@ -13,6 +13,7 @@ import (
 )
 
 func TestPythonIsolationMutants(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	killIsolationMutants(t, pythonClient, func(t *testing.T, dir string, m isolationMutant) string {
 		return runFailing(t, append(w.pythonLevelsCommand(t, dir), "-k", m.test))
@@ -20,6 +21,7 @@ func TestPythonIsolationMutants(t *testing.T) {
 }
 
 func TestTypeScriptIsolationMutants(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	killIsolationMutants(t, typeScript, func(t *testing.T, dir string, m isolationMutant) string {
 		return runFailing(t, append(w.nodeTestCommand(t, dir), "--test-name-pattern="+m.test,
@@ -29,6 +31,7 @@ func TestTypeScriptIsolationMutants(t *testing.T) {
 
 // TestJavaIsolationMutants compiles only the changed file, and puts it first on the class path.
 func TestJavaIsolationMutants(t *testing.T) {
+	t.Parallel()
 	s := newJTASuite(t)
 	path := s.shop(t, "boot3")
 	killIsolationMutants(t, javaLanguage, func(t *testing.T, dir string, m isolationMutant) string {

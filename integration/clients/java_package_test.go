@@ -17,12 +17,19 @@ import (
 
 const javaChecks = "ClientChecks SpringChecks"
 
-func TestJavaChecksOnBoot3(t *testing.T) { runJavaChecks(t, "boot3", javaChecks) }
+func TestJavaChecksOnBoot3(t *testing.T) {
+	t.Parallel()
+	runJavaChecks(t, "boot3", javaChecks)
+}
 
-func TestJavaChecksOnBoot4(t *testing.T) { runJavaChecks(t, "boot4", javaChecks) }
+func TestJavaChecksOnBoot4(t *testing.T) {
+	t.Parallel()
+	runJavaChecks(t, "boot4", javaChecks)
+}
 
 // TestJavaWebChecks uses the two pairs of Boot and Hibernate mode that the service rows leave out.
 func TestJavaWebChecks(t *testing.T) {
+	t.Parallel()
 	for boot, jta := range map[string]string{"boot3": "false", "boot4": "true"} {
 		t.Run(boot, func(t *testing.T) {
 			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" WebChecks DisconnectChecks")
@@ -49,6 +56,7 @@ func runJavaChecks(t *testing.T, boot, arguments string) {
 // TestJavaPackage runs the unit tests, and builds the packages and an application that depends on
 // the starter alone. Maven cannot install from a git URL.
 func TestJavaPackage(t *testing.T) {
+	t.Parallel()
 	dir, home := t.TempDir(), filepath.Join(root, "clients", "java")
 	text, err := os.ReadFile(filepath.Join(root, "cmd/gavel/internal/packaging/build/VERSION"))
 	if err != nil {
@@ -124,6 +132,7 @@ func expectInJar(t *testing.T, jar string, names ...string) {
 
 // TestJavaCopiedFiles uses the files to copy with hooks, an interrupt and small pools.
 func TestJavaCopiedFiles(t *testing.T) {
+	t.Parallel()
 	w, home := newWorld(t), filepath.Join(root, "clients", "java")
 	b := buildJava(t, home)
 	checks := languages.Javac(t, root, append(languages.JavaLibraries(t, root, "boot3"), b.core),

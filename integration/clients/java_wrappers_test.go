@@ -21,6 +21,7 @@ import (
 
 // TestJavaWrappers runs transfers through the common pools and wrappers at each database product.
 func TestJavaWrappers(t *testing.T) {
+	t.Parallel()
 	home := filepath.Join(root, "clients", "java")
 	path := append(languages.JavaClient(t, root),
 		languages.JavaLibraries(t, root, "boot3,wrappers")...)
@@ -54,6 +55,7 @@ var javaAgents = map[string]string{
 
 // TestJavaTracers runs the basic rows under each agent. A span must have the program's own text.
 func TestJavaTracers(t *testing.T) {
+	t.Parallel()
 	w, jars := newWorld(t), languages.JavaLibraries(t, root, "boot3,tracers")
 	jvm := prepareJava(t, filepath.Join(root, "clients", "java"))["boot4"]
 	for name, settings := range javaAgents {

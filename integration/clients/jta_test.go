@@ -14,6 +14,7 @@ import (
 )
 
 func TestJTA(t *testing.T) {
+	t.Parallel()
 	s := newJTASuite(t)
 	t.Run("table", func(t *testing.T) {
 		path := slices.DeleteFunc(s.peers(t, "boot4,narayana"),
@@ -48,6 +49,7 @@ func TestJTA(t *testing.T) {
 
 // TestJavaCheckMutants gives each mutant a JVM that runs one check.
 func TestJavaCheckMutants(t *testing.T) {
+	t.Parallel()
 	const guard, runtime = "GuardChecks#", "RuntimeChecks#"
 	const managers = "ManagerChecks#managersWorkInJtaMode"
 	s := newJTASuite(t)
@@ -98,6 +100,7 @@ func TestJavaCheckMutants(t *testing.T) {
 }
 
 func TestStarterContract(t *testing.T) {
+	t.Parallel()
 	rows := []behaviour{
 		{name: "starter-trips", check: starterTrips, only: oneOfEachStarter},
 		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},

@@ -75,15 +75,15 @@ func TestEveryBehaviourHasAMutant(t *testing.T) {
 
 func TestSampledMutants(t *testing.T) {
 	t.Parallel()
-	killMutants(t, true)
+	killMutants(t, true, allLanguages...)
 }
 
-func killMutants(t *testing.T, sample bool) {
+func killMutants(t *testing.T, sample bool, languages ...*language) {
 	w := newWorld(t)
-	for _, l := range allLanguages {
+	for _, l := range languages {
 		for _, m := range l.mutants {
 			if m.sampled || !sample {
-				t.Run(l.name+"/"+m.behaviour, func(t *testing.T) { w.killMutant(t, l, m) })
+				t.Run(m.behaviour+"/"+m.library, func(t *testing.T) { w.killMutant(t, l, m) })
 			}
 		}
 	}

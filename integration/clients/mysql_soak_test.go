@@ -31,6 +31,7 @@ type mysqlRun struct {
 
 // TestMySQLContract puts each product at each bank once for each language.
 func TestMySQLContract(t *testing.T) {
+	t.Parallel()
 	for _, r := range []mysqlRun{
 		{javaLanguage, "mariadb-mysql", "jdbc bare-jdbc jta-boot4", "", checkWithoutCoordinator},
 		{javaLanguage, "postgres-mariadb", "jdbc template-boot4", "", checkWithoutCoordinator},
@@ -96,6 +97,7 @@ func checkWithoutCoordinator(t *testing.T, w *world) {
 }
 
 func TestNativeMySQLMatchesPlainJDBC(t *testing.T) {
+	t.Parallel()
 	path := languages.JavaClient(t, root)
 	path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main",
 		root+"/clients/java/driver/nativechecks"))
@@ -118,6 +120,7 @@ var mysqlTransfers = behaviour{name: "transfers", check: func(c *trial) {
 
 // TestJavaCommitsWithOlderCoordinator uses the last release without attached branches.
 func TestJavaCommitsWithOlderCoordinator(t *testing.T) {
+	t.Parallel()
 	w := newMixedWorld(t, "mariadb-mysql",
 		func(c *rig.Config) { c.Gavel = releases.Find(t, "0.5.0").Build(t, "./cmd/gavel") })
 	w.runRows(t, []behaviour{mysqlTransfers},
@@ -189,10 +192,11 @@ func (s *storm) killAfterPrepare(c *trial, isDecided bool) {
 }
 
 func TestMySQLMutants(t *testing.T) {
+	t.Parallel()
 	w := newMixedWorld(t, "mariadb-mysql")
 	for l, mutants := range listMySQLMutants() {
 		for _, m := range mutants {
-			t.Run(l.name+"/"+m.behaviour, func(t *testing.T) { w.killMutant(t, l, m) })
+			t.Run(m.behaviour+"/"+m.library, func(t *testing.T) { w.killMutant(t, l, m) })
 		}
 	}
 	for _, m := range pythonMySQLProgramMutants() {

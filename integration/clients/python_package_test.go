@@ -25,6 +25,7 @@ print(folder.parent, package.version, package.read_text("licenses/LICENSE"), sep
 
 // TestPythonPackage installs the client outside the checkout, from its wheel and from a git URL.
 func TestPythonPackage(t *testing.T) {
+	t.Parallel()
 	w, python := newWorld(t), languages.PythonEnvironment(t, root)
 	licence, err := os.ReadFile(filepath.Join(root, "LICENSE"))
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 // TestPythonUnderTracers runs the basic rows under each tracer. The traces must have the
 // application's statements, and must lack the statements that guard and prepare a branch.
 func TestPythonUnderTracers(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	python := languages.PythonEnvironment(t, root, "requirements-tracers.txt")
 	libraries := slices.DeleteFunc(slices.Clone(pythonClient.libraries),

@@ -18,6 +18,7 @@ import (
 // TestReleasedClients runs the contract of the previous release, with its clients and drivers,
 // against the coordinator of this tree.
 func TestReleasedClients(t *testing.T) {
+	t.Parallel()
 	tree := releases.Previous().Extract(t)
 	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
@@ -51,6 +52,7 @@ func shareLibraries(t *testing.T, tree string) {
 
 // TestReleasedSpringChecks is the slow part of TestReleasedPrograms.
 func TestReleasedSpringChecks(t *testing.T) {
+	t.Parallel()
 	forEachSample(t, func(t *testing.T, s sample) {
 		if s.hasDatabaseTests() {
 			s.runJavaChecks(t, "SpringChecks")
@@ -60,6 +62,7 @@ func TestReleasedSpringChecks(t *testing.T) {
 
 // TestReleasedCoordinator runs the clients of this tree against the previous release.
 func TestReleasedCoordinator(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, func(c *rig.Config) { c.Gavel = releases.Previous().Build(t, "./cmd/gavel") })
 	w.runRows(t, behaviours(), func(l *library, b behaviour) bool {
 		return l.can(b) && l.isIn(oneOfEach)

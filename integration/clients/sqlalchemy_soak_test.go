@@ -4,4 +4,7 @@ package clients
 
 import "testing"
 
-func TestLongSQLAlchemyDifferential(t *testing.T) { runSessionTests(t, "60") }
+func TestLongSQLAlchemyDifferential(t *testing.T) {
+	t.Parallel()
+	runSessionTests(t, "60")
+}

@@ -18,6 +18,7 @@ import (
 // TestTypeScriptPackage installs the client outside the checkout, from its package and from its
 // folder.
 func TestTypeScriptPackage(t *testing.T) {
+	t.Parallel()
 	w, built := newWorld(t), t.TempDir()
 	languages.Output(t, filepath.Join(root, "clients/typescript/package.sh"), built)
 	packages, _ := filepath.Glob(filepath.Join(built, "gavel-tx-client-*.tgz"))
@@ -96,6 +97,7 @@ func checkNodePackage(t *testing.T, w *world, installed string) {
 // TestTypeScriptRunners runs an application's tests in two workers of Jest and of Vitest, and the
 // tests of the NestJS example. None of them may call the coordinator or leave a row.
 func TestTypeScriptRunners(t *testing.T) {
+	t.Parallel()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
 	languages.LinkNodeLibraries(t, root, dir)
 	c, tests := w.newTrial(goLibrary, nil, nil, hang), filepath.Join(dir, "driver/runners")
