@@ -43,6 +43,10 @@ func (w *world) runStorm(
 			c.settings.PlainCommit = isPlain
 			c.front.allowsPrefetch.Store(true)
 			t.Cleanup(func() { c.front.allowsPrefetch.Store(false) })
+			// A driver starts its libraries one at a time, at their first program. During the
+			// storm, the last library would wait for all others within one time limit.
+			_, err := c.send(try("start"))
+			c.must(err)
 			trials = append(trials, c)
 		}
 	}
