@@ -14,5 +14,4 @@ var exemptions = []exemption{
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
 	{"python-client.md", "postgis", 1,
 		"it needs GDAL; TestDjangoEngine combines two backends likewise"},
-	{"python-client.md", "TestDjangoUpstream", 1, "it starts one of gavel's own soak tests"},
 }
