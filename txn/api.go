@@ -130,6 +130,8 @@ type Enlisted struct {
 	// MayStayAttached reports whether the prepared branch may stay on the client's connection; see
 	// [CommitRequest.Attached]. Otherwise the client must detach the branch before it votes.
 	MayStayAttached bool
+	// Kind is the kind of the resource, such as "postgres" or "mysql". Empty means unknown.
+	Kind string
 }
 
 // Owner names the role that must own a prepared branch. It applies to resources such as PostgreSQL,

@@ -455,13 +455,13 @@ func (c *Core) handleReply(rep protocol.Reply) {
 	}
 }
 
-// setOwners sets each branch's owner role and flags from its resource's description.
+// setOwners sets each branch's owner role, kind and flags from its resource's description.
 func (c *Core) setOwners(branches []txn.Enlisted) {
 	for i, b := range branches {
 		if rq := c.byName[b.Resource]; rq != nil {
 			d := rq.monitor.status.Description
 			branches[i].Owner, branches[i].ReadOnly = d.Owner, d.ReadOnly
-			branches[i].MayStayAttached = d.MayStayAttached
+			branches[i].Kind, branches[i].MayStayAttached = d.Kind, d.MayStayAttached
 			if c.cfg.Machine.Shared {
 				branches[i].Owner.Right = rq.monitor.resolverLock
 			}

@@ -191,6 +191,7 @@ func EncodeEnlisted(branches []txn.Enlisted) []*gavelv1.Branch {
 			At:           EncodeEvidence(b.At),
 			Owner:        encodeOwner(b.Owner),
 			ReadOnly:     b.ReadOnly,
+			Kind:         clean(b.Kind),
 
 			MayStayAttached: b.MayStayAttached,
 		}
@@ -223,7 +224,7 @@ func decodeEnlisted(b *gavelv1.Branch) (txn.Enlisted, error) {
 	}
 	return txn.Enlisted{Branch: name.Branch, Resource: b.GetResource(), Name: name,
 		At: DecodeEvidence(b.GetAt()), Owner: decodeOwner(b.GetOwner()),
-		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached()}, nil
+		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached(), Kind: b.GetKind()}, nil
 }
 
 // DecodeDelegate reads which of the branches is the delegate; 0 is none. One that is none of them

@@ -501,7 +501,10 @@ type Branch struct {
 	MayStayAttached bool `protobuf:"varint,13,opt,name=may_stay_attached,json=mayStayAttached,proto3" json:"may_stay_attached,omitempty"`
 	// Whether the client may commit this attached branch now. OUTCOME_COMMITTED alone does not permit
 	// that. The branch stays pending until its resource proves the commit.
-	Released      bool `protobuf:"varint,14,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,14,opt,name=released,proto3" json:"released,omitempty"`
+	// The kind of the resource, such as "postgres" or "mysql", set by BeginTransaction and
+	// EnlistBranch. Empty means unknown.
+	Kind          string `protobuf:"bytes,15,opt,name=kind,proto3" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -632,6 +635,13 @@ func (x *Branch) GetReleased() bool {
 		return x.Released
 	}
 	return false
+}
+
+func (x *Branch) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
 }
 
 // BranchVote is the vote of a branch that the client has prepared, or has committed as the
@@ -4658,7 +4668,7 @@ var File_gavel_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x93\x04\n" +
+	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x04\n" +
 	"\x06Branch\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12#\n" +
@@ -4675,7 +4685,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\afailing\x18\v \x01(\v2\x19.google.protobuf.DurationR\afailing\x12<\n" +
 	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\x12*\n" +
 	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\x12\x1a\n" +
-	"\breleased\x18\x0e \x01(\bR\breleased\"\xc4\x02\n" +
+	"\breleased\x18\x0e \x01(\bR\breleased\x12\x12\n" +
+	"\x04kind\x18\x0f \x01(\tR\x04kind\"\xc4\x02\n" +
 	"\n" +
 	"BranchVote\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\"\n" +

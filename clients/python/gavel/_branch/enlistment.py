@@ -24,11 +24,6 @@ class Enlistment:
         self.name: str = description.get("preparedName", "")
         self.read_only = bool(description.get("readOnly"))
 
-    def may_be_postgres(self) -> bool:
-        """The description has no kind. Of the resources with a known identity, only PostgreSQL has a finisher."""
-        has_identity = self.description.get("at", {}).get("identity")
-        return not has_identity or bool(self.description.get("owner", {}).get("finisher"))
-
     def restrict_to_reads(self) -> None:
         """Makes the branch a reader of an imported snapshot. It takes no predicate lock, and always rolls back."""
         self.read_only, self.isolation = True, "repeatable read"

@@ -367,9 +367,9 @@ class Committer:
         if self.scope.is_isolated:
             raise RuntimeError('global_isolation must see every statement: use tx.join, or global_isolation="none"')
         enlistment = await self._enlist_resource(resource, can_be_plain=False)
-        if not enlistment.may_be_postgres():
+        if enlistment.description.get("kind") == "mysql":
             raise TypeError(
-                f"begin_statements and prepare_statements need PostgreSQL: if {resource} is at MySQL or MariaDB, pass "
+                f"begin_statements and prepare_statements need PostgreSQL, but {resource} is at MySQL or MariaDB: pass "
                 "a connection of PyMySQL or mysqlclient to tx.join"
             )
         self._manual.add(resource)
