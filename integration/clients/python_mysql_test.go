@@ -111,6 +111,7 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
 		m(sessionsAtMySQL, "_libraries/mysql", `"_gavel_session" not in fields`, "False",
 			"test_mode_before"),
+		m(sessionsAtMySQL, "_libraries/imports", "name in names", "False", "before_the_client"),
 		m(sessionsAtMySQL, "_mysql/guard", "SESSION_MODE.match", "XA.match", "test_caught_misuse"),
 		m(sessionsAtMySQL, "_mysql/guard", "map(ROLLBACK_TO.match", "map(XA.match",
 			"test_caught_misuse"),

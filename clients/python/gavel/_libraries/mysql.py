@@ -20,6 +20,7 @@ from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
 from .._threads import has_greenlets
 from .compatibility import PrivateNames, require_version
+from .imports import call_after_import
 
 _PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result")
 # Libraries recognize a closed connection and a deadlock by these numbers.
@@ -106,7 +107,7 @@ class MysqlclientDriver(_Driver):
 
     def run_separately(self, statement: str) -> None:
         if not hasattr(self._connection, "_gavel_arguments"):
-            raise RuntimeError("the connection's settings are unknown: import MySQLdb, create the Client, then connect")
+            raise RuntimeError("the connection's settings are unknown: import gavel before you connect")
         args, kwargs = self._connection._gavel_arguments
         with sys.modules["MySQLdb"].connect(*args, **kwargs) as second:
             second.query(statement)
@@ -306,3 +307,6 @@ def _derive_guarded_class(base: Any) -> type:
     members["open"] = property(lambda self: not self._gavel_session.is_closed and base.open.__get__(self))
     members["closed"] = property(lambda self: not self.open)
     return type(base.__name__, (base,), {"_gavel_base": base, **members})
+
+
+call_after_import(patch_mysql_drivers, "pymysql.connections", "MySQLdb.connections")

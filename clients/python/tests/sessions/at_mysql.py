@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import importlib
 import os
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -138,6 +140,16 @@ class Sessions(Shop):
             self.assertRaisesRegex(ValueError, "would be lost", join, *statements)
         join(mode, "COMMIT")
         join("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+
+    def test_mode_before_the_client_is_refused(self) -> None:
+        module = "MySQLdb" if DRIVER == "mysqldb" else DRIVER
+        for imports in f"gavel, {module}", f"{module}, gavel":
+            program = f"""import {imports}
+connection = {module}.connect(**{parse_mysql_url(os.environ["BANK_A"])!r})
+connection.query("SET TRANSACTION READ ONLY")
+gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
+            result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+            self.assertIn("would be lost", result.stderr)
 
     def test_swallowed_deadlock_is_retryable(self) -> None:
         self.connect(DRIVER)
