@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { AbortedError, Gavel, sqlstate } from "@gavel-tx/client";
+import { AbortedError, Gavel, retryable, sqlstate } from "@gavel-tx/client";
 import knex from "knex";
 import mysql from "mysql2/promise";
 
@@ -215,6 +215,25 @@ test("a procedure cannot hide that its own transaction or its DDL has failed", a
     await gavel.transaction([], () => call(0).then(addBoth));
   }
   assert.deepEqual(await readBalances(), [3, 3]);
+});
+
+test("a deadlock that a procedure has swallowed is retryable", async (t) => {
+  const [{ gavel, sides, id, increment, readBalances }, other] = [await openBank(t), await createAccount()];
+  for (const { db } of sides) {
+    await db.query(`CREATE PROCEDURE \`${id}\`() BEGIN DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END; ${other.increment}; END`);
+    for (const names of [banks, []]) for (const last of ["DO 0", increment]) {
+      const winner = await db.getConnection();
+      // The smaller transaction is the victim.
+      for (const text of ["BEGIN", ...Array(9).fill(other.increment)]) await winner.query(text);
+      await assert.rejects(gavel.transaction(names, async () => {
+        await db.query(increment);
+        await Promise.all([gavel.detached(() => winner.query(increment)), db.query(`CALL \`${id}\`()`)]);
+        await db.query(last);
+      }), (error) => /deadlock/.test(error.message) && retryable(error));
+      await winner.rollback().then(() => winner.release());
+    }
+  }
+  assert.deepEqual(await readBalances(), [0, 0]);
 });
 
 test("a registered database commits alone without plainCommit, and a key commits once", async (t) => {

@@ -14,6 +14,7 @@ import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, overrideMembers, textOf } from "./mysql2.js";
 import type { Callback, Command, Connection } from "./mysql2.js";
+import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
 import { isCall, mayCommit, maySet, parseSavepoint, split } from "./text.js";
@@ -22,6 +23,7 @@ import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 // How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
 const killDelay = 200;
 const strayEnd = "COMMIT, ROLLBACK or a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES)";
+const hiddenDeadlock = "the server has ended the branch, probably for a deadlock whose error a procedure's handler has caught";
 const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options";
 
 /**
@@ -152,6 +154,9 @@ export class MysqlBranch implements Branch, Owner {
       if (state.isTest || xa?.answer.readOnly) await this.#session.refresh();
       if (!xa || !state.id) await this.#transaction?.end();
       else if (!xa.answer.readOnly) await state.watch(this.resource, this.#prepareXa(xa));
+    }).catch((error: unknown) => {
+      this.#checkHiddenDeadlock(error);
+      throw error;
     });
   }
 
@@ -307,7 +312,7 @@ export class MysqlBranch implements Branch, Owner {
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     if (this.#barrier) command.once("end", () => this.#barrier?.endStatement());
     this.statementError = undefined;
-    await state.watch(this.resource, this.#session.send(command, (error) => this.#recordError(error)));
+    await state.watch(this.resource, this.#session.send(command, (error) => this.#recordError(error, statements)));
     await this.#checkResult(statements);
   }
 
@@ -328,13 +333,20 @@ export class MysqlBranch implements Branch, Owner {
     }
   }
 
+  /** MariaDB has one error number for an implicit commit, and for any statement after a deadlock. The caller excludes the first cause. */
+  #checkHiddenDeadlock(error: unknown): void {
+    if (errorNumber(error) !== text.WRONG_XA_STATE || this.#boundariesBeforeCall === undefined) return;
+    this.#state.failAt(this.resource, createError("40001", hiddenDeadlock, error));
+  }
+
   #failByStray(what: string): void {
     this.#state.failWithAdvice(`the function has sent ${what} at ${this.resource}, but only the end of the function may end the transaction`);
   }
 
   /** Returns the error for the program, which can react before `#checkResult` has run. */
-  #recordError(error: Error): Error {
+  #recordError(error: Error, statements: string[]): Error {
     const [state, number] = [this.#state, errorNumber(error)];
+    if (!statements.some(mayCommit)) this.#checkHiddenDeadlock(error);
     if (number === text.WRONG_XA_STATE) this.#failByStray(strayEnd);
     if (number === text.IN_TRANSACTION) state.failWithAdvice(this.#barrier ? otherLevel : lateMode);
     const result = state.copyFailure() ?? error;
