@@ -229,7 +229,7 @@ test("a deadlock that a procedure has swallowed is retryable", async (t) => {
         await db.query(increment);
         await Promise.all([gavel.detached(() => winner.query(increment)), db.query(`CALL \`${id}\`()`)]);
         await db.query(last);
-      }), (error) => /deadlock/.test(error.message) && retryable(error));
+      }), (error) => /deadlock/.test(String(error)) && retryable(error));
       await winner.rollback().then(() => winner.release());
     }
   }
