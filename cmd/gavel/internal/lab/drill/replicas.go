@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -74,8 +73,8 @@ func serveReplica(ctx context.Context, args []string) error {
 	}
 	cfg := replica.Config{Log: pglog.Config{DSN: *log}, Listen: "127.0.0.1:0", NoWitness: true,
 		Console: console.Config{GRPC: *grpc, HTTP: *http}}
-	for _, name := range []string{"bank_a", "bank_b"} {
-		db, err := postgres.New(postgres.Config{Name: name, DSN: "env:" + strings.ToUpper(name)})
+	for bank, name := range []string{"bank_a", "bank_b"} {
+		db, err := postgres.New(postgres.Config{Name: name, DSN: "env:" + urlVariable(bank)})
 		if err != nil {
 			return err
 		}

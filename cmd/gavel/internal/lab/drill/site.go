@@ -213,9 +213,12 @@ func (s *site) address(bank int, role string) string {
 
 // envVariable gives the address that the coordinator has, for an environment.
 func (s *site) envVariable(bank int) string {
-	return []string{"COORD_A", "COORD_B"}[bank] + "=" + s.address(bank, "gavel") +
+	return urlVariable(bank) + "=" + s.address(bank, "gavel") +
 		"&gavel_owner_role=gavel_owner"
 }
+
+// urlVariable returns the environment variable that holds the coordinator's URL of a bank.
+func urlVariable(bank int) string { return []string{"COORD_A", "COORD_B"}[bank] }
 
 // consoleURL is the address of the coordinator for browsers.
 func (s *site) consoleURL() string {
