@@ -87,7 +87,7 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
-	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize)
+	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
 # The soak of this package must sustain a fixed rate, so test-release runs it alone.
 ALONE   := ./txlog/pglog
 slow_first = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
