@@ -97,6 +97,7 @@ func nodeMySQLProgramMutants() []mutant {
 		m("a procedure", "mysql/session", "text.COUNT_ENDS",
 			`text.COUNT_ENDS.replace("|analyze", "")`, commits),
 		m("a procedure", "mysql/text", "CALL|EXECUTE", "CALL", commits),
+		m("has swallowed", branch, `"40001"`, `"XAE07"`, "validation function"),
 		m("level to SERIALIZABLE", branch, `"isolation"`, `"other"`, commits),
 		m("pg: REPEATABLE", branch, "this.#isolation = level;", "", commits),
 		m("uncommitted", pool, "if (!this.#isAutocommit", "if (false", commits),
