@@ -11,14 +11,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// shredder is a log that counts what it is given and keeps nothing.
-type shredder struct {
+// countingLog is a log that counts what it is given and keeps nothing.
+type countingLog struct {
 	paper
 	bytes int
 }
 
 // Append counts.
-func (s *shredder) Append(recs []txlog.Record, _ bool) (uint64, error) {
+func (s *countingLog) Append(recs []txlog.Record, _ bool) (uint64, error) {
 	for _, r := range recs {
 		s.bytes += len(r.Data)
 	}
@@ -26,23 +26,23 @@ func (s *shredder) Append(recs []txlog.Record, _ bool) (uint64, error) {
 	return s.appends, nil
 }
 
-// mill carries between a core and its surroundings with as little of its own as possible.
-type mill struct {
+// benchLoop runs a core with as little overhead as possible.
+type benchLoop struct {
 	t       testing.TB
 	names   []string
 	core    *Core
-	log     *shredder
+	log     *countingLog
 	driver  driver
 	replies []protocol.Reply
 	found   []participant.Finding
 }
 
-func newMill(t testing.TB, resources int) *mill {
-	return newMillOf(t, resources, protocol.NewState(7))
+func newBenchLoop(t testing.TB, resources int) *benchLoop {
+	return newBenchLoopOf(t, resources, protocol.NewState(7))
 }
 
-func newMillOf(t testing.TB, resources int, state *protocol.State) *mill {
-	m := &mill{t: t, log: &shredder{}, found: findings(1024, txn.StandingCommitted)}
+func newBenchLoopOf(t testing.TB, resources int, state *protocol.State) *benchLoop {
+	m := &benchLoop{t: t, log: &countingLog{}, found: findings(1024, txn.StandingCommitted)}
 	m.driver.bend = func(*Call, *Answer) {}
 	cfg := Config{Workers: 2, SweepEvery: 1e9, SnapshotEvery: 1 << 60, Slow: 1e9,
 		Rand: rand.New(rand.NewPCG(1, 0))}
@@ -57,7 +57,7 @@ func newMillOf(t testing.TB, resources int, state *protocol.State) *mill {
 }
 
 // carry answers everything at once, until there is nothing more.
-func (m *mill) carry() {
+func (m *benchLoop) carry() {
 	for {
 		w, err := m.core.Work()
 		if err != nil {
@@ -80,7 +80,7 @@ func (m *mill) carry() {
 }
 
 // begin begins so many transactions with so many branches at once.
-func (m *mill) begin(n, branches int) []protocol.Reply {
+func (m *benchLoop) begin(n, branches int) []protocol.Reply {
 	m.replies = m.replies[:0]
 	for range n {
 		m.core.Request(protocol.Begin{Request: txn.BeginRequest{Resources: m.names[:branches]}})
@@ -92,7 +92,7 @@ func (m *mill) begin(n, branches int) []protocol.Reply {
 }
 
 // transactions runs so many at once, from Begin to the last acknowledgement.
-func (m *mill) transactions(n, branches int) {
+func (m *benchLoop) transactions(n, branches int) {
 	for _, r := range m.begin(n, branches) {
 		req := txn.CommitRequest{ID: r.Begun.ID}
 		for _, e := range r.Begun.Branches {
@@ -127,7 +127,7 @@ func BenchmarkCore(b *testing.B) {
 		{"at-once=64/branches=64", 64, 0, 64, 64},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			m := newMill(b, c.resources)
+			m := newBenchLoop(b, c.resources)
 			m.begin(c.open, c.branches)
 			b.ReportAllocs()
 			b.ResetTimer()
@@ -144,7 +144,7 @@ func BenchmarkCore(b *testing.B) {
 // hundred resources as without them, and no more for each of 64 branches than for each of two.
 func TestCostOfATransaction(t *testing.T) {
 	cost := func(open, branches, resources int) float64 {
-		m := newMill(t, resources)
+		m := newBenchLoop(t, resources)
 		m.begin(open, branches)
 		return testing.AllocsPerRun(200, func() { m.transactions(1, branches) })
 	}

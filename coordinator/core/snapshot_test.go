@@ -85,7 +85,7 @@ func BenchmarkSnapshot(b *testing.B) {
 			start := time.Now()
 			state := dayState(b, n, 1<<18-1)
 			read := time.Since(start)
-			m := newMillOf(b, 2, state)
+			m := newBenchLoopOf(b, 2, state)
 			m.core.cfg.SnapshotEvery = 0
 			size, stall, keys, write := 0, time.Hour, time.Hour, time.Hour
 			for b.Loop() {
@@ -119,7 +119,7 @@ func BenchmarkSnapshot(b *testing.B) {
 // BenchmarkListing is for how long a coordinator stands still when it receives a listing of 10,000
 // prepared branches of running transactions, before it evaluates them in parts.
 func BenchmarkListing(b *testing.B) {
-	m := newMill(b, 2)
+	m := newBenchLoop(b, 2)
 	listing := participant.Listing{Identity: txn.Identity{System: 'a', Database: 1},
 		Position: txn.Position{Timeline: 1, LSN: 100}, Limit: 1 << 20}
 	for _, r := range m.begin(10_000, 2) {

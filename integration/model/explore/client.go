@@ -10,7 +10,7 @@ import (
 // client is one caller with one transaction. It may stop at any moment: that is a history in which
 // its steps do not come.
 type client struct {
-	// begun: Begin was sent. entry is the place of the transaction in the world's book, or -1.
+	// begun: Begin was sent. entry is the place of the transaction in the world's ledger, or -1.
 	begun bool
 	entry int
 	// votes are those that it has gathered. commits counts its Commits, up to two.

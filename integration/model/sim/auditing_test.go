@@ -15,7 +15,7 @@ func by(id txn.ID) txn.Operator {
 
 // checkAcknowledged holds the reply to an operator against the record of what operators do.
 func (w *world) checkAcknowledged(of protocol.Event) {
-	if e := w.book.entry(subject(of)); e != nil && e.Unrecorded(of) {
+	if e := w.ledger.entry(subject(of)); e != nil && e.Unrecorded(of) {
 		w.fail(logBeforeSend, "an operator is told of an act about %d that is not on record",
 			e.id.Seq())
 	}
@@ -27,7 +27,7 @@ func (w *world) checkRecord(s *protocol.State) {
 	for _, r := range s.AuditEntries() {
 		found[r.ID] |= 1 << r.Action
 	}
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		e.Written = e.Durable
 		if e.Durable&^found[e.id] != 0 && len(s.AuditEntries()) < txn.MaxAuditEntries {
 			w.fail(acknowledged, "an act of an operator about %d was durable, and the log has "+

@@ -58,7 +58,7 @@ func (w *world) openBare() *life {
 			w.fail(corruptionDetected, "a log that was not damaged is refused: %v", err)
 			return nil
 		}
-		w.book.durable(r)
+		w.ledger.durable(r)
 	}
 	state.Epoch = l.epoch
 	w.checkReplay(state)
@@ -131,7 +131,7 @@ func (b *bare) work() {
 		for _, a := range r.Appends {
 			b.append(a)
 		}
-		// A transaction may begin and expire in one turn: the book has to know it first.
+		// A transaction may begin and expire in one turn: the ledger has to know it first.
 		for _, rep := range r.Replies {
 			b.reply(rep)
 		}
@@ -165,7 +165,7 @@ func (b *bare) prove(round uint64) {
 func (b *bare) append(a protocol.Append) {
 	rec := record.Encode(nil, a.Record)
 	b.w.say("append %s", record.Name(rec.Type))
-	b.w.book.appended(b.l, a.Record)
+	b.w.ledger.appended(b.l, a.Record)
 	b.inflight = append(b.inflight, inflight{a.Index, rec, a.Record})
 	if b.w.opt.flaw == tellsEarly {
 		b.news = a.Index
@@ -193,7 +193,7 @@ func (b *bare) sync() {
 func (b *bare) keep(n int) {
 	for _, f := range b.inflight[:n] {
 		b.w.records = append(b.w.records, f.rec)
-		b.w.book.durable(f.r)
+		b.w.ledger.durable(f.r)
 		b.news = max(b.news, f.index)
 	}
 	b.inflight = b.inflight[n:]

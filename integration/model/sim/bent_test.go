@@ -10,7 +10,7 @@ import (
 
 // garble makes another heuristic outcome of one that was told before.
 func (w *world) garble(r *txn.Result) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if w.opt.flaw != renames || e == nil || !e.told.IsHeuristic() || r.Outcome != e.told {
 		return
 	}
@@ -29,8 +29,8 @@ func (w *world) guess(id txn.ID) {
 // sweepBlind rolls back what a database lists of ours, without a look at what is running.
 func (l *life) sweepBlind(d *database, f txn.Fence, listed []participant.Listed) {
 	for _, n := range listed {
-		t := l.w.book.truth(n.Name)
-		if t == nil || t.db != d.no || l.w.book.bySq[n.Name.Seq].committed {
+		t := l.w.ledger.truth(n.Name)
+		if t == nil || t.db != d.no || l.w.ledger.bySq[n.Name.Seq].committed {
 			continue
 		}
 		q := question{what: core.Rollback, fence: f,

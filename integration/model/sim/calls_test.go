@@ -28,7 +28,7 @@ func (k *work) callOut() {
 		k.end()
 		return
 	}
-	w.book.entry(k.id).complete = true
+	w.ledger.entry(k.id).complete = true
 	for range 1 + w.rng.IntN(2) {
 		k.calls = append(k.calls, &call{k: k})
 	}
@@ -68,7 +68,7 @@ func (c *call) send() {
 // of its own. It lives and dies by itself.
 func (c *call) carryOut() {
 	w := c.k.c.w
-	e := w.book.entry(c.k.id)
+	e := w.ledger.entry(c.k.id)
 	if c.runs++; c.runs > 1 {
 		w.count[calledAgain]++
 	}
@@ -148,7 +148,7 @@ func (c *call) answered(by *work, votes []txn.BranchVote) {
 	if c.over || c.k.c.dead {
 		return
 	}
-	e := c.k.c.w.book.entry(c.k.id)
+	e := c.k.c.w.ledger.entry(c.k.id)
 	for i := range e.branches {
 		e.branches[i].heard = e.branches[i].heard || e.branches[i].part == by.part
 	}

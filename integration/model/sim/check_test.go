@@ -80,14 +80,14 @@ func (w *world) checkAppend(r protocol.Record) {
 	case protocol.ResolveRecord:
 		w.checkOrder(r)
 	case protocol.AuditRecord:
-		if e := w.book.entry(r.ID); e != nil {
+		if e := w.ledger.entry(r.ID); e != nil {
 			e.Written |= 1 << r.Action
 		}
 	}
 }
 
 func (w *world) checkDecision(r protocol.CommitRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil {
 		w.fail(commitValidity, "transaction %d is committed, and nobody has begun it", r.ID.Seq())
 		return
@@ -138,7 +138,7 @@ func (w *world) checkDeadline(e *entry) {
 }
 
 func (w *world) checkVote(p txn.Plan, b protocol.CommitBranch, n txn.Name) {
-	t := w.book.truth(n)
+	t := w.ledger.truth(n)
 	switch {
 	case w.life.resource(b.RM) != t.db:
 		w.fail(commitValidity, "%s is listed at another resource", n)
@@ -157,7 +157,7 @@ func (w *world) checkVote(p txn.Plan, b protocol.CommitBranch, n txn.Name) {
 }
 
 func (w *world) checkOnePhase(r protocol.OnePhaseRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil || e.toldBack || e.sentBack {
 		w.fail(clientTruth, "%d is committed in one phase, and was rolled back", r.ID.Seq())
 		return
@@ -170,7 +170,7 @@ func (w *world) checkOnePhase(r protocol.OnePhaseRecord) {
 // checkEnd looks at every branch that the decision lists. What was proven committed once need not
 // be looked at again, though a failover may undo it.
 func (w *world) checkEnd(id txn.ID) {
-	e := w.book.entry(id)
+	e := w.ledger.entry(id)
 	if e == nil || !e.committed {
 		w.fail(forget, "%d is ended without a durable decision", id.Seq())
 		return
@@ -192,7 +192,7 @@ func (w *world) checkEnd(id txn.ID) {
 // checkHeuristic holds a recorded contradiction against the branch: it must not be invented.
 func (w *world) checkHeuristic(r protocol.HeuristicRecord) {
 	n := txn.NameOf(r.ID, r.Branch)
-	t := w.book.truth(n)
+	t := w.ledger.truth(n)
 	if t == nil {
 		w.fail(maskedHeuristic, "%s is recorded as %s, and does not exist", n, r.What)
 		return
@@ -211,7 +211,7 @@ func (w *world) checkHeuristic(r protocol.HeuristicRecord) {
 	if !ok {
 		w.fail(maskedHeuristic, "%s is recorded as %s, and is not", n, r.What)
 	}
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	e.recording = w.life
 	switch {
 	case e.asking && e.intent != 0:
@@ -226,7 +226,7 @@ func (w *world) checkRange(r protocol.RangeRecord) {
 	for _, d := range w.dbs {
 		for _, n := range d.primary.prepared {
 			// What was left to a person is kept, however old it is.
-			if e := w.book.entry(n.ID()); n.Seq < r.Low && (e == nil || !e.left() && !e.closed) {
+			if e := w.ledger.entry(n.ID()); n.Seq < r.Low && (e == nil || !e.left() && !e.closed) {
 				w.fail(presumedAbort, "outcomes below %d are forgotten, and %s is prepared", r.Low,
 					n)
 			}
@@ -236,7 +236,7 @@ func (w *world) checkRange(r protocol.RangeRecord) {
 
 // checkOurs keeps calls away from branches that are not ours.
 func (w *world) checkOurs(d *database, n txn.Name) {
-	if t := w.book.truth(n); t == nil || t.db != d.no {
+	if t := w.ledger.truth(n); t == nil || t.db != d.no {
 		w.fail(containment, "%s is asked to finish %s, which is not ours", d.name, n)
 	}
 }
@@ -249,7 +249,7 @@ func (w *world) checkCall(d *database, q question) {
 		if w.broken != nil {
 			return
 		}
-		w.checkAct(w.book.bySq[b.Name.Seq], q.what, b)
+		w.checkAct(w.ledger.bySq[b.Name.Seq], q.what, b)
 	}
 }
 
@@ -330,7 +330,7 @@ func (w *world) checkAtomicity(e *entry) {
 // checkReplay holds what a restart has read against what was durable before.
 func (w *world) checkReplay(s *protocol.State) {
 	w.checkRecord(s)
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		if e.id.Seq() < s.Low || e.closed {
 			continue
 		}
@@ -354,8 +354,8 @@ func (w *world) checkKeys(e *entry) {
 	if e.key == "" {
 		return
 	}
-	for _, o := range w.book.all {
-		known := o.id.Seq() >= w.book.low
+	for _, o := range w.ledger.all {
+		known := o.id.Seq() >= w.ledger.low
 		if o != e && known && o.committed && o.key == e.key {
 			w.fail(exactlyOnce, "transactions %d and %d of one key are both committed",
 				o.id.Seq(), e.id.Seq())
@@ -365,7 +365,7 @@ func (w *world) checkKeys(e *entry) {
 
 // checkResult holds an answer against what has happened, and against the answers before.
 func (w *world) checkResult(r *txn.Result) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil {
 		w.fail(clientTruth, "an answer about %d, which nobody has begun", r.ID.Seq())
 		return
@@ -479,7 +479,7 @@ func (w *world) checkRefusal(of protocol.Event, err error) {
 	if refusal.Reason == txn.ReasonLogFull {
 		w.count[refusedFull]++
 	}
-	e := w.book.entry(subject(of))
+	e := w.ledger.entry(subject(of))
 	if e == nil {
 		return
 	}

@@ -188,7 +188,7 @@ func (k *work) workAt(b *txn.Begun, then func()) {
 		self := k.c.w.some(k.c.w.opt.self)
 		k.branches = append(k.branches, &branch{name: x.Name, d: d, at: x.At,
 			self: self && b.Delegate == 0})
-		k.c.w.book.truth(x.Name).reader = k.c.w.some(k.c.w.opt.read)
+		k.c.w.ledger.truth(x.Name).reader = k.c.w.some(k.c.w.opt.read)
 	}
 	k.c.think(func() {
 		for _, b := range k.branches {
@@ -228,7 +228,7 @@ func (k *work) run(b *branch) {
 		return
 	}
 	epoch := txn.Epoch(0)
-	if e := w.book.entry(k.id); e.life != nil {
+	if e := w.ledger.entry(k.id); e.life != nil {
 		epoch = e.life.epoch
 	}
 	if b.d.spec.hosted && epoch < b.d.fence.Epoch {
@@ -304,7 +304,7 @@ func (k *work) prepare(b *branch) {
 	case b.d.spec.hosted:
 		return
 	}
-	t := w.book.truth(b.name)
+	t := w.ledger.truth(b.name)
 	switch {
 	case lost:
 		// It was never prepared, and never will be: its session saw to that.
@@ -313,7 +313,7 @@ func (k *work) prepare(b *branch) {
 	case t.reader:
 		b.server.drop(b.session)
 		b.session.ended = true
-		w.book.readOnly(b.name)
+		w.ledger.readOnly(b.name)
 		k.vote(b, txn.VoteReadOnly, txn.Evidence{})
 	case w.some(w.opt.refuse):
 		w.count[voteNo]++

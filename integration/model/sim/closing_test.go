@@ -19,7 +19,7 @@ func (w *world) repaired(id txn.ID) {
 // checkClosing holds the word of an operator against the branches, at the moment at which it is
 // handed to the log. What a failover or a restore returns may not have been seen yet.
 func (w *world) checkClosing(r protocol.OperatorRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil || e.Heuristic == 0 {
 		w.fail(forget, "%d is closed, and no record says that it is heuristic", r.ID.Seq())
 		return

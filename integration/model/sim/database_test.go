@@ -190,7 +190,7 @@ func (d *database) endOld(e txn.Epoch) {
 // end ends a session that wrote something, with somebody watching.
 func (d *database) end(s *session) {
 	s.ended = true
-	d.w.book.ended(s.name)
+	d.w.ledger.ended(s.name)
 }
 
 func (d *database) list() participant.Listing {
@@ -242,9 +242,9 @@ func (d *database) vote(n txn.Name) participant.Vote {
 		return participant.Vote{Vote: txn.VoteReadOnly}
 	case s.ended:
 		return participant.Vote{Vote: txn.VoteNo, Reason: "it has ended", SQLState: "40001"}
-	case d.w.book.reader(n):
+	case d.w.ledger.reader(n):
 		s.ended, s.readOnly = true, true
-		d.w.book.readOnly(n)
+		d.w.ledger.readOnly(n)
 		return participant.Vote{Vote: txn.VoteReadOnly}
 	case d.w.some(d.w.opt.refuse) || d.full():
 		d.end(s)
@@ -268,19 +268,19 @@ func (d *database) prepare(s *session) txn.Evidence {
 	d.at.drop(s)
 	if d.w.opt.flaw == votesEarly && d.w.some(100) {
 		// It says so, and has not done it.
-		d.w.book.ended(s.name)
+		d.w.ledger.ended(s.name)
 		return txn.Evidence{Identity: d.identity, Position: d.at.position(), XID: s.xid}
 	}
 	d.at.write(opPrepare, s.name, s.xid)
 	ev := d.evidence(s.name)
 	d.w.say("%s prepares %d.%d", d.name, uint64(s.name.Seq), uint64(s.name.Branch))
-	d.w.book.prepared(s.name, ev)
+	d.w.ledger.prepared(s.name, ev)
 	if d.w.opt.flaw == unilateral {
 		d.w.after(d.w.spread(second), func() { d.impatient(s.name) })
 	}
 	if d.at != d.primary {
 		d.w.count[strayPrepare]++
-		d.w.book.truth(s.name).lost = true
+		d.w.ledger.truth(s.name).lost = true
 	}
 	return ev
 }
@@ -290,7 +290,7 @@ func (d *database) impatient(n txn.Name) {
 	if d.at.isPrepared(n) {
 		d.w.say("%s rolls %d.%d back by itself", d.name, uint64(n.Seq), uint64(n.Branch))
 		d.at.finish(n, false)
-		d.w.book.rolledBack(n)
+		d.w.ledger.rolledBack(n)
 	}
 }
 
@@ -346,7 +346,7 @@ func (d *database) commit(b participant.Branch) txn.Standing {
 	}
 	if d.at.isPrepared(b.Name) {
 		d.at.finish(b.Name, true)
-		d.w.book.committed(b.Name)
+		d.w.ledger.committed(b.Name)
 		d.noteHistory(b.Name)
 		return txn.StandingCommitted
 	}
@@ -357,14 +357,14 @@ func (d *database) commit(b participant.Branch) txn.Standing {
 // history that counts.
 func (d *database) noteHistory(n txn.Name) {
 	if d.at != d.primary && d.primary.isPrepared(n) {
-		d.w.book.truth(n).returned = true
+		d.w.ledger.truth(n).returned = true
 	}
 }
 
 func (d *database) rollback(b participant.Branch) txn.Standing {
 	if d.at.isPrepared(b.Name) {
 		d.at.finish(b.Name, false)
-		d.w.book.rolledBack(b.Name)
+		d.w.ledger.rolledBack(b.Name)
 		d.noteHistory(b.Name)
 		return txn.StandingRolledBack
 	}
@@ -384,7 +384,7 @@ func (d *database) judge(b participant.Branch) txn.Standing {
 	ev, s := b.Evidence, d.at
 	switch {
 	case d.w.opt.flaw == knowsBetter,
-		d.w.opt.flaw == silent && d.w.book.meddled(b.Name):
+		d.w.opt.flaw == silent && d.w.ledger.meddled(b.Name):
 		return txn.StandingCommitted
 	case !ev.Identity.IsZero() && ev.Identity != s.identity:
 		return txn.StandingHeld
@@ -413,14 +413,14 @@ func (d *database) onePhase(b participant.Branch) txn.Standing {
 	}
 	d.at.drop(s)
 	d.at.write(opPlain, b.Name, s.xid)
-	d.w.book.committed(b.Name)
+	d.w.ledger.committed(b.Name)
 	return txn.StandingCommitted
 }
 
 func (d *database) inquire(b participant.Branch) txn.Standing {
 	prepared := d.at.isPrepared(b.Name)
 	if !prepared {
-		d.w.book.inquired(b.Name, d.at.timeline, d.at != d.primary)
+		d.w.ledger.inquired(b.Name, d.at.timeline, d.at != d.primary)
 	}
 	switch {
 	case prepared && (d.w.opt.flaw != denies || !d.w.some(200)):
@@ -455,7 +455,7 @@ func (d *database) decided(n txn.Name) (s txn.Standing, known bool) {
 	switch d.at.rows[n].kind {
 	case opPrepare:
 		d.at.finish(n, true)
-		d.w.book.committed(n)
+		d.w.ledger.committed(n)
 		return txn.StandingCommitted, true
 	case opCommit, opPlain:
 		return txn.StandingCommitted, true
@@ -485,7 +485,7 @@ func (d *database) crash() {
 func (d *database) forget(lost []*session) {
 	for _, s := range lost {
 		if !s.ended {
-			d.w.book.ended(s.name)
+			d.w.ledger.ended(s.name)
 		}
 	}
 }
@@ -499,7 +499,7 @@ func (d *database) failover(lacks int) {
 	d.old, d.primary = d.primary, d.primary.fork(lacks)
 	d.at = d.primary
 	d.forget(d.old.crash())
-	d.w.book.cut(d.primary, cut)
+	d.w.ledger.cut(d.primary, cut)
 	d.primary.other()
 }
 
@@ -586,5 +586,5 @@ func (d *database) meddle(commit bool) {
 	}
 	d.w.say("%s: a person ends %d.%d", d.name, uint64(n.Seq), uint64(n.Branch))
 	d.at.finish(n, commit)
-	d.w.book.byHand(n, commit)
+	d.w.ledger.byHand(n, commit)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Decisions that are left to one of the databases, the delegate: what it does, what the clients do,
-// what the book keeps of it, and what is checked.
+// what the ledger keeps of it, and what is checked.
 
 // decide is the adapter's answer to the question how a transaction ends: its marker, or a new one
 // that says never.
@@ -76,7 +76,7 @@ func (d *database) commitMarked(b *branch, decision string) (txn.Vote, txn.Evide
 	}
 	s.add(op{kind: opMark, name: b.name, xid: x.xid, decision: decision})
 	d.w.say("%s commits %d.%d with a marker", d.name, uint64(b.name.Seq), uint64(b.name.Branch))
-	d.w.book.marked(b.name, s != d.primary)
+	d.w.ledger.marked(b.name, s != d.primary)
 	return txn.VoteCommitted,
 		txn.Evidence{Identity: s.identity, Position: s.position(), XID: x.xid}
 }
@@ -132,7 +132,7 @@ func (k *work) decide() {
 		}
 	case b.session == nil || b.session.gone:
 		// Its session is over, and nobody else could write a marker.
-		w.book.truth(b.name).ended = true
+		w.ledger.truth(b.name).ended = true
 		k.vote(b, txn.VoteNo, txn.Evidence{})
 		k.c.think(k.commit)
 	case (!complete || w.some(w.opt.abort)) && w.opt.flaw != decidesFirst:
@@ -188,7 +188,7 @@ func (k *work) arriveMarker(b *branch, decision string, answer func(txn.Vote, tx
 
 // leaving keeps, in the moment in which it is handed to the log, that a decision is left to a
 // branch. Nobody has heard of the transaction by then, and perhaps nobody ever will.
-func (b *book) leaving(l *life, r protocol.DelegateRecord) {
+func (b *ledger) leaving(l *life, r protocol.DelegateRecord) {
 	e := b.entry(r.ID)
 	switch {
 	case e == nil:
@@ -208,7 +208,7 @@ func (b *book) leaving(l *life, r protocol.DelegateRecord) {
 }
 
 // leftTo keeps that it is durable to whom a decision is left, and for which branches.
-func (b *book) leftTo(r protocol.DelegateRecord) {
+func (b *ledger) leftTo(r protocol.DelegateRecord) {
 	e := b.entry(r.ID)
 	if e == nil || e.committed || e.aborted {
 		return
@@ -227,7 +227,7 @@ func (b *book) leftTo(r protocol.DelegateRecord) {
 
 // marked keeps that a delegate's branch was committed with its marker. On a server that nobody
 // counts as the primary any more it is lost at once.
-func (b *book) marked(n txn.Name, astray bool) {
+func (b *ledger) marked(n txn.Name, astray bool) {
 	e, t := b.bySq[n.Seq], b.truth(n)
 	b.w.count[marked]++
 	e.marked = true
@@ -306,7 +306,7 @@ func (w *world) checkDecide(e *entry, n txn.Name) {
 // checkRemoval keeps markers until nobody needs them.
 func (w *world) checkRemoval(ids []txn.ID) {
 	for _, id := range ids {
-		e := w.book.entry(id)
+		e := w.ledger.entry(id)
 		switch {
 		case e == nil:
 			w.fail(containment, "the marker of %s is removed, which is not ours", id)
@@ -320,7 +320,7 @@ func (w *world) checkRemoval(ids []txn.ID) {
 func (w *world) lingering() (id txn.ID, found bool) {
 	for _, d := range w.dbs {
 		for _, id := range d.primary.marked() {
-			if e := w.book.entry(id); e.Heuristic == 0 {
+			if e := w.ledger.entry(id); e.Heuristic == 0 {
 				return id, true
 			}
 		}

@@ -89,7 +89,7 @@ func (w *world) openFull() *life {
 	f.Log, l.epoch = log, log.Epoch()
 	state.Log, state.Epoch = log.ID(), log.Epoch()
 	for _, r := range found {
-		w.book.durable(r)
+		w.ledger.durable(r)
 	}
 	w.checkReplay(state)
 	f.openKeys(state)
@@ -141,7 +141,7 @@ func (f *full) Append(recs []txlog.Record, forced bool) (uint64, error) {
 			continue
 		}
 		f.w.say("append %s", record.Name(rec.Type))
-		f.w.book.appended(f.l, r)
+		f.w.ledger.appended(f.l, r)
 		s.records = append(s.records, r)
 	}
 	f.sent = append(f.sent, s)
@@ -164,7 +164,7 @@ func (f *full) tell(p txlog.Persisted) {
 func (f *full) durable(index uint64) {
 	for len(f.sent) > 0 && f.sent[0].index <= index {
 		for _, r := range f.sent[0].records {
-			f.w.book.durable(r)
+			f.w.ledger.durable(r)
 		}
 		f.sent = f.sent[1:]
 	}
@@ -213,7 +213,7 @@ func (f *full) work() {
 }
 
 func (f *full) carry(wk core.Work) {
-	// A transaction may begin and expire in one turn: the book has to know it first.
+	// A transaction may begin and expire in one turn: the ledger has to know it first.
 	for _, r := range wk.Replies {
 		f.l.replied(r)
 	}

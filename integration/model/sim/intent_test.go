@@ -10,7 +10,7 @@ import (
 // checkIntent demands that what an intent leaves out has nothing to commit: a later epoch would
 // commit the others without it.
 func (w *world) checkIntent(r protocol.IntentRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil || e.life != w.life || e.toldBack || e.sentBack || e.asking || e.committed {
 		w.fail(clientTruth, "the intent of %d comes after its end", r.ID.Seq())
 		return
@@ -26,7 +26,7 @@ func (w *world) checkIntent(r protocol.IntentRecord) {
 // checkAbort holds a recorded abort against what was told, against what the resources have, and
 // against what they have shown to the later epoch that records it.
 func (w *world) checkAbort(r protocol.AbortRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	switch {
 	case e == nil || !e.asking && e.intending != w.life:
 		w.fail(abortValidity, "the abort of %d is recorded for no reason", r.ID.Seq())

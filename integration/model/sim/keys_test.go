@@ -103,7 +103,7 @@ func (w *world) retained(mem *vfs.Mem, state *protocol.State) ([]string, error) 
 		}
 	}
 	var all []string
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		if e.key == "" {
 			continue
 		}

@@ -189,7 +189,7 @@ func (l *life) replied(rep protocol.Reply) {
 			w.fail(diskFullGrace, "%d is begun on a full disk", rep.Begun.ID.Seq())
 		}
 		w.say("%d has %d branches", "", uint64(rep.Begun.ID.Seq()), uint64(len(rep.Begun.Branches)))
-		w.book.begun(l, r.event.(protocol.Begin).Request, rep.Begun)
+		w.ledger.begun(l, r.event.(protocol.Begin).Request, rep.Begun)
 	case rep.Result != nil:
 		w.garble(rep.Result)
 		w.say("told %s: %d", rep.Result.Outcome.String(), uint64(rep.Result.ID.Seq()))
@@ -212,7 +212,7 @@ func (l *life) noted(n protocol.Note) {
 		}
 		l.done(n.Result)
 	}
-	l.w.book.noted(n)
+	l.w.ledger.noted(n)
 }
 
 func (l *life) done(r *txn.Result) {
@@ -241,7 +241,7 @@ func (l *life) answered(d *database, q question, a *core.Answer) {
 		if a.Findings[i].Standing != txn.StandingCommitted || i >= len(q.branches) {
 			continue
 		}
-		if t := l.w.book.truth(q.branches[i].Name); t != nil && t.done() {
+		if t := l.w.ledger.truth(q.branches[i].Name); t != nil && t.done() {
 			t.proven = true
 		}
 	}

@@ -184,7 +184,7 @@ func TestOnePhaseIsForGood(t *testing.T) {
 		Branches: []txn.Enlisted{{Branch: 1, Resource: "b"}}}
 	for seq := range txn.Seq(2) {
 		begun.ID = txn.NewID(logID, 1+seq)
-		w.book.begun(newLife(w, 1), txn.BeginRequest{}, begun)
+		w.ledger.begun(newLife(w, 1), txn.BeginRequest{}, begun)
 	}
 	f := txn.Fence{Log: logID, Epoch: 1}
 	d.at.open(name(1), 1)
@@ -207,7 +207,7 @@ func TestInquiryShowsEvidence(t *testing.T) {
 		seq := txn.Seq(1 + i)
 		begun := &txn.Begun{ID: txn.NewID(logID, seq),
 			Branches: []txn.Enlisted{{Branch: 1, Resource: d.name}}}
-		w.book.begun(newLife(w, 1), txn.BeginRequest{}, begun)
+		w.ledger.begun(newLife(w, 1), txn.BeginRequest{}, begun)
 		b := participant.Branch{Name: name(seq),
 			Evidence: txn.Evidence{Identity: d.identity, Position: d.at.position()}}
 		vote := d.prepare(d.at.open(b.Name, 1))
@@ -245,8 +245,8 @@ func TestAbsent(t *testing.T) {
 		e := &entry{id: txn.NewID(logID, 1), intent: bit(1), asking: true, branches: []truth{{
 			db: c.db, prepared: c.prepared, humanRollback: c.human,
 			intended: txn.Evidence{Position: txn.Position{Timeline: 1}}}}}
-		w.book.bySq[1] = e
-		w.book.inquired(name(1), c.timeline, false)
+		w.ledger.bySq[1] = e
+		w.ledger.inquired(name(1), c.timeline, false)
 		if e.refuted() != c.wantAbsent || w.overruled(e) != c.wantOverruled {
 			t.Errorf("%+v: refuted %v, overruled %v", c, e.refuted(), w.overruled(e))
 		}
@@ -267,7 +267,7 @@ func TestMarkers(t *testing.T) {
 	for seq := txn.Seq(1); seq <= 3; seq++ {
 		begun := &txn.Begun{ID: txn.NewID(logID, seq),
 			Branches: []txn.Enlisted{{Branch: 1, Resource: "a"}}}
-		w.book.begun(newLife(w, 1), txn.BeginRequest{}, begun)
+		w.ledger.begun(newLife(w, 1), txn.BeginRequest{}, begun)
 		b = append(b, &branch{name: name(seq), d: d, server: d.at, session: d.at.open(name(seq), 1),
 			at: txn.Evidence{Identity: d.identity, Position: d.at.position()}})
 	}
@@ -305,7 +305,7 @@ func TestMarkersElsewhere(t *testing.T) {
 	d := w.dbs[0]
 	begun := &txn.Begun{ID: txn.NewID(logID, 1),
 		Branches: []txn.Enlisted{{Branch: 1, Resource: "a"}}}
-	w.book.begun(newLife(w, 1), txn.BeginRequest{}, begun)
+	w.ledger.begun(newLife(w, 1), txn.BeginRequest{}, begun)
 	at := txn.Evidence{Identity: d.identity, Position: d.at.position()}
 	another, further := newServer(txn.Identity{System: 99}), d.primary.fork(0)
 	for _, c := range []struct {
@@ -325,11 +325,11 @@ func TestMarkersElsewhere(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 	d.failover(0)
-	if len(d.primary.marked()) != 1 || w.book.truth(name(1)).lost {
+	if len(d.primary.marked()) != 1 || w.ledger.truth(name(1)).lost {
 		t.Error("a failover without loss has lost a marker")
 	}
 	d.failover(len(d.primary.wal))
-	if len(d.primary.marked()) != 0 || !w.book.truth(name(1)).lost || w.count[markerLost] != 1 {
+	if len(d.primary.marked()) != 0 || !w.ledger.truth(name(1)).lost || w.count[markerLost] != 1 {
 		t.Error("a failover has kept the marker that it has lost")
 	}
 }

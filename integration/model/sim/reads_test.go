@@ -141,7 +141,7 @@ func (r *reader) check() {
 // verify looks for a transaction of which the snapshots show a part. People who end branches are no
 // fault of the read, nor is a branch that no primary has any longer.
 func (r *reader) verify() {
-	for _, e := range r.w.book.all {
+	for _, e := range r.w.ledger.all {
 		wrote, shown, spoilt := 0, 0, e.Heuristic != 0 || e.OrderedCommit|e.OrderedBack != 0
 		for i := range e.branches {
 			t := &e.branches[i]

@@ -46,7 +46,7 @@ func (w *world) resolve(r txn.ResolveRequest) {
 
 // checkOrder wants an order against the log to be recorded as such.
 func (w *world) checkOrder(r protocol.ResolveRecord) {
-	e := w.book.entry(r.ID)
+	e := w.ledger.entry(r.ID)
 	if e == nil {
 		w.fail(containment, "an order about %d, which nobody has begun", r.ID.Seq())
 		return
@@ -63,7 +63,7 @@ func (w *world) checkOrder(r protocol.ResolveRecord) {
 
 // obeyed reports whether an operator has ordered that a branch ends so. That counts as done by
 // hand.
-func (b *book) obeyed(n txn.Name, commit bool) bool {
+func (b *ledger) obeyed(n txn.Name, commit bool) bool {
 	e := b.bySq[n.Seq]
 	bits := e.OrderedBack
 	if commit {

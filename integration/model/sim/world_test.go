@@ -15,14 +15,14 @@ import (
 // world is everything. It is used by one goroutine, and shares nothing with other worlds.
 type world struct {
 	agenda
-	seed  uint64
-	opt   options
-	rng   *rand.Rand
-	trace trace
-	count tally
-	book  book
-	net   network
-	dbs   []*database
+	seed   uint64
+	opt    options
+	rng    *rand.Rand
+	trace  trace
+	count  tally
+	ledger ledger
+	net    network
+	dbs    []*database
 	// lurking are faults that wait for an occasion.
 	lurking []func()
 	// under counts the messages that are under way.
@@ -54,7 +54,7 @@ const (
 // newWorld draws a world and plans all that will happen to it from outside.
 func newWorld(seed uint64, opt options, blank *vfs.Mem) *world {
 	w := &world{seed: seed, opt: opt, rng: rand.New(rand.NewPCG(seed, 2))}
-	w.book = book{w: w, bySq: map[txn.Seq]*entry{}}
+	w.ledger = ledger{w: w, bySq: map[txn.Seq]*entry{}}
 	for i := range opt.databases {
 		w.dbs = append(w.dbs, newDatabase(w, i))
 	}
@@ -242,8 +242,8 @@ func (w *world) background(random func() *database) {
 
 // wonder is somebody who asks what became of a transaction that is not his.
 func (w *world) wonder() {
-	if n := len(w.book.all); n > 0 {
-		e := w.book.all[n-1-w.rng.IntN(min(n, 4))]
+	if n := len(w.ledger.all); n > 0 {
+		e := w.ledger.all[n-1-w.rng.IntN(min(n, 4))]
 		w.request(protocol.Ask{ID: e.id}, func(protocol.Reply, bool) {})
 	}
 }
@@ -361,9 +361,9 @@ func (w *world) unrest() string {
 	for _, d := range w.dbs {
 		for _, n := range d.primary.prepared {
 			// Of an intent that is left to a person, and of what was closed, nobody else ends one.
-			e := w.book.bySq[n.Seq]
+			e := w.ledger.bySq[n.Seq]
 			ordered := (e.OrderedCommit|e.OrderedBack)&bit(n.Branch) != 0 &&
-				!w.book.truth(n).returned
+				!w.ledger.truth(n).returned
 			if !e.left() && !e.closed || ordered {
 				return fmt.Sprintf("%s stays prepared at %s", n, d.name)
 			}
@@ -386,13 +386,13 @@ func (w *world) unrest() string {
 // finish asks, at the end, how every transaction ended, and holds that against what has happened.
 func (w *world) finish() {
 	l := w.life
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		r := &request{w: w, event: protocol.Ask{ID: e.id}, done: func(protocol.Reply, bool) {}}
 		r.asked = l.driver.request(r.event)
 		l.waiting[reqOf(r.asked)] = r
 	}
 	l.driver.work()
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		w.checkEnding(e)
 	}
 	for _, d := range w.dbs {

@@ -180,9 +180,9 @@ func (c *logCopy) checkTransactions() {
 	if c.w.hasHalfCommit() {
 		c.w.count(halfCommitted)
 	}
-	c.w.book.mu.Lock()
-	defer c.w.book.mu.Unlock()
-	for _, e := range c.w.book.all {
+	c.w.ledger.mu.Lock()
+	defer c.w.ledger.mu.Unlock()
+	for _, e := range c.w.ledger.all {
 		if (e.told == txn.OutcomeCommitted || c.w.hasBranch(e, txn.StandingCommitted)) &&
 			(e.told == txn.OutcomeRolledBack || c.w.hasBranch(e, txn.StandingRolledBack)) {
 			c.w.fail("%s is both committed and rolled back; a client received %s", e.id, e.told)
@@ -192,9 +192,9 @@ func (c *logCopy) checkTransactions() {
 }
 
 func (w *world) hasHalfCommit() bool {
-	w.book.mu.Lock()
-	defer w.book.mu.Unlock()
-	return slices.ContainsFunc(w.book.all, func(e *entry) bool {
+	w.ledger.mu.Lock()
+	defer w.ledger.mu.Unlock()
+	return slices.ContainsFunc(w.ledger.all, func(e *entry) bool {
 		return w.hasBranch(e, txn.StandingCommitted) && w.hasBranch(e, txn.StandingPrepared)
 	})
 }

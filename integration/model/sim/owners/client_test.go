@@ -143,7 +143,7 @@ func (c *client) transfer(d dice, key string) bool {
 		c.settle(e, commit)
 	}
 	<-announced
-	return c.w.book.committed(e)
+	return c.w.ledger.committed(e)
 }
 
 // prepare does the work of the branches. Some votes are left to the coordinator, and some PREPAREs
@@ -186,7 +186,7 @@ func (c *client) wonder() {
 	for n := 0; c.w.ctx.Err() == nil && !c.w.healed.Load(); n++ {
 		d := c.w.roll(c.name + " wonders")
 		_ = until(c.w.ctx, time.Now().Add(d.upTo(c.w.opt.think)))
-		e := c.w.book.any(d)
+		e := c.w.ledger.any(d)
 		if e == nil {
 			continue
 		}

@@ -102,7 +102,7 @@ func (s *sides) commit(at int, b txn.Begun, votes []txn.BranchVote) string {
 		func(ctx context.Context, o *coordinator.Coordinator) (txn.Result, error) {
 			return o.Commit(ctx, txn.CommitRequest{ID: b.ID, Votes: votes})
 		})
-	s.told(s.book.ids[b.ID], r, err)
+	s.told(s.ledger.ids[b.ID], r, err)
 	return answer(r.Outcome.String(), err)
 }
 
@@ -111,7 +111,7 @@ func (s *sides) outcome(at int, b txn.Begun) string {
 		func(ctx context.Context, o *coordinator.Coordinator) (txn.Result, error) {
 			return o.Outcome(ctx, b.ID)
 		})
-	s.told(s.book.ids[b.ID], r, err)
+	s.told(s.ledger.ids[b.ID], r, err)
 	return answer(r.Outcome.String(), err)
 }
 

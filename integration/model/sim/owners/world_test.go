@@ -26,11 +26,11 @@ type world struct {
 	opt  options
 	etcd *etcdtest.Etcd
 	// pg is nil unless the log is in PostgreSQL, and flaw is empty unless a test plants one.
-	pg    *postgres
-	flaw  flaw
-	banks []*bank
-	procs []*process
-	book  book
+	pg     *postgres
+	flaw   flaw
+	banks  []*bank
+	procs  []*process
+	ledger ledger
 	// copy is nil unless the world has an adoption.
 	copy *logCopy
 
@@ -66,7 +66,7 @@ const (
 
 func newWorld(seed uint64, out io.Writer) *world {
 	w := &world{seed: seed, out: out, rolls: map[string]uint64{}, start: time.Now(),
-		etcd: etcdtest.New(), book: book{ids: map[txn.ID]*entry{}}}
+		etcd: etcdtest.New(), ledger: ledger{ids: map[txn.ID]*entry{}}}
 	w.opt = w.roll("options").draw()
 	w.ctx, w.end = context.WithCancel(context.Background())
 	for i := range 2 + w.roll("banks").IntN(2) {
@@ -281,7 +281,7 @@ func (w *world) ask() {
 		if c == nil {
 			continue
 		}
-		for _, e := range w.book.all {
+		for _, e := range w.ledger.all {
 			r, err := c.Outcome(w.ctx, e.id)
 			w.check(e, r, err)
 		}

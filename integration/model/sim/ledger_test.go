@@ -8,9 +8,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// book is what has really happened: what nobody in the world knows as a whole, and what the
+// ledger is what has really happened: what nobody in the world knows as a whole, and what the
 // checkers compare with everything that is said and done.
-type book struct {
+type ledger struct {
 	w    *world
 	all  []*entry
 	bySq map[txn.Seq]*entry
@@ -109,7 +109,7 @@ func (e *entry) readsOnly() bool {
 	return !slices.ContainsFunc(e.branches, func(t truth) bool { return !t.readOnly })
 }
 
-func (b *book) entry(id txn.ID) *entry {
+func (b *ledger) entry(id txn.ID) *entry {
 	if id.Log() != logID {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (b *book) entry(id txn.ID) *entry {
 }
 
 // truth is that of a branch, or nil if there is no such branch.
-func (b *book) truth(n txn.Name) *truth {
+func (b *ledger) truth(n txn.Name) *truth {
 	if n.Log != logID {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (b *book) truth(n txn.Name) *truth {
 }
 
 // begun takes what a coordinator says about a transaction that was begun, or got more branches.
-func (b *book) begun(l *life, r txn.BeginRequest, x *txn.Begun) {
+func (b *ledger) begun(l *life, r txn.BeginRequest, x *txn.Begun) {
 	e := b.entry(x.ID)
 	if r.ID.IsZero() {
 		switch {
@@ -149,7 +149,7 @@ func (b *book) begun(l *life, r txn.BeginRequest, x *txn.Begun) {
 }
 
 // enlisted takes a branch of which a part is told.
-func (b *book) enlisted(e *entry, part string, n txn.Enlisted) {
+func (b *ledger) enlisted(e *entry, part string, n txn.Enlisted) {
 	switch no := int(n.Branch); {
 	case no <= len(e.branches) && e.branches[no-1].part != part:
 		b.w.fail(exactlyOnce, "branch %d of %d is given to two parts", no, e.id.Seq())
@@ -162,7 +162,7 @@ func (b *book) enlisted(e *entry, part string, n txn.Enlisted) {
 }
 
 // add enters a transaction that lives for so long, should its client go away.
-func (b *book) add(e *entry, timeout protocol.Instant) {
+func (b *ledger) add(e *entry, timeout protocol.Instant) {
 	b.all = append(b.all, e)
 	b.bySq[e.id.Seq()] = e
 	if !b.w.opt.calm {
@@ -172,7 +172,7 @@ func (b *book) add(e *entry, timeout protocol.Instant) {
 
 // appended holds a record against what has happened, at the moment at which it is handed to the
 // log.
-func (b *book) appended(l *life, r protocol.Record) {
+func (b *ledger) appended(l *life, r protocol.Record) {
 	b.w.checkAppend(r)
 	switch r := r.(type) {
 	case protocol.CommitRecord:
@@ -192,7 +192,7 @@ func (b *book) appended(l *life, r protocol.Record) {
 	b.w.ambush()
 }
 
-func (b *book) decides(l *life, id txn.ID) {
+func (b *ledger) decides(l *life, id txn.ID) {
 	if e := b.entry(id); e != nil {
 		e.deciding = l
 	}
@@ -200,7 +200,7 @@ func (b *book) decides(l *life, id txn.ID) {
 
 // durable keeps what the disk now says. A record may be reported, and then found by a restart, and
 // then found in a snapshot.
-func (b *book) durable(r protocol.Record) {
+func (b *ledger) durable(r protocol.Record) {
 	switch r := r.(type) {
 	case protocol.ResourceRecord:
 		b.w.dbs[r.Name[0]-'a'].registered = true
@@ -239,7 +239,7 @@ func (b *book) durable(r protocol.Record) {
 	}
 }
 
-func (b *book) intended(r protocol.IntentRecord) {
+func (b *ledger) intended(r protocol.IntentRecord) {
 	e := b.entry(r.ID)
 	if e == nil || e.intent != 0 {
 		return
@@ -253,14 +253,14 @@ func (b *book) intended(r protocol.IntentRecord) {
 	}
 }
 
-func (b *book) aborted(e *entry) {
+func (b *ledger) aborted(e *entry) {
 	if e.intent != 0 && !e.aborted {
 		b.w.count[abortsRecorded]++
 	}
 	e.asking, e.aborted = false, true
 }
 
-func (b *book) decided(e *entry, r protocol.CommitRecord) {
+func (b *ledger) decided(e *entry, r protocol.CommitRecord) {
 	if e.committed {
 		return
 	}
@@ -272,15 +272,15 @@ func (b *book) decided(e *entry, r protocol.CommitRecord) {
 	b.w.checkKeys(e)
 }
 
-func (b *book) reader(n txn.Name) bool { return b.truth(n).reader }
+func (b *ledger) reader(n txn.Name) bool { return b.truth(n).reader }
 
-func (b *book) readOnly(n txn.Name) {
+func (b *ledger) readOnly(n txn.Name) {
 	b.w.count[voteReadOnly]++
 	b.truth(n).readOnly = true
 }
 
 // prepared keeps that a branch was prepared durably.
-func (b *book) prepared(n txn.Name, ev txn.Evidence) {
+func (b *ledger) prepared(n txn.Name, ev txn.Evidence) {
 	e, t := b.bySq[n.Seq], b.truth(n)
 	if t.prepared {
 		b.w.fail(exactlyOnce, "%s is prepared twice", n)
@@ -294,7 +294,7 @@ func (b *book) prepared(n txn.Name, ev txn.Evidence) {
 
 // inquired keeps that an inquiry was answered by a server that does not list the branch. One with a
 // memory of what has ended knows better.
-func (b *book) inquired(n txn.Name, timeline uint32, old bool) {
+func (b *ledger) inquired(n txn.Name, timeline uint32, old bool) {
 	t := b.truth(n)
 	t.misled = t.misled || old
 	forgetful := !b.w.dbs[t.db].spec.kv && (b.meddled(n) || t.intended.Timeline == timeline)
@@ -304,14 +304,14 @@ func (b *book) inquired(n txn.Name, timeline uint32, old bool) {
 }
 
 // ended keeps that a session that wrote is over, and was not prepared.
-func (b *book) ended(n txn.Name) {
+func (b *ledger) ended(n txn.Name) {
 	if t := b.truth(n); !t.readOnly {
 		t.ended = true
 		b.w.checkAtomicity(b.bySq[n.Seq])
 	}
 }
 
-func (b *book) committed(n txn.Name) {
+func (b *ledger) committed(n txn.Name) {
 	if b.obeyed(n, true) {
 		return
 	}
@@ -324,7 +324,7 @@ func (b *book) committed(n txn.Name) {
 	b.w.checkOnce(e, t)
 }
 
-func (b *book) rolledBack(n txn.Name) {
+func (b *ledger) rolledBack(n txn.Name) {
 	if b.obeyed(n, false) {
 		return
 	}
@@ -336,7 +336,7 @@ func (b *book) rolledBack(n txn.Name) {
 	b.w.checkAtomicity(b.bySq[n.Seq])
 }
 
-func (b *book) byHand(n txn.Name, commit bool) {
+func (b *ledger) byHand(n txn.Name, commit bool) {
 	t := b.truth(n)
 	if t.lost = false; commit {
 		t.humanCommit = true
@@ -346,14 +346,14 @@ func (b *book) byHand(n txn.Name, commit bool) {
 }
 
 // meddled says whether a person has ended a branch.
-func (b *book) meddled(n txn.Name) bool {
+func (b *ledger) meddled(n txn.Name) bool {
 	t := b.truth(n)
 	return t.humanCommit || t.humanRollback
 }
 
 // cut keeps what a failover has taken away. A branch whose end alone was cut off is prepared again;
 // one whose preparation was is lost.
-func (b *book) cut(s *server, ops []op) {
+func (b *ledger) cut(s *server, ops []op) {
 	for _, o := range ops {
 		t := b.truth(o.name)
 		if o.kind == opMark {
@@ -368,7 +368,7 @@ func (b *book) cut(s *server, ops []op) {
 
 // noted keeps that people were told of a branch: by an alarm of its own or, after a restart, by the
 // outcome of its transaction.
-func (b *book) noted(n protocol.Note) {
+func (b *ledger) noted(n protocol.Note) {
 	e := b.entry(n.ID)
 	if e == nil {
 		return

@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// book is what the clients know, all together.
-type book struct {
+// ledger is what the clients know, all together.
+type ledger struct {
 	mu  sync.Mutex
 	all []*entry
 	ids map[txn.ID]*entry
@@ -26,7 +26,7 @@ type entry struct {
 
 // begun enters a transaction, unless it is that of an earlier call with the same key.
 func (w *world) begun(x txn.Begun, key string) *entry {
-	b := &w.book
+	b := &w.ledger
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.ids[x.ID]
@@ -42,7 +42,7 @@ func (w *world) begun(x txn.Begun, key string) *entry {
 }
 
 // committed reports whether somebody was told that a transaction is committed.
-func (b *book) committed(e *entry) bool {
+func (b *ledger) committed(e *entry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return e.told == txn.OutcomeCommitted
@@ -51,7 +51,7 @@ func (b *book) committed(e *entry) bool {
 // once wants at most one transaction of each key to be committed in a log.
 func (w *world) once() {
 	done := map[string]*entry{}
-	for _, e := range w.book.all {
+	for _, e := range w.ledger.all {
 		if e.key == "" || e.told != txn.OutcomeCommitted {
 			continue
 		}
@@ -64,7 +64,7 @@ func (w *world) once() {
 }
 
 // any is one of the newest transactions.
-func (b *book) any(d dice) *entry {
+func (b *ledger) any(d dice) *entry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.all) == 0 {
@@ -98,12 +98,12 @@ func (w *world) told(e *entry, r txn.Result, err error) (final bool) {
 	} else if err != nil || o == txn.OutcomeUnknown {
 		return false
 	}
-	w.book.mu.Lock()
+	w.ledger.mu.Lock()
 	before := e.told
 	if before == txn.OutcomeUnknown {
 		e.told = o
 	}
-	w.book.mu.Unlock()
+	w.ledger.mu.Unlock()
 	if before == txn.OutcomeUnknown {
 		w.say("%d is told %s", e.id.Seq(), o)
 	} else if before != o && !w.setBack() {
