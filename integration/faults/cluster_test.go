@@ -11,15 +11,12 @@ import (
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
-	"github.com/gavel-tx/gavel/txn"
 )
 
 const (
 	// clusterSize is the number of coordinators, and of etcd's members.
 	clusterSize    = 3
 	clusterCallers = 8
-	// throttlePause saves CPU time while a fault lasts. The fault itself meets the full load.
-	throttlePause = 100 * time.Millisecond
 )
 
 // clusterHosts has the hosts of the layout cluster. No partition affects the databases.
@@ -99,23 +96,14 @@ func (s *scenario) cutCoordinator(p *rig.Process, from ...host) (heal func()) {
 func (s *scenario) runClusterFault(f fault) {
 	s.t.Log(f.name)
 	heal := f.inject(s)
-	s.isThrottled.Store(!isFullRun())
 	pause.For(s.ctx, time.Duration(s.random.Int64N(int64(4*time.Second))))
-	s.isThrottled.Store(false)
 	heal()
 }
 
 // runUnderLoad requires commits before and after the action, and returns the audited transfers.
 func (s *scenario) runUnderLoad(action func()) []rig.Transfer {
 	s.t.Helper()
-	c, levels := client.New(s.Conn), []txn.AckLevel{txn.AckApplied, txn.AckDecided}
-	load := rig.Repeat(s.ctx, clusterCallers, func(call int64) error {
-		if s.isThrottled.Load() {
-			pause.For(s.ctx, throttlePause)
-		}
-		return s.Transfer(s.ctx, c, client.Ack(levels[call%2]))
-	})
-	s.t.Cleanup(load.Stop)
+	load := s.StartLoad(s.ctx, client.New(s.Conn), clusterCallers)
 	s.awaitCommits(2 * clusterCallers)
 	action()
 	s.awaitCommits(2 * clusterCallers)

@@ -82,6 +82,10 @@ func startLayout(t *testing.T, l layout) *scenario {
 			}
 		}})
 	s.layout, s.steps = l, steps
+	if l.name == inProcess {
+		// Only a delegate needs gavel's tables, and an installation without init may lack them.
+		s.must(s.Databases[1].Exec(s.ctx, "DROP SCHEMA gavel CASCADE"))
+	}
 	p, err := s.NewCoordinator()
 	s.must(err)
 	s.layout.workload.Coordinator = p.GRPC

@@ -164,7 +164,7 @@ func (h *history) count() map[string]int {
 		string(onePhase): 0}
 	for _, a := range h.attempts {
 		switch {
-		case a.Answer == rig.InDoubt && a.Refusal != "":
+		case (a.Answer == rig.InDoubt || a.Answer == rig.Failed) && a.Refusal != "":
 			n[string(a.Refusal)]++
 		case a.Answer == rig.NoAnswer:
 			n["no answer"]++

@@ -6,7 +6,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
@@ -23,9 +22,8 @@ type scenario struct {
 	ctx    context.Context
 	random *rand.Rand
 
-	// These fields are for the layout cluster.
-	hosts       clusterHosts
-	isThrottled atomic.Bool
+	// hosts is set by startCluster.
+	hosts clusterHosts
 
 	// These fields are set by startLayout.
 	layout layout

@@ -49,8 +49,15 @@ func TestStrictReadsWithoutLocalTransactions(t *testing.T) {
 
 func (f features) readDuringTransfers(t *testing.T, r *rig.Rig, reads int) {
 	c := client.New(r.Conn)
+	// The names are reused, so the fence updates its rows as well as inserting them.
+	freeLocks := make(chan string, bankWriters)
+	for i := range bankWriters {
+		freeLocks <- fmt.Sprint("writer ", i)
+	}
 	defer rig.Repeat(t.Context(), bankWriters, func(call int64) error {
-		err := f.runTransfer(t.Context(), r, c, call)
+		lockName := <-freeLocks
+		err := f.runTransfer(t.Context(), r, c, call, lockName)
+		freeLocks <- lockName
 		if err != nil {
 			t.Errorf("transfer: %v", err)
 		}
@@ -70,13 +77,15 @@ func (f features) readDuringTransfers(t *testing.T, r *rig.Rig, reads int) {
 	reading.Wait()
 }
 
-func (f features) runTransfer(ctx context.Context, r *rig.Rig, c *client.Client, n int64) error {
+func (f features) runTransfer(
+	ctx context.Context, r *rig.Rig, c *client.Client, n int64, lockName string,
+) error {
 	options := []client.Option{client.Ack([]txn.AckLevel{txn.AckApplied, txn.AckDecided}[n%2])}
 	if f.delegate {
 		options = append(options, client.Delegate(rig.BankA))
 	}
 	if f.locks {
-		lock, err := c.Lock(ctx, fmt.Sprint("transfer ", n))
+		lock, err := c.Lock(ctx, lockName)
 		if err != nil {
 			return err
 		}

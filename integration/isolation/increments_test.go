@@ -103,6 +103,7 @@ func runIncrements(t *testing.T, r *rig.Rig, level client.Level, faults []fault,
 	stopFirst()
 	stopSecond()
 	rig.Must(t, r.AwaitNothingPrepared(t.Context()))
+	rig.Must(t, r.AwaitNoProbes(t.Context()))
 	outcomes := l.compareRows(t, bankB)
 	lostByPair := rig.Value[[]int](t, bankB, `SELECT array_agg(
 		(SELECT count(*) FROM increment WHERE counter = c.id) - value ORDER BY id) FROM counter c`)

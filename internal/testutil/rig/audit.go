@@ -13,13 +13,24 @@ import (
 
 // Audit waits until the ledger's transfers are finished. It then compares their answers with the
 // rows, the outcomes and the log, checks the server logs for errors, and starts a new round. No
-// transfer may be running. A test that expects errors removes them with [Process.TakeAlarms].
+// transfer may be running, and at least one must have requested its commit. A test that expects
+// errors removes them with [Process.TakeAlarms].
 func (r *Rig) Audit(ctx context.Context, c Coordinator) error {
+	if r.hasRunningLoad() {
+		return errors.New("a load is running; call Load.Stop before Audit")
+	}
 	transfers := r.Ledger.Transfers()
+	if !slices.ContainsFunc(transfers, func(t Transfer) bool { return t.Requested != 0 }) {
+		return fmt.Errorf("no transfer has requested its commit; last error: %s",
+			r.Ledger.findLastError())
+	}
 	if err := AwaitOutcomes(ctx, c, transfers); err != nil {
 		return err
 	}
 	if err := r.AwaitNothingPrepared(ctx); err != nil {
+		return err
+	}
+	if err := r.AwaitNoProbes(ctx); err != nil {
 		return err
 	}
 	state, err := r.ReadState(ctx, transfers)
@@ -81,6 +92,24 @@ func (r *Rig) AwaitNothingPrepared(ctx context.Context, except ...string) error 
 			return fmt.Errorf("%s: %v", PreparedRemains, names)
 		}
 		return err
+	})
+}
+
+// AwaitNoProbes waits until no PostgreSQL database has a probe, which [Database.ListPrepared]
+// omits. A running coordinator must roll back the probes of killed processes.
+func (r *Rig) AwaitNoProbes(ctx context.Context) error {
+	return retry(ctx, "the end of all probes", func(ctx context.Context) error {
+		for _, d := range r.Databases {
+			if d.MariaDB != nil {
+				continue
+			}
+			names, err := QueryColumn[string](ctx, d, `SELECT gid FROM pg_prepared_xacts
+				WHERE database = current_database() AND gid LIKE 'gavelprobe.%'`)
+			if err != nil || len(names) > 0 {
+				return errors.Join(fmt.Errorf("%s has the probes %v", d.Name, names), err)
+			}
+		}
+		return nil
 	})
 }
 

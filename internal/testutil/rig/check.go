@@ -177,7 +177,7 @@ func (t Transfer) findViolations() (all []Kind) {
 		all = append(all, HeuristicEnd)
 	case t.Answer == Committed && !t.IsApplied():
 		all = append(all, FalseCommit)
-	case t.Answer == RolledBack && t.IsApplied():
+	case (t.Answer == RolledBack || t.Answer == Failed) && t.IsApplied():
 		all = append(all, FalseRollback)
 	}
 	if t.MustFail && t.IsApplied() {

@@ -11,10 +11,13 @@
 //
 //	r := rig.New(t, rig.Config{Log: rig.LogInEtcd, Coordinators: 2})
 //	load := r.StartLoad(ctx, client.New(r.Conn), 4)
+//	rig.Must(t, r.Ledger.AwaitCommits(ctx, 10))
 //	r.Coordinators[0].Kill()
-//	err := r.Ledger.AwaitCommits(ctx, 10)
+//	rig.Must(t, r.Ledger.AwaitCommits(ctx, 10))
 //	load.Stop()
-//	err = r.Audit(ctx, r.Conn)
+//	rig.Must(t, r.Audit(ctx, r.Conn))
+//
+// Without [Config.Coordinators], Conn is nil. [Rig.OpenEmbedded] runs a coordinator in the test.
 //
 // Each installation has its own databases and log. Servers and their roles are shared, so a test
 // that stops a server, or changes its settings or roles, needs [DatabaseConfig.Private].

@@ -23,6 +23,8 @@ const (
 	RolledBack Answer = "rolled back"
 	InDoubt    Answer = "in doubt"
 	Heuristic  Answer = "heuristic"
+	// Failed is any other error. Like RolledBack, it promises that nothing has committed.
+	Failed Answer = "failed"
 )
 
 // AnswerOf classifies the result of InTx.
@@ -36,7 +38,10 @@ func AnswerOf(err error) Answer {
 	if _, ok := errors.AsType[*client.HeuristicError](err); ok {
 		return Heuristic
 	}
-	return InDoubt
+	if errors.Is(err, client.ErrInDoubt) {
+		return InDoubt
+	}
+	return Failed
 }
 
 // Event is a client's report about transfer N. A client sends one with NoAnswer before it requests
@@ -128,10 +133,20 @@ func (l *Ledger) AwaitCommits(ctx context.Context, more int) error {
 	before := l.Commits()
 	return retry(ctx, "commits", func(context.Context) error {
 		if got := l.Commits() - before; got < more {
-			return fmt.Errorf("%d of %d transfers have committed", got, more)
+			return fmt.Errorf("%d of %d transfers have committed; last error: %s", got, more,
+				l.findLastError())
 		}
 		return nil
 	})
+}
+
+func (l *Ledger) findLastError() string {
+	for _, t := range slices.Backward(l.Transfers()) {
+		if t.Error != "" {
+			return t.Error
+		}
+	}
+	return "none"
 }
 
 // Transfers returns the transfers of the round, ordered by number.

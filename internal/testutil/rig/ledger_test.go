@@ -39,7 +39,7 @@ func TestAnswersAreWhatInTxMeant(t *testing.T) {
 		{&client.AbortedError{Err: io.EOF}, rig.RolledBack, txn.ID{}},
 		{&client.InDoubtError{ID: id, Err: io.EOF}, rig.InDoubt, id},
 		{&client.HeuristicError{Result: txn.Result{ID: id}}, rig.Heuristic, id},
-		{io.EOF, rig.InDoubt, txn.ID{}},
+		{io.EOF, rig.Failed, txn.ID{}},
 	} {
 		got := rig.NewAnswerEvent(7, c.err)
 		if got.Answer != c.want || got.ID != c.id || (c.err != nil) != (got.Error != "") {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -86,8 +87,9 @@ func (r *Rig) Transfer(ctx context.Context, c *client.Client, options ...client.
 
 // Load is a group of callers that repeat an operation.
 type Load struct {
-	stop    context.CancelFunc
-	callers sync.WaitGroup
+	stop      context.CancelFunc
+	callers   sync.WaitGroup
+	isStopped atomic.Bool
 }
 
 // StartLoad repeats [Rig.Transfer] until [Load.Stop] or [Rig.Close]. The calls use the variants in
@@ -103,7 +105,16 @@ func (r *Rig) StartLoad(
 		return r.Transfer(ctx, c, variants[call%int64(len(variants))]...)
 	})
 	r.addCloser(func() error { cancel(); load.Stop(); return nil })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.loads = append(r.loads, load)
 	return load
+}
+
+func (r *Rig) hasRunningLoad() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.loads, func(l *Load) bool { return !l.isStopped.Load() })
 }
 
 // Repeat runs an operation concurrently until [Load.Stop] or the end of ctx. Calls are numbered
@@ -128,4 +139,5 @@ func Repeat(ctx context.Context, callers int, operation func(call int64) error) 
 func (l *Load) Stop() {
 	l.stop()
 	l.callers.Wait()
+	l.isStopped.Store(true)
 }

@@ -33,7 +33,7 @@ type Rig struct {
 	LogName string
 
 	Coordinators []*Process
-	// Conn is connected to the coordinators of Config.Coordinators, if there are any.
+	// Conn is connected to the coordinators of Config.Coordinators. It is nil if there are none.
 	Conn *remote.Client
 	// Ledger has the transfers since the last [Rig.Audit].
 	Ledger Ledger
@@ -46,6 +46,7 @@ type Rig struct {
 
 	mu        sync.Mutex
 	processes []*Process
+	loads     []*Load
 	// parts has each server under each of its addresses.
 	parts map[string]Part
 	links []*Link

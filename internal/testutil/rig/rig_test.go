@@ -3,8 +3,10 @@
 package rig_test
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -51,6 +53,38 @@ func TestAuditReadsThePromotedStandby(t *testing.T) {
 	if err := r.Audit(ctx, c); err == nil || !strings.Contains(err.Error(), "half a transfer") {
 		t.Errorf("audit after a lost row: %v", err)
 	}
+}
+
+func TestAuditRejectsARoundThatProvesNothing(t *testing.T) {
+	t.Parallel()
+	ctx, r := t.Context(), rig.New(t, rig.Config{Template: true, Coordinators: 1,
+		Schema: []string{rig.Schema(), "ALTER TABLE ledger ADD CONSTRAINT closed CHECK (false)"}})
+	wantError := func(want string) {
+		t.Helper()
+		if err := r.Audit(ctx, r.Conn); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("audit: %v, want %q", err, want)
+		}
+	}
+	load := r.StartLoad(ctx, client.New(r.Conn), 1)
+	testmain.Await(t, "a failed transfer", func() bool { return len(r.Ledger.Transfers()) > 0 })
+	wantError("call Load.Stop")
+	load.Stop()
+	wantError(`constraint "closed"`)
+}
+
+func TestAbandonedProbeIsAwaited(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, rig.Config{Template: true})
+	rig.Must(t, r.Databases[1].Exec(t.Context(),
+		"BEGIN; SET LOCAL ROLE gavel_owner; PREPARE TRANSACTION 'gavelprobe.1.2'"))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if r.AwaitNoProbes(ctx) == nil {
+		t.Error("the probe was overlooked")
+	}
+	_, err := r.OpenEmbedded(t.Context())
+	rig.Must(t, err)
+	rig.Must(t, r.AwaitNoProbes(t.Context()))
 }
 
 func TestInitCreatesOrdinaryRoles(t *testing.T) {

@@ -39,10 +39,18 @@ func New(t testing.TB, config Config) *Rig {
 	return r
 }
 
+func requireShare(t testing.TB) *serverPool {
+	t.Helper()
+	if sharedServers == nil {
+		t.Fatal("TestMain must call testmain.Run(m, rig.Share())")
+	}
+	return sharedServers
+}
+
 // Gavel returns the shared build of gavel. It needs [Share].
 func Gavel(t testing.TB) string {
 	t.Helper()
-	binary, err := sharedServers.gavel()
+	binary, err := requireShare(t).gavel()
 	Must(t, err)
 	return binary
 }
@@ -50,7 +58,7 @@ func Gavel(t testing.TB) string {
 // SharedPostgres returns the shared server 0 or 1. It needs [Share].
 func SharedPostgres(t testing.TB, index int) *pghost.Server {
 	t.Helper()
-	server, err := sharedServers.postgres[index]()
+	server, err := requireShare(t).postgres[index]()
 	Must(t, err)
 	return server
 }
@@ -58,7 +66,7 @@ func SharedPostgres(t testing.TB, index int) *pghost.Server {
 // SharedEtcd returns the shared cluster. It needs [Share].
 func SharedEtcd(t testing.TB) *etcdhost.Cluster {
 	t.Helper()
-	cluster, err := sharedServers.etcd()
+	cluster, err := requireShare(t).etcd()
 	Must(t, err)
 	return cluster
 }
