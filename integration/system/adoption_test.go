@@ -50,7 +50,7 @@ func (n *node) orderCommit(t *testing.T, id txn.ID) {
 
 func TestUndecidedBranchOfAdoptedLogRefusesReads(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)
@@ -73,7 +73,7 @@ func TestUndecidedBranchOfAdoptedLogRefusesReads(t *testing.T) {
 
 func TestRunningOriginalOfAdoptedLogRefusesReads(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount)
 	n := startNode(t, r, v.adoptCopy(t).mount)
@@ -87,7 +87,7 @@ func TestRunningOriginalOfAdoptedLogRefusesReads(t *testing.T) {
 
 func TestAdoptionFencesTheOriginalDirectory(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v, file := newVolume(t, r), witness.In(t.TempDir())
 	withWitness := func(cfg *coordinator.Config) { cfg.Witness = file }
 	startNode(t, r, v.mount, withWitness).kill()
@@ -105,7 +105,7 @@ func TestAdoptionFencesTheOriginalDirectory(t *testing.T) {
 
 func TestHolderFromBeforeAdoptionHasLostItsLock(t *testing.T) {
 	t.Parallel()
-	r, a, _ := newBanks(t)
+	r, a, _ := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)
@@ -128,7 +128,7 @@ func TestHolderFromBeforeAdoptionHasLostItsLock(t *testing.T) {
 // The session that finishes a branch of the old log must not keep that log's lock names in use.
 func TestLockNameIsFreeAfterAdoptedBranchesHaveEnded(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount)
 	adopted := v.adoptCopy(t)

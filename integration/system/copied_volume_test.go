@@ -57,7 +57,7 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r, a, b := newBanks(t)
+			r, a, b := newBanksOnOneServer(t)
 			v := newVolume(t, r)
 			original := startNode(t, r, v.mount, paused)
 			must(t, original.transfer(t.Context()))
@@ -88,7 +88,7 @@ func TestSidecarRefusesTheOriginal(t *testing.T) {
 		"older":   {lacking(gavelv1.ParticipantService_ConfirmEpoch_FullMethodName)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, a, b := newBanks(t)
+			r, a, b := newBanksOnOneServer(t)
 			v, atA, atB := newVolume(t, r), serveSidecar(t, a, opts...), serveSidecar(t, b, opts...)
 			original := startNode(t, r, v.mount, paused, atA, atB)
 			must(t, original.transfer(t.Context()))
@@ -137,7 +137,7 @@ func cutOffAll(cfg *coordinator.Config) {
 // TestOriginalWithoutDatabasesAcknowledgesNothing: it cannot know that its copy runs.
 func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount, paused, cutOffAll)
 	startNode(t, r, v.snapshot().mount, paused)
@@ -154,7 +154,7 @@ func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
 
 func TestWitnessConfirmsForDatabasesThatAreDown(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	file := witness.In(t.TempDir())
 	w := &countedWitness{File: file}
 	n := startNode(t, r, cutOffAll, func(cfg *coordinator.Config) { cfg.Witness = w })
@@ -168,7 +168,7 @@ func TestWitnessConfirmsForDatabasesThatAreDown(t *testing.T) {
 
 func TestWitnessConfirmsForDatabasesThatArePaused(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	n := startNode(t, r,
 		func(cfg *coordinator.Config) { cfg.Witness = witness.In(t.TempDir()) })
 	n.app = client.New(beforeCommit{n.Coordinator, func() {
@@ -206,7 +206,7 @@ func (w *stalledWitness) Hello(context.Context, txn.Fence) error {
 
 func TestStalledWitnessDoesNotStopCommits(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	w := &stalledWitness{resumed: make(chan struct{})}
 	defer close(w.resumed)
 	n := startNode(t, r, func(cfg *coordinator.Config) {
@@ -221,7 +221,7 @@ func TestStalledWitnessDoesNotStopCommits(t *testing.T) {
 // comes back with the copy's epoch.
 func TestRestartedOriginalAcknowledgesNothing(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount, paused, cutOffAll)
 	original.app = client.New(beforeCommit{original.Coordinator, sync.OnceFunc(func() {
@@ -253,7 +253,7 @@ func (w *countedWitness) Hello(ctx context.Context, f txn.Fence) error {
 // TestWitnessRemembersASuccessorThatHasEnded: the databases do not.
 func TestWitnessRemembersASuccessorThatHasEnded(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	v, file := newVolume(t, r), witness.In(t.TempDir())
 	original := startNode(t, r, v.mount, paused, func(cfg *coordinator.Config) {
 		cfg.Witness = &pausedWitness{File: file}
@@ -284,7 +284,7 @@ func (w *pausedWitness) Hello(ctx context.Context, f txn.Fence) error {
 // TestDeposedOriginalDoesNotStartAgain: two starts would give it a higher epoch than its copy's.
 func TestDeposedOriginalDoesNotStartAgain(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount)
 	startNode(t, r, v.snapshot().mount)
@@ -304,7 +304,7 @@ func TestDeposedOriginalDoesNotStartAgain(t *testing.T) {
 // TestMarkerStopsARollback: the original commits at its delegate, and the copy has no record.
 func TestMarkerStopsARollback(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	v := newVolume(t, r)
 	original := startNode(t, r, v.mount, paused, unconfirmed)
 	must(t, original.transfer(t.Context()))

@@ -18,10 +18,10 @@ import (
 )
 
 // startExecutor starts a coordinator that runs the SQL of clients: at bank_a directly, and at
-// bank_b through a sidecar. A nil server selects the shared servers.
+// bank_b through a sidecar. A nil server selects one shared server.
 func startExecutor(t *testing.T, server *pghost.Server) (*rig.Rig, *rig.Process) {
 	t.Helper()
-	r := rig.New(t, rig.Config{Template: true, Coordinators: 1,
+	r := rig.New(t, rig.Config{Template: true, OneServer: true, Coordinators: 1,
 		Schema: []string{rig.Schema(), "ALTER TABLE account ADD CHECK (balance >= 0)"},
 		Databases: []rig.DatabaseConfig{{Server: server, Socket: true, Execute: true},
 			{Server: server, Socket: true, Execute: true, Sidecar: true}}})

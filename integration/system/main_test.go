@@ -41,7 +41,7 @@ func newBanksAt(t *testing.T, server *pghost.Server) (r *rig.Rig, a, b *rig.Data
 	return r, r.Databases[0], r.Databases[1]
 }
 
-// newBanksOnOneServer is [newBanks] for a test whose roles must reach both databases.
+// newBanksOnOneServer is [newBanks] with databases that share roles, sessions and prepared slots.
 func newBanksOnOneServer(t *testing.T) (r *rig.Rig, a, b *rig.Database) {
 	t.Helper()
 	r = rig.New(t, rig.Config{Template: true, OneServer: true,

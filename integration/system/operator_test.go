@@ -86,7 +86,7 @@ func TestDoctorFindsOlderFunctionsForLocks(t *testing.T) {
 
 func runDoctor(t *testing.T, flags ...string) string {
 	t.Helper()
-	return runGavel(t, append([]string{"doctor", "--all", "--call-timeout=1m"}, flags...)...).
+	return runGavel(t, append([]string{"doctor", "--call-timeout=1m"}, flags...)...).
 		joinLines()
 }
 

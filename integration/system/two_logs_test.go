@@ -34,7 +34,7 @@ func (n *node) awaitOthers(t *testing.T, logs ...txn.LogID) {
 
 func TestReadsAreRefusedWhileAnotherLogWorks(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v1, v2 := newVolume(t, r), newVolume(t, r)
 	first := startNode(t, r, v1.mount)
 	must(t, first.checkTotal(t))
@@ -74,7 +74,7 @@ func TestLogAtOneOfTheDatabasesDoesNotStopReads(t *testing.T) {
 // TestLogThatComesAndGoesExpiresARead: no look at the sessions can see this log.
 func TestLogThatComesAndGoesExpiresARead(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	v2 := newVolume(t, r)
 	first := startNode(t, r)
 	token, err := first.StartRead(t.Context(), txn.ReadStart{Resources: []string{"a", "b"}})
@@ -99,7 +99,7 @@ func TestLogThatComesAndGoesExpiresARead(t *testing.T) {
 
 func TestLogsBehindSidecarsSeeEachOther(t *testing.T) {
 	t.Parallel()
-	r, a, b := newBanks(t)
+	r, a, b := newBanksOnOneServer(t)
 	atA, atB := serveSidecar(t, a), serveSidecar(t, b)
 	v2 := newVolume(t, r)
 	first := startNode(t, r, atA, atB)
@@ -118,7 +118,7 @@ func TestLogsBehindSidecarsSeeEachOther(t *testing.T) {
 // killed in the middle of its work, and starts again.
 func TestNoReadIsWrongBetweenTwoLogs(t *testing.T) {
 	t.Parallel()
-	r, _, _ := newBanks(t)
+	r, _, _ := newBanksOnOneServer(t)
 	v2 := newVolume(t, r)
 	first := startNode(t, r)
 	ctx, stop := context.WithCancel(t.Context())

@@ -84,7 +84,7 @@ func TestEveryFormOfHostsIsRead(t *testing.T) {
 	must(t, err)
 	// The host without a port is an empty directory, because it gets the default port.
 	for _, hosts := range []string{"127.0.0.1:PORT," + url.PathEscape(t.TempDir()),
-		"[::ffff:127.0.0.1]:PORT,[::ffff:7f00:1]:PORT",
+		"127.0.0.1:PORT,localhost:PORT", "[::ffff:127.0.0.1]:PORT,[::ffff:7f00:1]:PORT",
 		url.PathEscape(socket.Host) + ":PORT"} {
 		hosts = strings.ReplaceAll(hosts, "PORT", tcp.Port())
 		text := fmt.Sprintf("postgres://%s@%s/postgres", tcp.User, hosts)

@@ -16,6 +16,8 @@ func TestURLIsReadAsMeantOrRefused(t *testing.T) {
 		"h/d?sslmode=disable&ssl=true":   "h/d?ssl=true",
 		"h/d?sslmode=verify-ca&ssl=true": "h/d?ssl=true&sslmode=verify-ca",
 		"h/d?password=a;b":               "h/d?password=a%3Bb",
+		"127.0.0.1:1,localhost/d":        "127.0.0.1:1,localhost/d",
+		"[::2]:1,[::1]:1/d":              "[::2]:1,[::1]:1/d",
 		"h/d\nPASSWORD=hunter2":          "",
 		"h/d&password=hunter2":           "",
 		"h/d?port=1?password=hunter2":    "",
