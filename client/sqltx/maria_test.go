@@ -18,7 +18,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -46,16 +45,12 @@ func newShop(t *testing.T, change ...func(*driversql.Config)) *shop {
 func newShopAt(t *testing.T, server *mariahost.Server, change ...func(*driversql.Config)) *shop {
 	t.Helper()
 	s := &shop{t: t}
-	account, err := postgres.Open(t.Context(), postgres.Config{Name: "bank_a",
-		DSN: banktest.A.DSN("postgres"), OwnerRole: "gavel_owner"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.atEnd(account.Close)
+	account := banktest.NewResource(t, "bank_a").Manager
 	s.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", account),
 		gaveltest.Of("stock", openStock(t, server)))
 	s.client = client.New(s)
-	if s.payments, err = sql.Open("pgx", banktest.A.DSN("postgres")); err != nil {
+	var err error
+	if s.payments, err = sql.Open("pgx", banktest.Rig.Database("bank_a").AppURL()); err != nil {
 		t.Fatal(err)
 	}
 	s.atEnd(s.payments.Close)

@@ -6,14 +6,12 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -22,11 +20,7 @@ import (
 )
 
 // gavel is the path of the binary, which is built once for all tests.
-var gavel string
-
-func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), testdb.SharedGavel(&gavel))...)
-}
+func TestMain(m *testing.M) { testmain.Run(m, banktest.Servers()...) }
 
 // fixture is a shop with its orders at bank_a, two lamps at bank_b, and a relay as a process.
 type fixture struct {
@@ -48,7 +42,7 @@ func newFixture(t *testing.T, p *fakeProvider) *fixture {
 	providerServer := httptest.NewServer(p.handler())
 	t.Cleanup(providerServer.Close)
 	s := &shop{client: w.Client, orders: w.A, provider: provider{providerServer.URL},
-		warehouse: pgxtx.New("bank_b", banktest.Pool(t, banktest.B))}
+		warehouse: w.B}
 	shopServer := httptest.NewServer(s.handler())
 	t.Cleanup(shopServer.Close)
 	startRelay(t, shopServer.URL+"/capture")
@@ -57,14 +51,9 @@ func newFixture(t *testing.T, p *fakeProvider) *fixture {
 
 func startRelay(t *testing.T, url string) {
 	t.Helper()
-	outbox := func(args ...string) *exec.Cmd {
-		args = append(append([]string{"outbox"}, args...), "--resource", "bank_a=env:SHOP")
-		cmd := exec.Command(gavel, args...)
-		cmd.Env = append(os.Environ(), "SHOP="+banktest.A.DSN("postgres"))
-		return cmd
-	}
-	testproc.MustRun(t, outbox("--apply"))
-	relay := testproc.Start(t, outbox("relay", "--publish", "capture="+url))
+	relay := testproc.Start(t, exec.Command(banktest.Rig.Gavel, "outbox", "relay",
+		"--resource", "bank_a="+banktest.Rig.Database("bank_a").ResourceURL(),
+		"--publish", "capture="+url))
 	// An earlier signal would arrive before the relay has its handler.
 	if err := relay.Await("output", func() bool { return relay.Output() != "" }); err != nil {
 		t.Fatal(err)

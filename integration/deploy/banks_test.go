@@ -7,50 +7,42 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-// banks are two databases of a PostgreSQL server, by their URLs. Alice has 100 in the first, Bob
-// has 100 in the second.
-type banks struct{ a, b string }
-
-func newBanks(t *testing.T) banks {
+// newBanks sets up two databases. Alice has 100 in the first, and Bob has 100 in the second.
+func newBanks(t *testing.T, config rig.Config) *rig.Rig {
 	t.Helper()
-	server := testdb.StartPostgres(t, pghost.Config{Name: "install"})
-	const table = testdb.Accounts
-	for _, step := range [][2]string{
-		{"postgres", "CREATE DATABASE bank_a"}, {"postgres", "CREATE DATABASE bank_b"},
-		{"bank_a", table + `INSERT INTO acct VALUES ('alice', 100)`},
-		{"bank_b", table + `INSERT INTO acct VALUES ('bob', 100)`},
-	} {
-		if err := server.Exec(t.Context(), step[0], step[1]); err != nil {
-			t.Fatal(err)
-		}
+	for _, name := range []string{"alice", "bob"} {
+		config.Databases = append(config.Databases, rig.DatabaseConfig{
+			Schema: []string{testdb.Accounts, "INSERT INTO acct VALUES ('" + name + "', 100)"}})
 	}
-	return banks{server.DSN("bank_a"), server.DSN("bank_b")}
+	return rig.New(t, config)
 }
 
-// startServers starts two servers, runs SQL in each, and returns the superusers' URLs.
-func startServers(t *testing.T, sql ...string) banks {
+// startServers starts two servers that gavel has not set up, runs SQL in each, and returns the
+// superusers' URLs.
+func startServers(t *testing.T, sql ...string) [2]string {
 	t.Helper()
 	start := func(name string) string {
 		config := pghost.Config{Name: name, Settings: map[string]string{"fsync": "off"}}
 		return testdb.StartPostgres(t, config, sql...).TCPDSN("postgres")
 	}
-	return banks{start("bank_a"), start("bank_b")}
+	return [2]string{start("bank_a"), start("bank_b")}
 }
 
-// want compares what Alice and Bob have.
-func (b banks) want(t *testing.T, alice, bob int) {
+// wantTransfer checks that Alice has paid 30 to Bob.
+func wantTransfer(t *testing.T, r *rig.Rig) {
 	t.Helper()
-	b.wantInTable(t, "acct", alice, bob)
+	wantTransferInTable(t, "acct", [2]string{r.Databases[0].AppURL(), r.Databases[1].AppURL()})
 }
 
-func (b banks) wantInTable(t *testing.T, table string, alice, bob int) {
+func wantTransferInTable(t *testing.T, table string, urls [2]string) {
 	t.Helper()
-	for url, want := range map[string]int{b.a: alice, b.b: bob} {
-		conn, err := pgx.Connect(t.Context(), url)
+	for i, want := range []int{70, 130} {
+		conn, err := pgx.Connect(t.Context(), urls[i])
 		if err != nil {
 			t.Fatal(err)
 		}

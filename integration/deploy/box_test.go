@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -82,7 +83,7 @@ func newSite(t *testing.T, all []box) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.programs["etcd"], s.programs["gavel"] = etcd, testdb.Gavel(t)
+	s.programs["etcd"], s.programs["gavel"] = etcd, rig.Gavel(t)
 	s.scheme, s.web = "http://", &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	if all[0].files != nil {
 		s.secure(all[0])

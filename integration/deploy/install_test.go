@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // TestClone runs the commands of docs/operations/install.md for a clone: the binary knows its
@@ -73,12 +75,12 @@ func (u *user) checkSDK(t *testing.T, addSDK string) {
 	u.run(t, dir, "go", "mod", "init", "example.org/transfer")
 	u.run(t, dir, "sh", "-euc", addSDK)
 
-	banks := newBanks(t)
-	u.env = append(u.env, "GAVEL_ADDR="+startCoordinator(t, u.gavel, banks), "BANK_A="+banks.a,
-		"BANK_B="+banks.b)
+	r := newBanks(t, rig.Config{Gavel: u.gavel, Coordinators: 1})
+	u.env = append(u.env, "GAVEL_ADDR="+r.GRPC(), "BANK_A="+r.Databases[0].AppURL(),
+		"BANK_B="+r.Databases[1].AppURL())
 	said := u.run(t, dir, "go", "run", ".", "alice", "bob", "30")
 	if !strings.Contains(said, "moved 30 from alice to bob") {
 		t.Error(said)
 	}
-	banks.want(t, 70, 130)
+	wantTransfer(t, r)
 }

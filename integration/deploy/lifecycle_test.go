@@ -31,7 +31,7 @@ type testRun struct {
 
 // checkLifecycle ends a client's coordinator in each way. Each start also shows that the previous
 // run has left the databases usable.
-func (l language) checkLifecycle(t *testing.T, p *project, b banks) {
+func (l language) checkLifecycle(t *testing.T, p *project, urls [2]string) {
 	must(t, os.CopyFS(p.dir, os.DirFS("testdata/hold")))
 	t.Run("a killed test run stops gavel", func(t *testing.T) {
 		r := l.startRun(t, p)
@@ -45,7 +45,7 @@ func (l language) checkLifecycle(t *testing.T, p *project, b banks) {
 	})
 	t.Run("stopping waits for gavel", func(t *testing.T) {
 		r := l.startRun(t, p)
-		admin, err := url.Parse(b.a)
+		admin, err := url.Parse(urls[0])
 		must(t, err)
 		if password, _ := admin.User.Password(); strings.Contains(commandLine(r.dev), password) {
 			t.Error("the command line of gavel contains the password")
@@ -56,7 +56,7 @@ func (l language) checkLifecycle(t *testing.T, p *project, b banks) {
 		}
 	})
 	t.Run("the application role is set up", func(t *testing.T) {
-		conn, err := pgx.Connect(t.Context(), b.a)
+		conn, err := pgx.Connect(t.Context(), urls[0])
 		must(t, err)
 		defer conn.Close(t.Context())
 		var isMember bool
@@ -66,7 +66,8 @@ func (l language) checkLifecycle(t *testing.T, p *project, b banks) {
 		}
 	})
 	t.Run("a failure has the explanation", func(t *testing.T) {
-		p.useBanks(t, banks{b.a, strings.Replace(b.b, "/postgres?", "/absent?", 1)}, l.isJDBC)
+		absent := strings.Replace(urls[1], "/postgres?", "/absent?", 1)
+		p.useBanks(t, [2]string{urls[0], absent}, l.isJDBC)
 		_, output := testproc.Run(t, p.command(l.hold))
 		wantText(t, output, "gavel dev exited with status", "bank_b", `"absent"`)
 	})

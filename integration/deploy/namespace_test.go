@@ -19,7 +19,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/base/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/kubehost"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -34,7 +34,7 @@ func startCluster(t *testing.T) cluster {
 	t.Helper()
 	dir := testmain.Tool(t, "kubernetes")
 	c := cluster{kubehost.Start(t), strings.Join([]string{filepath.Join(dir, "bin"),
-		filepath.Dir(testdb.Gavel(t)), os.Getenv("PATH")}, string(os.PathListSeparator))}
+		filepath.Dir(rig.Gavel(t)), os.Getenv("PATH")}, string(os.PathListSeparator))}
 	c.StartControllers(t, "statefulset-controller", "job-controller",
 		"garbage-collector-controller", "persistentvolume-binder-controller")
 	return c

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // machine is one on which the deb was unpacked: a folder that stands for its root.
@@ -40,14 +41,16 @@ func TestPackage(t *testing.T) {
 	t.Run("the unit of etcd", m.checkEtcdUnit)
 	t.Run("the first start makes the log, and no other does", m.checkFirstLog)
 	t.Run("a transfer", func(t *testing.T) {
-		banks := newBanks(t)
-		t.Setenv("BANK_A", banks.a)
-		t.Setenv("BANK_B", banks.b)
-		address := serve(t, m.coordinator("--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0",
-			"--execute", "bank_a=env:BANK_A", "--execute", "bank_b=env:BANK_B"))
+		r := newBanks(t, rig.Config{Gavel: m.path("/usr/bin/gavel")})
+		flags := []string{"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"}
+		for _, d := range r.Databases {
+			t.Setenv(strings.ToUpper(d.Name), d.ResourceURL())
+			flags = append(flags, "--execute", d.Name+"="+d.FlagURL(rig.AppRole))
+		}
+		address := serve(t, m.coordinator(flags...))
 		run(t, m.path("/usr/bin/gavel"), "exec", "--coordinator", address,
 			"bank_a", "UPDATE acct SET bal = bal - 30", "bank_b", "UPDATE acct SET bal = bal + 30")
-		banks.want(t, 70, 130)
+		wantTransfer(t, r)
 	})
 	t.Run("the unit of sidecars", m.checkParticipantUnit)
 	t.Run("purge", m.checkPurge)

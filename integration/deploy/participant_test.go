@@ -5,12 +5,12 @@ package deploy
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
@@ -25,17 +25,16 @@ func (m machine) checkParticipantUnit(t *testing.T) {
 	}
 	text, err := os.ReadFile(unit)
 	must(t, err)
-	banks := newBanks(t)
-	gavel, log := m.path("/usr/bin/gavel"), filepath.Join(t.TempDir(), "log")
-	run(t, gavel, "log", "init", log)
-	args := []string{"coordinator", "--data", log, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"}
-	for name, url := range map[string]string{"bank_a": banks.a, "bank_b": banks.b} {
-		addr := m.startParticipant(t, strings.ReplaceAll(string(text), "%i", name), url)
-		args = append(args, "--resource", name+"=grpc://"+addr, "--execute", name)
+	gavel := m.path("/usr/bin/gavel")
+	r := newBanks(t, rig.Config{Gavel: gavel})
+	args := []string{"coordinator", "--data", r.Log, "--grpc=127.0.0.1:0", "--http=127.0.0.1:0"}
+	for _, d := range r.Databases {
+		addr := m.startParticipant(t, strings.ReplaceAll(string(text), "%i", d.Name), d)
+		args = append(args, "--resource", d.Name+"=grpc://"+addr, "--execute", d.Name)
 	}
 	run(t, gavel, "exec", "--coordinator", serve(t, exec.Command(gavel, args...)),
 		"bank_a", "UPDATE acct SET bal = bal - 30", "bank_b", "UPDATE acct SET bal = bal + 30")
-	banks.want(t, 70, 130)
+	wantTransfer(t, r)
 
 	wrong := exec.CommandContext(t.Context(), "sh", "-c", unitValue(t, string(text), "ExecStart"))
 	out, _ := wrong.CombinedOutput() // Its exit code is compared.
@@ -48,15 +47,15 @@ func (m machine) checkParticipantUnit(t *testing.T) {
 
 // startParticipant does what an operator and systemd do for an instance of the unit, and returns
 // the sidecar's address.
-func (m machine) startParticipant(t *testing.T, unit, url string) string {
+func (m machine) startParticipant(t *testing.T, unit string, d *rig.Database) string {
 	t.Helper()
 	sample, err := os.ReadFile(m.path("/etc/gavel/participant.env.example"))
 	must(t, err)
 	addr, env := testmain.ReservedAddr(t), unitValue(t, unit, "EnvironmentFile")
-	edited := strings.NewReplacer("127.0.0.1:7450", addr+" --sql env:DATABASE",
+	edited := strings.NewReplacer("127.0.0.1:7450", addr+" --sql env:APP",
 		"127.0.0.1:7451", "127.0.0.1:0").Replace(string(sample))
 	edited = regexp.MustCompile("(?m)^DATABASE=.*$").
-		ReplaceAllLiteralString(edited, "DATABASE='"+url+"'")
+		ReplaceAllLiteralString(edited, "DATABASE='"+d.ResourceURL()+"'\nAPP='"+d.AppURL()+"'")
 	state, command := m.path("/var/lib/"+unitValue(t, unit, "StateDirectory")),
 		unitValue(t, unit, "ExecStart")
 	if !strings.Contains(command, " --data "+state+" ") {

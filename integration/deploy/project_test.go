@@ -79,12 +79,13 @@ func pathWithout(t *testing.T, programs ...string) string {
 	return strings.Join(dirs, string(filepath.ListSeparator))
 }
 
-func (p *project) useBanks(t *testing.T, b banks, isJDBC bool) {
+func (p *project) useBanks(t *testing.T, urls [2]string, isJDBC bool) {
 	t.Helper()
+	a, b := urls[0], urls[1]
 	if isJDBC {
-		b = banks{languages.JDBC(t, b.a), languages.JDBC(t, b.b)}
+		a, b = languages.JDBC(t, a), languages.JDBC(t, b)
 	}
-	p.env = append(p.env, "BANK_A="+b.a, "BANK_B="+b.b, "ADMIN_A="+b.a, "ADMIN_B="+b.b)
+	p.env = append(p.env, "BANK_A="+a, "BANK_B="+b, "ADMIN_A="+a, "ADMIN_B="+b)
 }
 
 func (p *project) command(line string) *exec.Cmd {

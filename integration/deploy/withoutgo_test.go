@@ -62,7 +62,7 @@ func checkWithoutGo(t *testing.T, packages string) {
 
 			output := l.followManual(t, p)
 			wantText(t, output, "committed\n")
-			b.wantInTable(t, "demo", 70, 130)
+			wantTransferInTable(t, "demo", b)
 			l.checkRequests(t, output+p.run(t, l.printLog))
 			wantText(t, p.run(t, l.printNotices), readFile(t, "LICENSE"),
 				"==== github.com/jackc/pgx/v5@")

@@ -11,7 +11,7 @@ import (
 
 func (w *world) readBacklog(limits relay.Limits) relay.Backlog {
 	w.t.Helper()
-	b, err := relay.ReadBacklog(w.t.Context(), relay.Database{DSN: w.dsn}, limits)
+	b, err := relay.ReadBacklog(w.t.Context(), w.db(), limits)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestChangeDeadNeedsApproval(t *testing.T) {
 	w := newWorld(t)
 	w.fill("paid", "NULL", "x", 2)
 	w.exec("UPDATE gavel.message SET attempts = 8, dead = now()")
-	db := relay.Database{DSN: w.dsn}
+	db := w.db()
 	g, err := relay.FindDead(t.Context(), db, 1)
 	if err != nil || g.Count != 2 {
 		t.Fatalf("%+v, %v", g, err)

@@ -3,14 +3,12 @@ package relay_test
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,23 +16,19 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-var srv *pghost.Server
+func TestMain(m *testing.M) { testmain.Run(m, rig.Share()) }
 
-func TestMain(m *testing.M) {
-	testmain.Run(m,
-		testdb.Postgres(&srv, pghost.Config{Name: "messages"}, "CREATE ROLE gavel LOGIN"))
-}
-
-// world is a database with messages, and an HTTP server that receives them.
+// world is an HTTP server that receives the messages of a database. Applications and relays have
+// the roles of gavel init.
 type world struct {
-	t    testing.TB
-	dsn  string
+	t        testing.TB
+	database *rig.Database
+	// conn belongs to the superuser.
 	conn *pgx.Conn
 	site *httptest.Server
 
@@ -52,28 +46,27 @@ type world struct {
 	firstPause, lastPause time.Duration
 }
 
-// worlds numbers the databases.
-var worlds atomic.Int32
+func newWorld(t testing.TB) *world { return newWorldIn(t, rig.DatabaseConfig{}) }
 
-func newWorld(t testing.TB) *world { return newWorldIn(t, "UTF8") }
-
-func newWorldIn(t testing.TB, encoding string) *world {
+func newWorldIn(t testing.TB, config rig.DatabaseConfig) *world {
 	t.Helper()
-	name := fmt.Sprint("d", worlds.Add(1))
-	testdb.Exec(t, srv, "postgres", "CREATE DATABASE "+name+
-		" TEMPLATE template0 LOCALE 'C' ENCODING "+encoding)
-	w := &world{t: t, dsn: srv.TCPDSN(name), got: map[string][]string{}, ids: map[string]string{},
+	r := rig.New(t, rig.Config{Template: true, Databases: []rig.DatabaseConfig{config}})
+	w := &world{t: t, database: r.Databases[0],
+		got: map[string][]string{}, ids: map[string]string{},
 		answer:     func(string, string) int { return http.StatusOK },
 		firstPause: time.Millisecond, lastPause: 20 * time.Millisecond}
-	var err error
-	if w.conn, err = pgx.Connect(t.Context(), w.dsn); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = w.conn.Close(context.Background()) })
-	w.exec(strings.Join(pgbranch.OutboxSchema("gavel"), ";"))
+	w.conn = w.connectAsAdmin()
 	w.site = httptest.NewServer(w)
 	t.Cleanup(w.site.Close)
 	return w
+}
+
+func (w *world) connectAsAdmin() *pgx.Conn {
+	w.t.Helper()
+	conn, err := pgx.Connect(w.t.Context(), w.database.AdminURL())
+	rig.Must(w.t, err)
+	w.t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	return conn
 }
 
 func (w *world) exec(sql string, args ...any) {
@@ -86,7 +79,9 @@ func (w *world) exec(sql string, args ...any) {
 // write commits a message. An empty key is none.
 func (w *world) write(topic, key, payload string) {
 	w.t.Helper()
-	w.exec(pgbranch.PutMessage, topic, key, []byte(payload), "{}")
+	_, err := w.database.Pool.Exec(w.t.Context(), pgbranch.PutMessage, topic, key,
+		[]byte(payload), "{}")
+	rig.Must(w.t, err)
 }
 
 // fill commits n messages. key is an expression of their number i.
@@ -166,24 +161,15 @@ func (w *world) awaitPayload(lane, want string) {
 }
 
 // count is how many rows of the table fulfil a condition.
-func (w *world) count(where string) (n int) {
+func (w *world) count(where string) int {
 	w.t.Helper()
-	sql := "SELECT count(*) FROM gavel.message WHERE " + where
-	err := w.conn.QueryRow(w.t.Context(), sql).Scan(&n)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return n
+	return rig.Value[int](w.t, w.database, "SELECT count(*) FROM gavel.message WHERE "+where)
 }
 
 // newWorldConn is a second connection to the database, for the handler of the server.
 func newWorldConn(t testing.TB, w *world) func(sql string) {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), w.dsn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	conn := w.connectAsAdmin()
 	return func(sql string) {
 		if _, err := conn.Exec(context.Background(), sql); err != nil {
 			t.Error(err)
@@ -191,4 +177,6 @@ func newWorldConn(t testing.TB, w *world) func(sql string) {
 	}
 }
 
-func (w *world) db() relay.Database { return relay.Database{DSN: w.dsn} }
+func (w *world) db() relay.Database {
+	return relay.Database{DSN: w.database.URL(rig.CoordinatorRole)}
+}

@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -187,12 +189,14 @@ func TestRemovalIsNoCommitForStrictReads(t *testing.T) {
 // The relay has only the rights of its role, at a database with unusual defaults.
 func TestTextArrivesAtAnyDefaults(t *testing.T) {
 	t.Parallel()
-	w := newWorldIn(t, "LATIN1")
+	name := "latin_" + strings.ToLower(rand.Text())
+	rig.Must(t, rig.SharedPostgres(t, 0).Exec(t.Context(), "postgres",
+		"CREATE DATABASE "+name+" TEMPLATE template0 LOCALE 'C' ENCODING LATIN1"))
+	w := newWorldIn(t, rig.DatabaseConfig{Database: name})
 	w.exec(`INSERT INTO gavel.message (topic, key, payload) VALUES ('paid', U&'J\00FCrgen', 'a');
 		DO $$BEGIN EXECUTE format('ALTER DATABASE %1$I SET default_transaction_read_only = on;
 			ALTER DATABASE %1$I SET default_transaction_isolation = serializable',
 			current_database()); END$$`)
-	w.dsn = srv.DSN(w.conn.Config().Database) + "&user=gavel"
 	w.relay("*")
 	w.await("paid/Jürgen", "a")
 	testmain.Await(t, "an empty table", func() bool { return w.count("true") == 0 })

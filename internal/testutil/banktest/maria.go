@@ -5,25 +5,29 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // M is the server of bank_m while tests run with [MariaServer].
 var M *mariahost.Server
 
-// MariaServer is what testmain.Run has to be given, besides [Servers], for [NewWithMaria].
+// MariaServer sets up bank_m for [NewWithMaria]. Pass it to testmain.Run after [Servers].
 func MariaServer() testmain.Need {
-	statements := append(xabranch.Schema(), "CREATE DATABASE bank_m",
-		`CREATE TABLE bank_m.acct (id VARCHAR(20) PRIMARY KEY, bal BIGINT NOT NULL)
-			ENGINE = InnoDB`,
-		"CREATE USER app@localhost", "CREATE USER gavel@localhost",
-		"GRANT ALL ON bank_m.* TO app@localhost", "GRANT SELECT ON bank_m.* TO gavel@localhost")
-	return testdb.MariaDB(&M, mariahost.Config{Name: "bank_m"},
-		append(statements, xabranch.Grants("app@localhost", "gavel@localhost")...)...)
+	return testmain.Setup(func(s *testmain.Shared) error {
+		r, err := rig.Start(s.Context(), rig.Config{Gavel: Rig.Gavel,
+			Databases: []rig.DatabaseConfig{{Name: "bank_m", MariaDB: true, Private: true,
+				Socket: true, Schema: []string{
+					"CREATE TABLE acct (id VARCHAR(20) PRIMARY KEY, bal BIGINT NOT NULL)"}}}})
+		if err != nil {
+			return err
+		}
+		s.Cleanup(func() error { return r.Close(s.Context()) })
+		M = r.Databases[0].MariaDB
+		return nil
+	})
 }
 
 // NewWithMaria is [New] for a Bob whose account is in bank_m, at MariaDB.
