@@ -23,11 +23,8 @@ const topic = "paid"
 // broker starts a server, and returns its address for --publish and what arrives there.
 type broker func(t *testing.T) (url string, messages <-chan *message.Message)
 
-// The soak adds Kafka to both variables.
-var (
-	topicBrokers = map[string]broker{"NATS": startNATS}
-	brokerNeeds  = []testmain.Need{testmain.Setup(build)}
-)
+// The soak adds the needs of Kafka.
+var brokerNeeds = []testmain.Need{testmain.Setup(build)}
 
 func subscribe(t *testing.T, s message.Subscriber, err error) <-chan *message.Message {
 	t.Helper()

@@ -30,3 +30,7 @@ func TestKafkaRefusesOnlyTheBadMessage(t *testing.T) {
 		}
 	}
 }
+
+func TestKilledRelayLosesNothingAtKafka(t *testing.T) { killed(t, startKafka) }
+
+func TestUnknownTopicIsNoRefusalAtKafka(t *testing.T) { checkUnknownTopic(t, startKafka) }

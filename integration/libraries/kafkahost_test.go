@@ -217,7 +217,6 @@ func startKafka(t *testing.T) (string, <-chan *message.Message) {
 }
 
 func init() {
-	topicBrokers["Kafka"] = startKafka
 	brokerNeeds = append(brokerNeeds, testmain.Setup(setUpKafka),
 		// The metrics library of sarama never stops its clock.
 		testmain.IgnoreLeak("github.com/rcrowley/go-metrics.(*meterArbiter).tick"))

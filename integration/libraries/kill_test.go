@@ -66,9 +66,7 @@ func (c *consumer) poll(messages <-chan *message.Message) {
 // once.
 func TestKilledRelayLosesNothing(t *testing.T) {
 	t.Run("HTTP", func(t *testing.T) { killed(t, startHTTP) })
-	for name, start := range topicBrokers {
-		t.Run(name, func(t *testing.T) { killed(t, start) })
-	}
+	t.Run("NATS", func(t *testing.T) { killed(t, startNATS) })
 }
 
 func killed(t *testing.T, start broker) {
@@ -158,17 +156,15 @@ const waiting = `pg_stat_activity
 
 // The broker has no such topic, or the part of it that has one is down. It may take the message
 // later.
-func TestUnknownTopicIsNoRefusal(t *testing.T) {
-	for name, start := range topicBrokers {
-		t.Run(name, func(t *testing.T) {
-			url, _ := start(t)
-			emptyOutbox(t)
-			write(t, "SELECT 'unknown', 'k' || i, '' FROM generate_series(1, 10) i")
-			startRelay(t, url)
-			testmain.Await(t, "attempts whose errors name the topic as the cause", func() bool {
-				checkNoRefusal(t)
-				return countMessages(t, "error LIKE '%topic%'") == 10
-			})
-		})
-	}
+func TestUnknownTopicIsNoRefusal(t *testing.T) { checkUnknownTopic(t, startNATS) }
+
+func checkUnknownTopic(t *testing.T, start broker) {
+	url, _ := start(t)
+	emptyOutbox(t)
+	write(t, "SELECT 'unknown', 'k' || i, '' FROM generate_series(1, 10) i")
+	startRelay(t, url)
+	testmain.Await(t, "attempts whose errors name the topic as the cause", func() bool {
+		checkNoRefusal(t)
+		return countMessages(t, "error LIKE '%topic%'") == 10
+	})
 }
