@@ -116,7 +116,12 @@ test-release: ## what a release needs in addition to the gate: cross builds, tes
 	$(MAKE) cross test-race
 	@scripts/install-tools $(SOAK_TOOLS)
 	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(filter-out $(ALONE),$(SOAKED))))
-	@$(if $(PKG),,$(call run_tests,-tags=soak,$(ALONE)))
+	@$(if $(PKG),,$(MAKE) test-alone)
+
+.PHONY: test-alone
+test-alone: FIRST_TIER := soak
+test-alone:
+	@$(call run_tests,-tags=soak,$(ALONE))
 
 # $(call test_area,TOOLS,PACKAGES[,TAG])
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))

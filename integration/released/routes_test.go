@@ -45,6 +45,10 @@ func routes(t *testing.T) string {
 	for _, route := range all {
 		method, where, _ := strings.Cut(route, " ")
 		status, contentType := send(t, method, address+where, "{}")
+		// The generated code lets a server compile without the handler of a call.
+		if status == http.StatusNotImplemented {
+			t.Errorf("%s has no handler", route)
+		}
 		// What is asked for in vain is no transaction, which JSON says, or no route.
 		json := strings.HasPrefix(contentType, "application/json")
 		if status != http.StatusNotFound || json {

@@ -7,11 +7,14 @@ sed -nE 's/.*"Package":"([^"]+)".*"Output":"CPU time: ([0-9]+) s user, ([0-9]+) 
   awk '$1 + $2 >= 20 { printf "%4d s of CPU time: %s\n", $1 + $2, $3 }' | sort -rn
 layer='(explore|sim|log|crash|mutants): .*'
 sed -nE 's/.*"Output":"( +[^ ]+\.go:[0-9]+: )?('"$layer"')\\n"\}$/\2/p' "$GOTESTSUM_JSONFILE" | sort
-passed=$(grep -cE '"Action":"pass".*"Test":' "$GOTESTSUM_JSONFILE" || true)
+# If -run matches no subtest, the parent test passes and Go only prints a warning. Field 12 is the package.
+passed=$(awk -F '"' '/"Action":"pass".*"Test":/ { passed[$12]++ }
+  /"Output":"testing: warning: no tests to run/ && !/"Test":/ { unmatched[$12] }
+  END { for (p in passed) if (!(p in unmatched)) sum += passed[p]; print sum + 0 }' "$GOTESTSUM_JSONFILE")
 mv "$GOTESTSUM_JSONFILE" "${GOTESTSUM_JSONFILE%.*}" # without the process id
 skipped=
 ((TESTS_SKIPPED == 0)) || skipped=", $TESTS_SKIPPED skipped"
 ((passed + TESTS_FAILED + TESTS_SKIPPED > 0)) ||
-  echo "No test has run. Tests with a build tag run in make test-gate or make soak."
+  echo "No test has run. Check PKG and -run. Tests with a build tag run in make test-gate or make soak."
 echo "tests: $passed passed, $TESTS_FAILED failed$skipped"
 ((TESTS_SKIPPED == 0 && passed > 0))

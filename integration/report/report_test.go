@@ -32,7 +32,7 @@ func TestMakeTestTellsTheOutcome(t *testing.T) {
 		t.Run(c.pkg, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "make", "-C", "../..", "test",
-				"PKG=./integration/report/testdata/"+c.pkg,
+				"PKG=./integration/report/testdata/"+c.pkg, "TESTFLAGS=",
 				"EVENTS="+filepath.Join(t.TempDir(), "events"))
 			out, err := cmd.CombinedOutput()
 			if (err == nil) != c.good {
@@ -44,6 +44,15 @@ func TestMakeTestTellsTheOutcome(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestMistypedSubtestFails(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "make", "-C", "../..", "test",
+		"PKG=./integration/report/testdata/good", "TESTFLAGS=-run=Test/typo",
+		"EVENTS="+filepath.Join(t.TempDir(), "events")).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "No test has run") {
+		t.Errorf("make: %v\n%s", err, out)
 	}
 }
 

@@ -68,6 +68,7 @@ func TestGoFilesFollowTheRules(t *testing.T) {
 			packages[path.Dir(name)] = append(packages[path.Dir(name)], f)
 			checkSleeps(t, f)
 			checkTables(t, f)
+			checkTier(t, f)
 		}
 	}
 	for dir, files := range packages {
@@ -77,6 +78,30 @@ func TestGoFilesFollowTheRules(t *testing.T) {
 		if slices.ContainsFunc(files, startsGoroutines) && !hasLeakCheck(packages, dir) {
 			t.Errorf("%s starts goroutines, but its TestMain does not call testmain.Run", dir)
 		}
+	}
+}
+
+var (
+	buildConstraint = regexp.MustCompile(`(?m)^//go:build (.*)$`)
+	// make test omits these packages of the nested modules.
+	needsTag = regexp.MustCompile(`^integration/(libraries/|deploy/[^/]*$)`)
+)
+
+// checkTier finds test files that no target runs. The Makefile and scripts/run-test-binary
+// recognize a tier by the text of its build constraint.
+func checkTier(t *testing.T, f goFile) {
+	if !f.isTest {
+		return
+	}
+	allowed, got := []string{"integration || soak", "soak"}, ""
+	if !needsTag.MatchString(f.path) {
+		allowed = append(allowed, "", "unix", "mutants")
+	}
+	if match := buildConstraint.FindStringSubmatch(readFile(t, f.path)); match != nil {
+		got = match[1]
+	}
+	if !slices.Contains(allowed, got) {
+		t.Errorf("%s: the build constraint must be one of %q (got %q)", f.path, allowed, got)
 	}
 }
 
@@ -153,9 +178,13 @@ func hasLeakCheck(packages map[string][]goFile, dir string) bool {
 	if !slices.ContainsFunc(files, isTest) && files[0].Name.Name == "main" {
 		return true
 	}
-	// A command without unit tests runs in the tests of the command tree.
+	// A command without unit tests can run in any package that tests the command tree.
 	if !slices.ContainsFunc(files, isTest) && strings.HasPrefix(dir, "cmd/gavel/") {
-		files = packages["cmd/gavel/internal/testing/commands"]
+		return !slices.ContainsFunc([]string{"commands", "console", "operations"},
+			func(name string) bool {
+				tests := packages["cmd/gavel/internal/testing/"+name]
+				return !slices.ContainsFunc(tests, findsLeaks)
+			})
 	}
 	return slices.ContainsFunc(files, findsLeaks)
 }
