@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -83,4 +84,5 @@ func (u *user) checkSDK(t *testing.T, addSDK string) {
 		t.Error(said)
 	}
 	wantTransfer(t, r)
+	r.Coordinators[0].Current().Terminate(t, syscall.SIGTERM)
 }
