@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
@@ -220,6 +221,11 @@ func TestHangingTopicLeavesRoom(t *testing.T) {
 	}
 }
 
+// newBenchmarkWorld uses a private server, because the shared servers run no autovacuum.
+func newBenchmarkWorld(b *testing.B) *world {
+	return newWorldIn(b, rig.DatabaseConfig{Private: true})
+}
+
 // BenchmarkBacklog reports the processor time of the relay's session at PostgreSQL, for a message.
 // It sends the whole backlog.
 func BenchmarkBacklog(b *testing.B) {
@@ -231,7 +237,7 @@ func BenchmarkBacklog(b *testing.B) {
 }
 
 func drainBacklog(b *testing.B, form string, n int) {
-	w := newWorld(b)
+	w := newBenchmarkWorld(b)
 	var got atomic.Int64
 	done := make(chan struct{})
 	w.site.Config.Handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -271,7 +277,7 @@ func BenchmarkFairness(b *testing.B) {
 		"hot-key":      func(w *world) { w.fill("paid", "'hot'", "x", 300_000) },
 	} {
 		b.Run(name, func(b *testing.B) {
-			w := newWorld(b)
+			w := newBenchmarkWorld(b)
 			w.firstPause, w.lastPause, w.answer = 0, 0, failBad(http.StatusInternalServerError)
 			fill(w)
 			w.write("paid", "alice", "a")

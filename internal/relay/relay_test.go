@@ -166,7 +166,7 @@ func TestOneRelaySends(t *testing.T) {
 // TestRemovalIsNoCommitForStrictReads: the relay's deletes are housekeeping. Autovacuum may commit
 // at any moment, so one quiet round is enough.
 func TestRemovalIsNoCommitForStrictReads(t *testing.T) {
-	w := newWorld(t)
+	w := newWorldIn(t, rig.DatabaseConfig{Private: true})
 	for range 5 {
 		w.write("paid", "", "1")
 		saw, err := pgbranch.See(t.Context(), w.conn.PgConn())
