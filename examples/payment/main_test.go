@@ -19,7 +19,6 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// gavel is the path of the binary, which is built once for all tests.
 func TestMain(m *testing.M) { testmain.Run(m, banktest.Servers()...) }
 
 // fixture is a shop with its orders at bank_a, two lamps at bank_b, and a relay as a process.
