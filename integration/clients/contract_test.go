@@ -18,7 +18,7 @@ func TestSampledContract(t *testing.T) {
 	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
 		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
 		"soft-time-limit": "psycopg django", "plain-timeout": oneOfEach,
-		"unknown-database": transports + " django", "callee-killed": "",
+		"unknown-database": transports + " django", "callee-killed": "", "aftermath-slow": "",
 		"pool-in-outage": "psycopg asyncpg sqlalchemy-session pg jdbc"}
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		if only, found := narrow[b.name]; found {

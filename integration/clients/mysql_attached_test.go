@@ -25,11 +25,18 @@ func attachedBehaviours() []behaviour {
 		row("attached-visible", mysqlDrivers, attachedVisible),
 		row("attached-no-release", mysqlDrivers, attachedNoRelease),
 		row("attached-lost-reply", mysqlDrivers, attachedLostReply),
+		row("attached-in-doubt", mysqlDrivers, attachedInDoubt),
+		row("attached-takeover", mysqlDrivers, attachedTakeover),
+		row("attached-migration", mysqlDrivers, inEachStage(attachedMigration)),
+		row("attached-backup", mysqlDrivers, inEachStage(attachedBackup)),
+		{name: "attached-concurrent", only: mysqlDrivers, check: attachedConcurrent},
 		row("attached-old-begin", mysqlDrivers, attachedOldBegin),
 		row("attached-rollback", mysqlSessions, attachedRollback),
 		row("attached-late", mysqlSessions, attachedLate),
 		row("attached-paused", mysqlDrivers, attachedPaused),
 		row("attached-service", mysqlCallees, attachedService),
+		row("attached-service-lost-reply", mysqlCallees, attachedServiceLostReply),
+		row("attached-service-backup", mysqlCallees, attachedServiceBackup),
 	}
 }
 
@@ -94,13 +101,33 @@ func attachedNoRelease(c *trial, bank string) {
 		{"a commit without a release", http.StatusOK,
 			object{"transaction": object{"outcome": "OUTCOME_COMMITTED", "branches": branches}}},
 		{"an older coordinator", http.StatusBadRequest, object{"code": "invalid_argument"}},
-		{"a gateway's abort", http.StatusConflict, object{"code": "aborted"}},
 	} {
 		c.openAccount()
 		c.interceptCommits(c.replyWith(r.status, r.body),
 			func(*exchange) { c.expectDetached(bank, r.name) })
 		c.expectCommit(c.attempt(c.transferThen()))
 	}
+	// The abort of a gateway is no outcome. The client may ask again, or detach.
+	c.openAccount()
+	c.interceptRetry(c.replyWith(http.StatusConflict, object{"code": "aborted"}), func(*exchange) {
+		if c.prepared(bank) == "" {
+			c.errorf("the client has finished its branch after a gateway's abort")
+		}
+	})
+	c.expectCommit(c.attempt(c.transferThen()))
+}
+
+// interceptRetry applies a fault to the first request for a commit, and passes the second to retry.
+func (c *trial) interceptRetry(fault, retry func(*exchange)) {
+	var calls atomic.Int32
+	c.intercept("CommitTransaction", func(x *exchange) {
+		switch calls.Add(1) {
+		case 1:
+			fault(x)
+		case 2:
+			retry(x)
+		}
+	})
 }
 
 func refusalBody(code, reason string) object {
@@ -126,12 +153,87 @@ func (c *trial) expectDetached(bank, after string) {
 	}
 }
 
+// attachedSession returns the session that has the account's prepared branch, or 0.
+func (c *trial) attachedSession(bank string) int {
+	if name := c.prepared(bank); name != "" {
+		return c.lockHolder(bank, name)
+	}
+	return 0
+}
+
+// expectAttachedRetry checks the request that follows a fault.
+func (c *trial) expectAttachedRetry(bank, after string) func(*exchange) {
+	return func(x *exchange) {
+		if x.request["attached"] == nil || c.attachedSession(bank) == 0 {
+			c.errorf("the client has given up its branch after %s", after)
+		}
+	}
+}
+
+func loseRequest(x *exchange) { x.lose = true }
+
+func loseReply(x *exchange) {
+	x.forward()
+	x.lose = true
+}
+
+// transientFaults returns the faults after which a client keeps its branches, and asks again.
+func (c *trial) transientFaults() map[string]func(*exchange) {
+	return map[string]func(*exchange){
+		"a lost request": loseRequest,
+		"a transient refusal": c.replyWith(http.StatusTooManyRequests,
+			refusalBody("resource_exhausted", "OVERLOADED")),
+		"a reply without an outcome": c.replyWith(http.StatusOK,
+			object{"transaction": object{"outcome": "OUTCOME_UNKNOWN"}}),
+	}
+}
+
 // attachedLostReply: the release is lost, or the server's reply to XA COMMIT.
 func attachedLostReply(c *trial, bank string) {
-	c.interceptCommits(func(x *exchange) { x.lose = x.forward() != nil }, nil)
-	c.expectCommit(c.attempt(c.transferThen()))
-	c.openAccount()
+	faults := c.transientFaults()
+	faults["a lost reply"] = loseReply
+	for name, fault := range faults {
+		c.interceptRetry(fault, c.expectAttachedRetry(bank, name))
+		c.expectCommit(c.attempt(c.transferThen()))
+		c.openAccount()
+	}
 	c.withLostReply(bank, "XA COMMIT", func() { c.expectCommit(c.attempt(c.transferThen())) })
+}
+
+// attachedInDoubt: at the end of the outcome timeout, the client leaves its branch to the
+// coordinator.
+func attachedInDoubt(c *trial, _ string) {
+	c.settings.PatienceMS = shortTimeout.Milliseconds()
+	c.intercept("CommitTransaction", loseReply)
+	c.intercept("GetTransaction", loseRequest)
+	c.expect(c.attemptOnly(c.transferThen()), "the transaction", inDoubt)
+	c.awaitFree(banks[:]...)
+	c.expectChanges(-30, 30)
+}
+
+// attachedTakeover: the coordinator dies after its decision, and the new owner releases the branch.
+func attachedTakeover(c *trial, bank string) {
+	kill := sync.OnceFunc(func() { c.party.meetOnce(func() { c.must(c.failOver()) }) })
+	defer kill()
+	var calls atomic.Int32
+	var isReleased atomic.Bool
+	c.interceptCommits(func(x *exchange) {
+		if calls.Add(1) == 1 {
+			loseReply(x)
+			kill()
+			return
+		}
+		result, _ := x.forward()["transaction"].(object)
+		branches, _ := result["branches"].([]any)
+		hasRelease := func(b any) bool { return b.(object)["released"] == true }
+		if slices.ContainsFunc(branches, hasRelease) && c.attachedSession(bank) != 0 {
+			isReleased.Store(true)
+		}
+	}, nil)
+	c.expectCommit(c.attempt(c.transferThen()))
+	if !isReleased.Load() {
+		c.errorf("the client has no release from the new owner")
+	}
 }
 
 // attachedOldBegin: an older coordinator or sidecar does not announce support.
@@ -239,6 +341,34 @@ func (c *trial) expectManyCalls(bank, url string) {
 	for _, account := range accounts {
 		if a, b := c.changes(account); a+b != 1 {
 			c.errorf("a call changed its balance by %+d, want +1", a+b)
+		}
+	}
+}
+
+// attachedServiceLostReply: a service asks again for the decision of its caller.
+func attachedServiceLostReply(c *trial, bank string) {
+	c.settings.Registered, c.settings.PlainCommit = true, true
+	url := c.startService()
+	for name, fault := range c.transientFaults() {
+		c.openAccount()
+		var calls atomic.Int32
+		retried := make(chan struct{})
+		c.intercept("EnlistBranch", func(x *exchange) {
+			if x.request["attached"] == nil {
+				return
+			}
+			switch calls.Add(1) {
+			case 1:
+				fault(x)
+			case 2:
+				c.expectAttachedRetry(bank, name)(x)
+				close(retried)
+			}
+		})
+		await := c.call(func() { c.waitFor("the service's retry after "+name, retried) })
+		c.expect(c.attempt(single(request(url, c.update(bank, 1)), await)), "the call", ok)
+		if c.expectSum(1); c.failure() != nil {
+			return
 		}
 	}
 }

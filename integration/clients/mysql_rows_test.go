@@ -19,6 +19,8 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-refusals", check: atEachMySQL(mysqlRefusals)},
 		{name: "mysql-savepoints", check: atEachMySQL(mysqlSavepoints), only: "jdbc"},
 		{name: "mysql-deadlock", check: atEachMySQL(mysqlDeadlock), only: mysqlDrivers},
+		{name: "mysql-backup-lock", check: atEachMySQL(mysqlBackupLock), only: mysqlDrivers},
+		{name: "mysql-keeps-session", check: atEachMySQL(mysqlKeepsSession), only: mysqlSessions},
 		{name: "mysql-hidden-commit", check: atEachMySQL(mysqlHiddenCommit), only: mysqlDrivers},
 		{name: "mysql-addresses", check: atEachMySQL(mysqlAddresses), only: mysqlDrivers},
 		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: mysqlDrivers},

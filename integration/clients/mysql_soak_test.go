@@ -65,6 +65,13 @@ func (r mysqlRun) run(t *testing.T) {
 	})
 }
 
+// TestAttachedBranchesCommitConcurrently needs two MariaDB servers.
+func TestAttachedBranchesCommitConcurrently(t *testing.T) {
+	t.Parallel()
+	newMixedWorld(t, "mariadb-mariadb").runRows(t, attachedBehaviours(),
+		func(l *library, b behaviour) bool { return l.can(b) && b.name == "attached-concurrent" })
+}
+
 // notForNode has the rows that need deferred constraints, settings of PostgreSQL, or a pool of pg.
 // driver/mysql.test.js covers the test mode and the refusals.
 const notForNode = "test-mode native-errors tenant-listener join-refuses"
@@ -196,7 +203,13 @@ func TestMySQLMutants(t *testing.T) {
 	w := newMixedWorld(t, "mariadb-mysql")
 	for l, mutants := range listMySQLMutants() {
 		for _, m := range mutants {
-			t.Run(m.behaviour+"/"+m.library, func(t *testing.T) { w.killMutant(t, l, m) })
+			t.Run(m.behaviour+"/"+m.library, func(t *testing.T) {
+				if m.behaviour == "attached-concurrent" {
+					newMixedWorld(t, "mariadb-mariadb").killMutant(t, l, m)
+				} else {
+					w.killMutant(t, l, m)
+				}
+			})
 		}
 	}
 	for _, m := range pythonMySQLProgramMutants() {

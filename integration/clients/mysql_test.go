@@ -66,7 +66,7 @@ func TestSampledMySQL(t *testing.T) {
 	t.Parallel()
 	sample := strings.Fields(`commits error-ignored prepare-fails stray-commit ended-by-hand
 		deadlock mysql-refusals mysql-alone killed-after-prepare attached-metadata-lock
-		attached-no-release native-caught-error`)
+		attached-no-release attached-lost-reply attached-migration aftermath native-caught-error`)
 	isChosen := func(l *library, b behaviour) bool {
 		return l.isIn(mysqlDrivers) && l.can(b) && slices.Contains(sample, b.name) ||
 			l.isIn(mysqlSessions) && b.name == "mysql-session"
