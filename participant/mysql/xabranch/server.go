@@ -105,9 +105,10 @@ func About(ctx context.Context, conn *sql.Conn) (Place, error) {
 // scan reads the server's columns into p, and any further columns into more.
 func (p *Place) scan(row *sql.Row, more ...any) error {
 	var readOnly string
+	var unused any
 	err := row.Scan(append([]any{&p.Version, &p.Database, &readOnly, &p.Flush, &p.BinaryLog,
 		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.serverID, &p.session,
-		&p.detaches, &p.waitTimeout, &p.autocommit, &p.fingerprint, new(any)}, more...)...)
+		&p.detaches, &p.waitTimeout, &p.autocommit, &p.fingerprint, &unused, &unused}, more...)...)
 	p.ReadOnly = isOn(readOnly)
 	return err
 }

@@ -3,6 +3,7 @@ package xabranch
 import (
 	"context"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -21,7 +22,7 @@ func (b *Branch) fillSQL(statement string, more ...uint64) string {
 // lockSession takes the branch's user lock, and limits the session's idle time. The limit frees the
 // branch of a paused process, even if the adapter may not kill sessions.
 func (b *Branch) lockSession(ctx context.Context, timeout time.Duration) error {
-	seconds := b.place.waitTimeout
+	seconds := uint64(math.MaxInt32)
 	if timeout > 0 {
 		seconds = uint64(timeout/time.Second) + branchsql.IdleMarginSeconds
 	}
@@ -48,7 +49,7 @@ func (b *Branch) unlockSession(ctx context.Context) error {
 	}
 	// Only a setting has changed, or the application has released the lock.
 	return exec(ctx, b.conn, b.fillSQL("SET SESSION wait_timeout = IF(RELEASE_LOCK($1), $3, $3), "+
-		branchsql.RestoreInsertID))
+		branchsql.RestoreSession))
 }
 
 // checkSameSession returns ErrPooled or ErrMoved if the session or its database has changed.

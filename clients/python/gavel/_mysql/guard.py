@@ -158,7 +158,8 @@ class Guard(Branch):
     def _send_cancel(self) -> None:
         """A lock wait would outlast a closed connection, and keep the branch's rows."""
         try:
-            kill = fill_text(_KILL_STATEMENT, self.driver.server.id, self.driver.server.session)
+            server = self.driver.server
+            kill = fill_text(_KILL_STATEMENT, server.id, server.session, server.run_mark)
             run_in_thread(self.driver.run_separately, kill).result(_CANCEL_LIMIT)
         except Exception as error:
             log.warning("a statement at %s was not cancelled, so its rows may stay locked: %r", self.resource, error)

@@ -25,6 +25,8 @@ class Server:
         #: It changes with the session, the database, and the settings that are checked.
         self.fingerprint = row[13]
         self.database = int(row[14])
+        #: It tells this run of the server from a later run, which reuses the numbers of sessions.
+        self.run_mark = row[15]
         #: XA PREPARE detaches the branch from its session.
         self.detaches = self._is_on(10)
         self.is_mariadb = "MariaDB" in row[0]
@@ -42,7 +44,7 @@ class Server:
 
     def is_registered(self, enlistment: Enlistment) -> bool:
         """Reports whether the identity was read, and is the identity of the branch's resource."""
-        if len(self._row) <= 15:
+        if len(self._row) <= 16:
             return False
         registered = enlistment.description.get("at", {}).get("identity", {})
         return not registered.get("system") or self._build_identity().items() <= registered.items()
@@ -62,11 +64,11 @@ class Server:
         raise CheckError("55000", why)
 
     def build_evidence(self, xid: str) -> dict[str, Any]:
-        return {"xid": xid, "identity": self._build_identity(), "position": {"timeline": 1, "lsn": self._row[16]}}
+        return {"xid": xid, "identity": self._build_identity(), "position": {"timeline": 1, "lsn": self._row[17]}}
 
     def _build_identity(self) -> dict[str, Any]:
         """Combines the number in gavel.identity with the server_id, as the coordinator does."""
-        system = int(self._row[15]) ^ (int(self.id) * 0x9E37_79B9_7F4A_7C15)
+        system = int(self._row[16]) ^ (int(self.id) * 0x9E37_79B9_7F4A_7C15)
         return {"system": str(system % 2**64), "database": self.database}
 
     def _is_too_old(self) -> bool:

@@ -11,7 +11,8 @@ export const CHECK_IDLE =
 /**
  * Returns version, database, read_only, flush setting, log_bin, whether the binary log is
  * synced, whether the server and the session log statements, server_id, session, whether
- * XA PREPARE detaches, wait_timeout, autocommit, fingerprint, and the database's number.
+ * XA PREPARE detaches, wait_timeout, autocommit, fingerprint, the database's number, and
+ * the mark of the server's run.
  */
 export const READ_SERVER =
   "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, " +
@@ -22,7 +23,7 @@ export const READ_SERVER =
   "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, " +
   "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 " +
   "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS " +
-  "BINARY)), 1)";
+  "BINARY)), 1), UUID_SHORT()";
 
 /**
  * Is READ_SERVER with system and position. It precedes XA START, because a SERIALIZABLE
@@ -37,7 +38,7 @@ export const IDENTIFY =
   "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, " +
   "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 " +
   "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS " +
-  "BINARY)), 1), `system`, high FROM gavel.identity";
+  "BINARY)), 1), UUID_SHORT(), `system`, high FROM gavel.identity";
 
 /** Commits an ordinary transaction, whatever completion_type is. */
 export const COMMIT =
@@ -56,7 +57,12 @@ export const LOCK =
   "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, " +
   "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 " +
   "/*!80029 + @@xa_detach_on_prepare */)) = $2 AND @@session.wait_timeout = $3, " +
-  "GET_LOCK($1, 0), 0)) IS NOT TRUE) = 0, 0, LEAST($3, $4))";
+  "GET_LOCK($1, 0), 0)) IS NOT TRUE) = 0, 0, LEAST($3, $4)) /*M! , @gavel_idle = " +
+  "@@idle_transaction_timeout, @gavel_idle_read = @@idle_readonly_transaction_timeout, " +
+  "@gavel_idle_write = @@idle_write_transaction_timeout, idle_transaction_timeout = " +
+  "LEAST(@@idle_transaction_timeout, $4), idle_readonly_transaction_timeout = " +
+  "LEAST(@@idle_readonly_transaction_timeout, $4), idle_write_transaction_timeout = " +
+  "LEAST(@@idle_write_transaction_timeout, $4) */";
 
 /** Takes name and fingerprint. The generated key is the xid. */
 export const INSERT_ROW =
@@ -77,7 +83,10 @@ export const UNLOCK =
   "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 " +
   "/*!80029 + @@xa_detach_on_prepare */)) = $2, RELEASE_LOCK($1), 0)) IS NOT TRUE) = 0, 0, " +
   "$3), last_insert_id = COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), " +
-  "@gavel_insert_id = NULL";
+  "@gavel_insert_id = NULL /*M! , idle_transaction_timeout = IF(@gavel_idle, @gavel_idle, " +
+  "@@idle_transaction_timeout), idle_readonly_transaction_timeout = IF(@gavel_idle_read, " +
+  "@gavel_idle_read, @@idle_readonly_transaction_timeout), idle_write_transaction_timeout " +
+  "= IF(@gavel_idle_write, @gavel_idle_write, @@idle_write_transaction_timeout) */";
 
 /** Marks the start of an ordinary transaction. */
 export const SET_GUARD =
@@ -87,9 +96,13 @@ export const SET_GUARD =
 export const CHECK_GUARD =
   "RELEASE SAVEPOINT gavel_guard";
 
-/** Takes server_id and session. A new connection may lead to another server. */
+/**
+ * Takes server_id, session and the mark of the server's run. It fails with
+ * UNKNOWN_SESSION at another server, and after a restart.
+ */
 export const KILL_SESSION =
-  "KILL CONNECTION IF(@@server_id = $1, $2, 0)";
+  "KILL CONNECTION IF(@@server_id = $1 AND UUID_SHORT() BETWEEN $3 AND $3 + 8388607, $2, " +
+  "4294967295)";
 
 /** Counts statements that XA refuses, even within a procedure. */
 export const COUNT_ENDS =

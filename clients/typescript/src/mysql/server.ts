@@ -14,6 +14,8 @@ export class Server {
   readonly waitTimeout: string;
   /** It changes with the session, the database, and the settings that are checked. */
   readonly fingerprint: string;
+  /** It tells this run of the server from a later run, which reuses the numbers of sessions. */
+  readonly runMark: string;
   readonly #version: string;
   readonly #database: number;
   readonly #row: readonly string[];
@@ -28,6 +30,7 @@ export class Server {
     this.waitTimeout = this.#readColumn(11);
     this.fingerprint = this.#readColumn(13);
     this.#database = Number(this.#readColumn(14));
+    this.runMark = this.#readColumn(15);
   }
 
   /** With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a prepared branch. */
@@ -45,7 +48,7 @@ export class Server {
 
   /** Reports whether the identity was read, and is the identity of the branch's resource. */
   isRegistered({ at }: BranchAnswer): boolean {
-    if (!this.#readColumn(15)) return false;
+    if (!this.#readColumn(16)) return false;
     const [registered, { system, database }] = [at?.identity, this.#identity];
     return !registered?.system || (registered.system === system && registered.database === database);
   }
@@ -66,12 +69,12 @@ export class Server {
 
   /** Takes the number of the branch's row. */
   buildEvidence(xid: string): Evidence {
-    return { xid, identity: this.#identity, position: { timeline: 1, lsn: this.#readColumn(16) } };
+    return { xid, identity: this.#identity, position: { timeline: 1, lsn: this.#readColumn(17) } };
   }
 
   /** Combines the number in gavel.identity with the server_id, as the coordinator does. */
   get #identity(): Evidence["identity"] {
-    const system = BigInt(this.#readColumn(15)) ^ (BigInt(this.id) * 0x9e37_79b9_7f4a_7c15n);
+    const system = BigInt(this.#readColumn(16)) ^ (BigInt(this.id) * 0x9e37_79b9_7f4a_7c15n);
     return { system: String(BigInt.asUintN(64, system)), database: this.#database };
   }
 

@@ -167,7 +167,7 @@ export class Session {
     let second: Connection | undefined;
     try {
       second = connectAgain(this.#connection);
-      const killed = runQuery(second, fillText(text.KILL_SESSION, this.#server.id, this.#server.session));
+      const killed = runQuery(second, fillText(text.KILL_SESSION, this.#server.id, this.#server.session, this.#server.runMark));
       if (!(await endsWithin(cleanupTimeout, killed))) throw new Error("the server did not answer");
     } catch (error) {
       if (errorNumber(error) !== text.UNKNOWN_SESSION) emitWarning("a statement could not be cancelled, so its rows may stay locked", error);

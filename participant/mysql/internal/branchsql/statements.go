@@ -32,7 +32,7 @@ const (
 		`@@log_bin AND @@global.binlog_format = 'STATEMENT', ` +
 		`@@log_bin AND @@session.binlog_format = 'STATEMENT', @@server_id, CONNECTION_ID(), ` +
 		detaches + `, @@session.wait_timeout, @@autocommit, ` + fingerprint +
-		`, GREATEST(CRC32(` + Database + `), 1)`
+		`, GREATEST(CRC32(` + Database + `), 1), UUID_SHORT()`
 
 	// An expression cannot signal an error. So require + condition + then + value + ")" overflows
 	// unless the condition is true, which is an error in every sql_mode.
@@ -44,9 +44,27 @@ const (
 // deprecates an assignment within an expression, but a SET would cost a round trip.
 const saveInsertID = `(@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL`
 
-// RestoreInsertID is the part of a SET that restores LAST_INSERT_ID(), if the branch has a row.
-const RestoreInsertID = `last_insert_id = ` +
-	`COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), @gavel_insert_id = NULL`
+// Within a transaction, each of these settings of MariaDB replaces wait_timeout, unless it is 0. So
+// LOCK saves and limits them too.
+const limitIdleTimeouts = ` /*M! , @gavel_idle = @@idle_transaction_timeout, ` +
+	`@gavel_idle_read = @@idle_readonly_transaction_timeout, ` +
+	`@gavel_idle_write = @@idle_write_transaction_timeout, ` +
+	`idle_transaction_timeout = LEAST(@@idle_transaction_timeout, $4), ` +
+	`idle_readonly_transaction_timeout = LEAST(@@idle_readonly_transaction_timeout, $4), ` +
+	`idle_write_transaction_timeout = LEAST(@@idle_write_transaction_timeout, $4) */`
+
+// RestoreSession is the part of a SET that restores LAST_INSERT_ID(), if the branch has a row, and
+// those of MariaDB's idle timeouts that were not 0.
+const RestoreSession = `last_insert_id = ` +
+	`COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), @gavel_insert_id = NULL` +
+	` /*M! , idle_transaction_timeout = IF(@gavel_idle, @gavel_idle, @@idle_transaction_timeout), ` +
+	`idle_readonly_transaction_timeout = ` +
+	`IF(@gavel_idle_read, @gavel_idle_read, @@idle_readonly_transaction_timeout), ` +
+	`idle_write_transaction_timeout = ` +
+	`IF(@gavel_idle_write, @gavel_idle_write, @@idle_write_transaction_timeout) */`
+
+// NoSession is an ID that no session has. MariaDB 11.8 can have sessions with the ID 0.
+const NoSession = `4294967295`
 
 // The statements of a branch. [Texts] describes each of them.
 const (
@@ -66,12 +84,19 @@ const (
 		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */`
 
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
-		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))`
+		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))` +
+		limitIdleTimeouts
 	InsertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
 		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2 AND ` + saveInsertID + then +
 		`IF(` + detaches + `, 0, CONNECTION_ID())), CURRENT_USER())`
 	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
-		` = $2, RELEASE_LOCK($1), 0)` + then + `$3), ` + RestoreInsertID
+		` = $2, RELEASE_LOCK($1), 0)` + then + `$3), ` + RestoreSession
+
+	// A restarted server reuses the IDs of sessions. UUID_SHORT() is the server's start time in
+	// seconds, shifted left by 24 bits, plus the number of its calls. So a value that has grown by
+	// less than 2^23 comes from the same run of the server.
+	KillSession = `KILL CONNECTION IF(@@server_id = $1 AND ` +
+		`UUID_SHORT() BETWEEN $3 AND $3 + 8388607, $2, ` + NoSession + `)`
 
 	SetGuard   = `SAVEPOINT gavel_guard`
 	CheckGuard = `RELEASE SAVEPOINT gavel_guard`
@@ -99,7 +124,7 @@ func Texts() []Constant[string] {
 		{"READ_SERVER", ReadServer, "Returns version, database, read_only, flush setting, " +
 			"log_bin, whether the binary log is synced, whether the server and the session log " +
 			"statements, server_id, session, whether XA PREPARE detaches, wait_timeout, " +
-			"autocommit, fingerprint, and the database's number."},
+			"autocommit, fingerprint, the database's number, and the mark of the server's run."},
 		{"IDENTIFY", Identify, "Is READ_SERVER with system and position. It precedes XA START, " +
 			"because a SERIALIZABLE branch would keep the row locked."},
 		{"COMMIT", Commit, "Commits an ordinary transaction, whatever completion_type is."},
@@ -111,8 +136,8 @@ func Texts() []Constant[string] {
 			"and restores the LAST_INSERT_ID() from before INSERT_ROW."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
-		{"KILL_SESSION", `KILL CONNECTION IF(@@server_id = $1, $2, 0)`,
-			"Takes server_id and session. A new connection may lead to another server."},
+		{"KILL_SESSION", KillSession, "Takes server_id, session and the mark of the server's " +
+			"run. It fails with UNKNOWN_SESSION at another server, and after a restart."},
 		{"COUNT_ENDS", CountEnds, "Counts statements that XA refuses, even within a procedure."},
 		{"PLAIN_WORDS", PlainWords, "The first words of statements that cannot commit."},
 	}
