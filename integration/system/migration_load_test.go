@@ -66,11 +66,19 @@ type paymentLoad struct {
 // alone.
 func checkMigrationAdvice(t *testing.T, r *rig.Rig, server string) {
 	config := "--config=" + r.Coordinators[0].SettingsFile
+	warnings := 1 // Both resources are at one server.
+	if r.Databases[0].MariaDB.MySQL() {
+		warnings = 0
+	}
 	for command, out := range map[string]string{"init": r.InitOutput,
 		"doctor": testproc.MustRun(t, r.Command(t.Context(), "doctor", config))} {
-		if strings.Contains(out, "can lose the committed rows") == r.Databases[0].MariaDB.MySQL() ||
+		if strings.Count(out, "can lose the committed rows") != warnings ||
 			strings.Contains(out, "SET GLOBAL old_mode") != (server == "mariadb-11.8") {
 			t.Errorf("gavel %s gives the wrong advice on migrations:\n%s", command, out)
+		}
+		hasRisks := warnings == 1 || rig.Value[bool](t, r.Databases[0], "SELECT @@log_bin")
+		if n := strings.Count(out, "XA has risks"); n > 1 || (n == 1) != hasRisks {
+			t.Errorf("gavel %s warns %d times about XA:\n%s", command, n, out)
 		}
 	}
 	testproc.MustRun(t, r.Command(t.Context(), "status", "check", config))

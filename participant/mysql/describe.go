@@ -15,9 +15,9 @@ import (
 )
 
 // Describe connects, identifies the database, and checks everything in its set-up that would make
-// commits fail later. Each fault comes with the SQL that corrects it. Describe prepares an empty
-// transaction and rolls it back, and has the server sync the position of its history. It changes
-// nothing else.
+// commits fail later. Each fault comes with the SQL that corrects it. Describe has the server sync
+// the position of its history, and changes nothing else. It prepares no test transaction, which
+// would stay prepared if this process died.
 //
 // If the database is not the registered database, the description includes a failed check.
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
@@ -67,7 +67,8 @@ func (r *Resource) describeServer(
 	d.MayStayAttached = known.MariaDB()
 	verifyErr := r.connector.verifyServer(known, before)
 	d.Checks = append(d.Checks, checkServer(known, verifyErr), checkFlush(known),
-		checkBinaryLog(ctx, s, known), checkFormat(known))
+		checkFormat(known))
+	d.Checks = append(d.Checks, checkBinaryLog(ctx, s, known)...)
 	if participant.IsQuickCheck(ctx) {
 		return d, nil
 	}
@@ -94,7 +95,7 @@ func (r *Resource) describeServer(
 	}
 	d.Used = len(prepared.Names) + prepared.Unknown
 	for _, run := range []func(context.Context, *session) participant.Check{
-		checkHorizon, checkWrites, checkCluster, checkEngines, checkClock, checkPrepare,
+		checkHorizon, checkWrites, checkCluster, checkEngines, checkClock,
 	} {
 		d.Checks = append(d.Checks, run(ctx, s))
 	}
@@ -145,39 +146,6 @@ func checkFlush(place xabranch.Place) participant.Check {
 				"failure", place.Flush)
 	}
 	return check.OK("every commit is synced")
-}
-
-// checkBinaryLog checks the durability of the binary log. Servers before MariaDB 12.3 lack
-// binlog_storage_engine and always keep the binary log in separate files.
-func checkBinaryLog(ctx context.Context, s *session, place xabranch.Place) participant.Check {
-	var engine string
-	err := s.QueryRowContext(ctx, "SELECT COALESCE(@@binlog_storage_engine, '')").Scan(&engine)
-	if err != nil && xabranch.Number(err) != numUnknownVariable {
-		return check.Fail(check.RetryFix, "look for the binary log: %v", err)
-	}
-	return checkBinaryLogSettings(place, engine)
-}
-
-// checkBinaryLogSettings evaluates the settings. A binary log inside a storage engine is synced and
-// recovered with the data, so sync_binlog has no effect.
-func checkBinaryLogSettings(place xabranch.Place, engine string) participant.Check {
-	if place.BinaryLog && engine != "" {
-		return check.OK("the binary log is in %s, and is synced and recovered with the data",
-			engine)
-	}
-	if place.BinaryLog && !place.BinaryLogSynced {
-		return check.Fail("SET GLOBAL sync_binlog = 1; -- and in the configuration",
-			"the binary log is on and not synced: what commits is not durable then")
-	}
-	if place.BinaryLog && !place.MariaDB() && !place.TooOld() {
-		return check.OK("the binary log is synced, and recovered together with prepared branches")
-	}
-	if place.BinaryLog {
-		return check.Warn("compare a replica with this server after a crash, before you fail over "+
-			"to it", "the binary log is on: after a crash in the middle of XA PREPARE or XA "+
-			"COMMIT a replica may hold other data than this server")
-	}
-	return check.OK("no binary log that could disagree after a crash")
 }
 
 func checkFormat(place xabranch.Place) participant.Check {
@@ -331,17 +299,4 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 			"of a branch there", tables)
 	}
 	return check.OK("all tables that this account can see are of InnoDB")
-}
-
-// checkPrepare prepares an empty transaction and rolls it back. Its XID format differs from
-// gavel's, so sweeps ignore it. The transaction holds no locks and does not survive a restart.
-func checkPrepare(ctx context.Context, s *session) participant.Check {
-	xid := fmt.Sprintf("'gavelprobe.%d'", s.id)
-	for _, verb := range []string{"XA START", "XA END", "XA PREPARE", "XA ROLLBACK"} {
-		if _, err := s.ExecContext(ctx, verb+" "+xid); err != nil {
-			return check.Fail(check.AfterOthersFix, "%s failed: %v", verb,
-				err)
-		}
-	}
-	return check.OK("a transaction was prepared and rolled back")
 }

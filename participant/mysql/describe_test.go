@@ -20,8 +20,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// describe returns the description, and its findings by level. The findings omit MariaDB's warning
-// about migrations, which no set-up removes.
+// xaRisks starts the warning about the limits of XA.
+const xaRisks = "XA has risks"
+
+// describe returns the description, and its findings by level. The findings omit the warnings about
+// XA and about MariaDB's migrations, which no set-up removes.
 func describe(
 	t *testing.T, c mysql.Config,
 ) (participant.Description, map[participant.Level]string) {
@@ -37,7 +40,8 @@ func describe(
 	}
 	found := map[participant.Level]string{}
 	for _, check := range d.Checks {
-		if onMySQL || !strings.Contains(check.What, migrationRisk) {
+		if !strings.HasPrefix(check.What, xaRisks) &&
+			(onMySQL || !strings.Contains(check.What, migrationRisk)) {
 			found[check.Level] += check.What + " | " + check.Fix + "\n"
 		}
 		if (check.Fix == "") != (check.Level == participant.LevelOK) || check.What == "" {
@@ -58,6 +62,24 @@ func TestDescribe(t *testing.T) {
 		if level != participant.LevelOK {
 			t.Errorf("%v: %s", level, text)
 		}
+	}
+}
+
+// A process can die at any moment, so it must not prepare a transaction that no sweep would finish.
+func TestDescribePreparesNothing(t *testing.T) {
+	root := connect(t, srv, "root", "bank")
+	countPrepares := func() (count string) {
+		err := root.QueryRowContext(t.Context(), "SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'").
+			Scan(new(string), &count)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return count
+	}
+	before := countPrepares()
+	describe(t, config(srv))
+	if after := countPrepares(); after != before {
+		t.Errorf("the server has counted %s XA PREPAREs, and %s before", after, before)
 	}
 }
 
@@ -194,7 +216,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 			}
 			for _, c := range d.Checks {
 				switch {
-				case c.Level == participant.LevelOK, strings.HasPrefix(c.Fix, "compare a replica"):
+				case c.Level == participant.LevelOK, strings.HasPrefix(c.What, xaRisks):
 				case strings.Contains(c.What, migrationRisk): // It has a separate test.
 				case again == 1:
 					t.Errorf("%s: after the advice: %+v", fault, c)

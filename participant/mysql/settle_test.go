@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -14,17 +13,6 @@ import (
 
 // Settings are those of each session, for the tests.
 var Settings = settings
-
-// Where the binary log is part of InnoDB (MariaDB 12.3), sync_binlog has no effect and is no fault.
-func TestPureSyncBinlogIsNotJudgedInInnoDB(t *testing.T) {
-	unsynced := xabranch.Place{BinaryLog: true}
-	if c := checkBinaryLogSettings(unsynced, "InnoDB"); c.Level != participant.LevelOK {
-		t.Errorf("in InnoDB: %+v", c)
-	}
-	if c := checkBinaryLogSettings(unsynced, ""); c.Level != participant.LevelFail {
-		t.Errorf("in files: %+v", c)
-	}
-}
 
 // A position that another question has made durable meanwhile is not told as a lower one than was
 // asked for.

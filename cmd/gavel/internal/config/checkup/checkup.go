@@ -29,6 +29,8 @@ type Finding struct {
 	// database is that of a resource, and logDatabase that of a log in PostgreSQL. Each is set in
 	// one finding about it.
 	database, logDatabase txn.Identity
+	// mysqlServer identifies the server in the checks of a MySQL or MariaDB resource.
+	mysqlServer uint64
 	// logPlace is set with logDatabase.
 	logPlace string
 	// connections is set in the finding about a server's connections.

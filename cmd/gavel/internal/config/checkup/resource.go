@@ -30,7 +30,22 @@ func CheckResources(ctx context.Context, limit time.Duration, opened []resource.
 		all.Go(func() { found[i] = checkResource(ctx, limit, o) })
 	}
 	all.Wait()
-	return mergeConnections(slices.Concat(found...))
+	return dropRepeatedWarnings(mergeConnections(slices.Concat(found...)))
+}
+
+// dropRepeatedWarnings keeps each warning about a MySQL or MariaDB server at its first resource.
+func dropRepeatedWarnings(found []Finding) []Finding {
+	type warning struct {
+		server    uint64
+		what, fix string
+	}
+	seen := map[warning]bool{}
+	return slices.DeleteFunc(found, func(f Finding) bool {
+		w := warning{f.mysqlServer, f.What, f.Fix}
+		isRepeated := seen[w]
+		seen[w] = f.mysqlServer != 0 && f.Level == participant.LevelWarn.String()
+		return isRepeated
+	})
 }
 
 // checkResource asks one resource about itself.
@@ -52,7 +67,11 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 		if strings.HasSuffix(c.Fix, "# prints the fix for that URL") { // See package pgsession.
 			c.Fix = findSessionsFix(ctx, limit, o)
 		}
-		found = append(found, FromCheck(o.Name, c))
+		f := FromCheck(o.Name, c)
+		if d.Kind == resource.KindMySQL {
+			f.mysqlServer = d.Identity.System
+		}
+		found = append(found, f)
 	}
 	l, err := o.Manager.List(ctx, txn.Fence{})
 	if err != nil {
