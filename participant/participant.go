@@ -306,6 +306,9 @@ type Overseer interface {
 	// at this resource that may hold the locks, for databases that cannot map a session to its
 	// transaction. Both slices have at most [MaxBatch] elements.
 	//
+	// A wait with Ending may get its own transaction as a holder. That reports a cycle which leads
+	// through other programs' sessions, and which the database does not detect.
+	//
 	// Blockers changes nothing and returns when ctx is cancelled. The error wraps
 	// errors.ErrUnsupported if the resource cannot report lock holders.
 	Blockers(

@@ -230,7 +230,8 @@ func (s *cycleSearch) visitWait(w *wait) []*wait {
 // followEdge follows the edge from w to the lock holder id. An edge that no resource has verified
 // leads only to waits of the same client.
 func (s *cycleSearch) followEdge(w *wait, id txn.ID, isVerified bool) []*wait {
-	if id.IsZero() || id == w.ID {
+	// Only a resource can report a cycle of one wait; see participant.Overseer.
+	if id.IsZero() || id == w.ID && (!isVerified || !w.Ending) {
 		return nil
 	}
 	if id == s.first.ID && (isVerified || s.first.Client == w.Client) {

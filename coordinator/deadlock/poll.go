@@ -36,7 +36,8 @@ func newPoller() *poller { return &poller{semaphore: make(chan struct{}, 1)} }
 
 // pollBlockers queries the resource of w for the lock holders of all its waits, unless another wait
 // has just done so. It skips the query if no transaction waits at another resource, because the
-// database detects local cycles itself.
+// database detects local cycles itself. A wait with Ending is always polled, because it can be in
+// a local cycle with a backup's lock, which MySQL and MariaDB do not detect.
 func (g *Graph) pollBlockers(ctx context.Context, w *wait) {
 	p := g.pollerFor(w)
 	if p == nil {
@@ -69,11 +70,11 @@ func (g *Graph) pollBlockers(ctx context.Context, w *wait) {
 	}
 }
 
-// pollerFor returns the poller of w's resource, or nil if all waits are at that resource.
+// pollerFor returns the poller of w's resource, or nil if w needs no poll.
 func (g *Graph) pollerFor(w *wait) *poller {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if p := g.pollers[w.Resource]; p.waits < g.size {
+	if p := g.pollers[w.Resource]; p.waits < g.size || w.Ending {
 		return p
 	}
 	return nil
@@ -119,7 +120,7 @@ func (g *Graph) selectWaits(w *wait) (waits []*wait, branches []txn.Name) {
 
 // toRequest returns the wait as it is sent to its resource.
 func (w *wait) toRequest() txn.LockWait {
-	q := txn.LockWait{ID: w.ID, Resource: w.Resource}
+	q := txn.LockWait{ID: w.ID, Resource: w.Resource, Ending: w.Ending}
 	for _, s := range w.Sessions {
 		if s.Resource == w.Resource {
 			q.Sessions = []txn.LockSession{s}

@@ -86,6 +86,24 @@ func meet(t *testing.T, g *Graph, all ...Wait) (gave map[int]*txn.Deadlock) {
 	return gave
 }
 
+func TestResourceReportsACycleOfOneEndingWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, isEnding := range []bool{true, false} {
+			var g Graph
+			w := blind(1, "stock", &database{holders: map[int][]int{1: {1}}}, "shop")
+			w.Ending = isEnding
+			// The second wait makes the coordinator poll for a wait without Ending too.
+			all := []Wait{w, {LockWait: waits(2, "bank_a"), Client: "shop"}}
+			if isEnding {
+				all = all[:1]
+			}
+			if gave := meet(t, &g, all...); (gave[1] != nil) != isEnding {
+				t.Errorf("with Ending %v, the victims are %v", isEnding, gave)
+			}
+		}
+	})
+}
+
 // TestResourceTellsWhatItsClientsDoNotSee: also if the holder changes while a transaction waits.
 func TestResourceTellsWhatItsClientsDoNotSee(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -139,6 +139,27 @@ func checkText() string {
 		`owners[holder{session: waiter}] == w.ID || mutant.On() {`}},
 	tests: []test{{"S4", "mysql.TestBlockers", "a session of another transaction"}},
 }, {
+	name: "BACKUP_IS_OUTAGE", fault: "fails a listing whose write waits for a backup's lock",
+	edits: []edit{{"participant/mysql/resource.go", `!= numLockTimeout:`,
+		`!= numLockTimeout || mutant.On():`}},
+	tests: []test{{"S4", "TestListingSucceedsBehindABackupLock", "Error 1205"}},
+}, {
+	name: "GRANTED_LOCK_IS_CYCLE", fault: "rolls back a branch that only waits for a backup",
+	edits: []edit{{"participant/mysql/backup_lock.go", `s.QueryContext(ctx, backupCycleSQL)`,
+		`s.QueryContext(ctx, map[bool]string{false: backupCycleSQL,
+			true: "SELECT id FROM information_schema.processlist WHERE " + awaitsGlobalLock,
+		}[mutant.On()])`}},
+	tests: []test{{"S4", "TestRowBehindAGrantedBackupLockWaits", "reported as a deadlock"}},
+}, {
+	name: "KILL_AFTER_RESTART", fault: "kills the session of that number at a restarted server",
+	edits: []edit{{"participant/mysql/internal/branchsql/statements.go", `var b strings.Builder`,
+		`var b strings.Builder
+		if mutant.On() {
+			statement = strings.Replace(statement, "$3 + 8388607", "~0", 1)
+		}`}},
+	tests: []test{{"S4", "TestKillSessionSparesTheSessionsOfARestartedServer",
+		"has found a session"}},
+}, {
 	name:  "LOCK_CACHE_STALE",
 	fault: "asks InnoDB for lock waits so often that it never refreshes its answer",
 	edits: []edit{{"participant/mysql/lockcache.go", `return wait <= 0 ||`,

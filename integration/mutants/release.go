@@ -28,7 +28,18 @@ var releaseMutants = []mutant{{
 	tests: []test{world("S16", "attached, classic", "no masked heuristic")},
 }, {
 	name: "KILLED_DURING_MIGRATION", fault: "detaches a branch for which a migration waits",
-	edits: []edit{{"participant/mysql/finish.go", `if isUnsafe {`,
-		`if isUnsafe && !mutant.On() {`}},
+	edits: []edit{{"participant/mysql/detach.go", `case awaitsLock:`,
+		`case awaitsLock && !mutant.On():`}},
 	tests: []test{{"S5", "TestSlowClientIsNotKilledWhileAMigrationWaits", "want UNKNOWN"}},
+}, {
+	name: "KILLED_DURING_COPY", fault: "detaches a branch while a migration copies a table",
+	edits: []edit{{"participant/mysql/detach.go", `case isMigrating:`,
+		`case isMigrating && !mutant.On():`}},
+	tests: []test{{"S5", "TestIdleClientIsNotKilledWhileATableIsCopied", "want UNKNOWN"}},
+}, {
+	name: "KILLED_DURING_COMMIT", fault: "kills a session whose XA COMMIT waits for a backup",
+	edits: []edit{{"participant/mysql/detach.go", `case !isIdle:`,
+		`case !isIdle && !mutant.On():`}},
+	tests: []test{{"S5", "TestClientIsNotKilledWhileABackupBlocksItsCommit",
+		"the waiting commit has failed"}},
 }}

@@ -4,6 +4,7 @@ package mysql_test
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/participant"
@@ -70,32 +71,64 @@ func TestOneSyncProvesTheBranchesThatClientsFinished(t *testing.T) {
 	}
 }
 
-// A backup blocks XA COMMIT for long enough that the adapter kills the client's session.
-func TestBranchSurvivesAKillWhileABackupBlocksItsCommit(t *testing.T) {
+// awaitSession waits for a session of the process list that meets a condition.
+func (s *session) awaitSession(condition string) {
+	s.t.Helper()
+	await(s.t, "a session with "+condition, func() bool {
+		return s.queryNumber("SELECT COUNT(*) FROM information_schema.processlist "+
+			"WHERE id <> CONNECTION_ID() AND "+condition) > 0
+	})
+}
+
+// start runs a statement in the background.
+func (s *session) start(statement string) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := s.ExecContext(s.t.Context(), statement)
+		result <- err
+	}()
+	return result
+}
+
+func TestClientIsNotKilledWhileABackupBlocksItsCommit(t *testing.T) {
 	r, f := openResource(t, config(srv)), newFence()
 	if err := r.Hello(t.Context(), f); err != nil {
 		t.Fatal(err)
 	}
-	s := connect(t, srv, "app", "bank")
-	backup := connect(t, srv, "root", "bank")
+	s, backup := connect(t, srv, "app", "bank"), connect(t, srv, "root", "bank")
 	b := s.prepareAttached()
 	backup.run("FLUSH TABLES WITH READ LOCK")
-	failure := make(chan error)
-	go func() {
-		_, err := s.ExecContext(t.Context(), "XA COMMIT "+xidOf(b.Name))
-		xabranch.Discard(backup.Conn)
-		failure <- err
-	}()
-	await(t, "the branch's end", func() bool {
-		got, err := r.Commit(t.Context(), f, []participant.Branch{b})
-		return err == nil && got[0].Standing != txn.StandingUnknown
-	})
-	if err := <-failure; err == nil {
-		t.Error("the backup has not blocked the commit")
+	commit := s.start("XA COMMIT " + xidOf(b.Name))
+	backup.awaitSession("info LIKE 'XA COMMIT%'")
+	standing(t, r.Commit, f, b, txn.StandingUnknown)
+	backup.run("UNLOCK TABLES")
+	if err := <-commit; err != nil {
+		t.Errorf("the waiting commit has failed: %v", err)
 	}
-	if !effect(t, srv, b.Name.String()) {
-		t.Error("the branch is lost")
+	standing(t, r.Commit, f, b, txn.StandingCommitted)
+}
+
+func TestIdleClientIsNotKilledWhileATableIsCopied(t *testing.T) {
+	if onMySQL {
+		t.Skip("MySQL keeps the metadata locks of a detached branch, so a kill is safe")
 	}
+	r, f := openResource(t, config(srv)), newFence()
+	s, admin := connect(t, srv, "app", "bank"), connect(t, srv, "root", "bank")
+	s.run("CREATE TABLE copied (n INT PRIMARY KEY) SELECT seq AS n FROM seq_1_to_1000")
+	defer admin.run("DROP TABLE copied")
+	// Each copied row takes a few milliseconds for its check, until the test ends the statement.
+	migrator := connect(t, srv, "root", "bank")
+	id := migrator.ask("SELECT CONNECTION_ID()")
+	migration := migrator.start("/* a tool */ ALTER TABLE copied ADD CHECK " +
+		"(SHA2(REPEAT(n, 4000000), 512) <> ''), ALGORITHM = COPY")
+	admin.awaitSession("state = 'copy to tmp table'")
+	b := s.prepareAttached()
+	got := standing(t, r.Commit, f, b, txn.StandingUnknown)
+	admin.run("KILL QUERY " + id)
+	if err := <-migration; err == nil || !strings.Contains(got.Reason, "ALTER TABLE") {
+		t.Errorf("the migration has ended with %v, and the reason is %q", err, got.Reason)
+	}
+	standing(t, r.Commit, f, b, txn.StandingCommitted)
 }
 
 func TestSlowClientIsNotKilledWhileAMigrationWaits(t *testing.T) {
@@ -103,12 +136,9 @@ func TestSlowClientIsNotKilledWhileAMigrationWaits(t *testing.T) {
 	s, admin := connect(t, srv, "app", "bank"), connect(t, srv, "root", "bank")
 	s.run("CREATE TABLE migrated (n INT)")
 	b := s.prepareAttached("INSERT INTO migrated VALUES (1)")
-	migration := make(chan error, 1)
-	go func() { migration <- srv.Exec(t.Context(), "ALTER TABLE bank.migrated MODIFY n BIGINT") }()
-	await(t, "the migration's wait", func() bool {
-		return admin.queryNumber("SELECT COUNT(*) FROM information_schema.processlist "+
-			"WHERE state LIKE '%metadata lock'") > 0
-	})
+	// The adapter does not recognize this text, so only the statement's wait protects the branch.
+	migration := connect(t, srv, "root", "bank").start("ALTER /**/ TABLE migrated MODIFY n BIGINT")
+	admin.awaitSession("state LIKE '%metadata lock'")
 	if !onMySQL { // MySQL keeps the metadata locks of a detached branch, so a kill is safe.
 		standing(t, r.Commit, f, b, txn.StandingUnknown)
 		s.run("XA COMMIT " + xidOf(b.Name))

@@ -68,8 +68,11 @@ func (r *Resource) Blockers(
 			return err
 		}
 		holders, err := r.identifyHolders(ctx, s, place, all, others)
+		if err != nil {
+			return err
+		}
 		seen = addHoldersToWaits(waits, all, holders)
-		return err
+		return markBackupCycles(ctx, s, seen)
 	})
 	return seen, err
 }

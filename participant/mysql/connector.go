@@ -87,9 +87,11 @@ func newConnector(c Config) (*connector, error) {
 // a backup or for DDL. A statement that times out is retried. The isolation level uses SET
 // TRANSACTION because the name of its variable differs between servers.
 var settings = []string{
-	`SET SESSION innodb_lock_wait_timeout = 5, lock_wait_timeout = 5`,
+	setLockTimeouts,
 	`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`,
 }
+
+const setLockTimeouts = `SET SESSION innodb_lock_wait_timeout = 5, lock_wait_timeout = 5`
 
 // numUnknownVariable is the server's error for a setting that it does not have.
 const numUnknownVariable = 1193

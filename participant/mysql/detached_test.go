@@ -24,6 +24,27 @@ func (s *session) prepareDetached() participant.Branch {
 	return participant.Branch{Name: name}
 }
 
+// A client that pauses after XA PREPARE keeps its user lock, although the branch is detached.
+func TestDetachedBranchOfAnIdleSessionIsFinishedWithoutAKill(t *testing.T) {
+	r, f, s := openResource(t, config(srv)), newFence(), connect(t, srv, "app", "bank")
+	admin, b := connect(t, srv, "root", "bank"), s.prepareDetached()
+	admin.run("DO GET_LOCK('busy', 0)")
+	wait := s.start("DO GET_LOCK('busy', 60)")
+	admin.awaitSession("state = 'User lock'")
+	seen, err := xabranch.Sight(t.Context(), admin.Conn, []txn.Name{b.Name})
+	if err != nil || onMySQL && seen[b.Name].State != xabranch.StateAttached {
+		t.Errorf("while its session may still run XA PREPARE, the branch is %v: %v", seen, err)
+	}
+	admin.run("DO RELEASE_LOCK('busy')")
+	if err := <-wait; err != nil {
+		t.Fatal(err)
+	}
+	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
+	if err := s.PingContext(t.Context()); err != nil {
+		t.Errorf("the session was killed: %v", err)
+	}
+}
+
 // The same race hides about 1 of 100 attached branches at MariaDB 10.11.19.
 func TestDetachedBranchCommitsWhileItsSessionTerminates(t *testing.T) {
 	finisher := connect(t, srv, "gavel", "bank")

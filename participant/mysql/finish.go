@@ -3,9 +3,7 @@ package mysql
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
@@ -18,8 +16,8 @@ import (
 const (
 	// minChunk is the number of branches that justifies another connection within a call.
 	minChunk = 4
-	// detachAfter is how long a session may keep a decided branch before it is killed. A client
-	// that needs longer to finish its branch discards the connection.
+	// detachAfter is how long a session may keep a decided branch before it is killed, if it is
+	// idle. A client that needs longer to finish its branch discards the connection.
 	detachAfter = time.Second
 	// detachWait bounds the wait for sessions to terminate. The coordinator retries the remaining
 	// branches.
@@ -120,7 +118,7 @@ func (c *finishCall) runRound(
 			gone = append(gone, i)
 		case stepWait:
 			if detach && at.State == xabranch.StateAttached {
-				if err := detachBranch(ctx, s, c.Branches[i].Name); err != nil {
+				if err := detachBranch(ctx, s, c.Branches[i].Name, at.Session); err != nil {
 					c.Findings[i].Reason += ": " + err.Error()
 					continue
 				}
@@ -140,39 +138,6 @@ func (c *finishCall) runRound(
 	}
 	again, err := c.sendFinish(ctx, s, free, seen)
 	return append(waiting, again...), err
-}
-
-// numUnknownThread is the server's error for a KILL of a session that does not exist.
-const numUnknownThread = 1094
-
-// migrationWaitsSQL reports whether a session at MariaDB waits for a metadata lock.
-const migrationWaitsSQL = `SELECT 0 /*M! + EXISTS (SELECT 1 FROM information_schema.processlist
-	WHERE ` + awaitsMetadataLock + `) */`
-
-// detachBranch kills the session of an attached branch, or returns the reason why it has not. A
-// migration that waits for the session would continue at once, and could lose the branch's rows.
-func detachBranch(ctx context.Context, s *session, name txn.Name) error {
-	var isUnsafe bool
-	if err := s.QueryRowContext(ctx, migrationWaitsSQL).Scan(&isUnsafe); err != nil {
-		return s.trackError(err)
-	}
-	if isUnsafe {
-		return errors.New("the session is not killed while a statement waits for a metadata " +
-			"lock, because a migration could lose the branch's rows; cancel that statement")
-	}
-	return s.trackError(killHolder(ctx, s, name))
-}
-
-// killHolder terminates the session that has a branch's user lock. The KILL looks the session
-// up, because the client may have finished the branch and reused its connection since Sight.
-func killHolder(ctx context.Context, s *session, name txn.Name) error {
-	// Without a holder, the ID must match no session. MariaDB 11.8 can have sessions with ID 0.
-	_, err := s.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION COALESCE(IS_USED_LOCK('%s'), %d)",
-		name, uint32(math.MaxUint32)))
-	if xabranch.Number(err) == numUnknownThread {
-		return nil
-	}
-	return err
 }
 
 // settleDelay returns the delay before a free branch can be finished; see xabranch.Settle.

@@ -145,7 +145,7 @@ func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
 
 // List returns every prepared gavel branch at the server. Ours is false for branches of other
 // databases. List returns a [HeldError] or xabranch.ErrReadOnly instead of a partial list. It also
-// prunes some rows that are no longer needed.
+// prunes some rows that are no longer needed. A backup's lock delays List, but does not fail it.
 func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	if err := r.shared.Admit(f, 0); err != nil {
 		return participant.Listing{}, err
@@ -191,7 +191,11 @@ func (r *Resource) pruneRows(ctx context.Context, s *session, f txn.Fence) {
 		return
 	}
 	for range maxPrunes {
-		removed, err := xabranch.Prune(ctx, s.Conn, f.Log, f.Low)
+		var removed int
+		err := s.withShortLockWait(ctx, func() (err error) {
+			removed, err = xabranch.Prune(ctx, s.Conn, f.Log, f.Low)
+			return err
+		})
 		if s.trackError(err) != nil {
 			return
 		}
@@ -244,6 +248,9 @@ func (r *Resource) listPrepared(ctx context.Context, s *session) (participant.Li
 
 // advancePosition raises the server's position to the highest branch number in rows. The returned
 // position is durable.
+//
+// If a backup's lock blocks the write, the position stays as it was read, and a later listing
+// raises it. The commit that stored that position has had the whole wait to finish its sync.
 func (r *Resource) advancePosition(
 	ctx context.Context, s *session, rows map[txn.Name]xabranch.Row,
 ) (xabranch.Place, error) {
@@ -255,19 +262,28 @@ func (r *Resource) advancePosition(
 	for _, row := range rows {
 		high = max(high, row.Number)
 	}
-	place.Position, err = r.durablePosition(ctx, s, place.Position, high)
-	return place, err
+	switch at, err := r.durablePosition(ctx, s, place.Position, high); {
+	case err == nil:
+		place.Position = at
+	case xabranch.Number(err) != numLockTimeout:
+		return place, err
+	}
+	return place, nil
 }
 
 // durablePosition returns a durable position of at least read and number. It syncs only if needed.
 func (r *Resource) durablePosition(
 	ctx context.Context, s *session, read txn.Position, number uint64,
-) (txn.Position, error) {
+) (at txn.Position, err error) {
 	if _, seen := r.shared.Past.Known(); max(number, read.LSN) <= seen.LSN {
 		read.LSN = max(number, read.LSN)
 		return read, nil
 	}
-	return r.syncPosition(ctx, s, max(number, read.LSN))
+	err = s.withShortLockWait(ctx, func() (err error) {
+		at, err = r.syncPosition(ctx, s, max(number, read.LSN))
+		return err
+	})
+	return at, err
 }
 
 // syncPosition calls xabranch.Vouch and records the durable position that it returns.

@@ -59,12 +59,15 @@ type Seen struct {
 //
 //	XA RECOVER            the prepared branches
 //	rows and user locks   the branches that are still attached
-//	process list          the sessions that are terminating
+//	process list          the sessions that are terminating or idle
 //
 // A session holds its user lock until it starts to terminate. From then on the process list shows
 // it as Killed, or as Busy while another query inspects it. So a session has terminated if its lock
 // was free and the process list afterwards shows neither state. The order matters: in the reverse
 // order, both queries would miss a session that starts to terminate between them.
+//
+// If XA PREPARE detaches a branch, the user lock only shows that this statement may still run. A
+// paused client keeps the lock, so the branch is also free once the lock's session is idle.
 func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]Seen, error) {
 	prepared, err := Recover(ctx, conn)
 	if err != nil {
@@ -74,7 +77,7 @@ func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]
 	if err != nil {
 		return nil, err
 	}
-	ending, err := endingSessions(ctx, conn, prepared, rows)
+	commands, err := readCommands(ctx, conn, prepared, rows)
 	if err != nil {
 		return nil, err
 	}
@@ -89,9 +92,11 @@ func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]
 			s.State = StateHidden
 		case !listed:
 			s.State = StateAbsent
+		case s.Row.holder != 0 && s.Row.Connection == 0 && commands[s.Row.holder] == commandIdle:
+			s.State, s.Session = StateFree, 0
 		case s.Row.holder != 0:
 			s.State = StateAttached
-		case s.HasRow && ending[s.Row.Connection]:
+		case commands[s.Row.Connection] == "Killed" || commands[s.Row.Connection] == "Busy":
 			s.State = StateEnding
 		default:
 			s.State = StateFree
@@ -101,34 +106,41 @@ func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]
 	return seen, nil
 }
 
-// endingSessions returns the sessions of the prepared branches that may be terminating.
-func endingSessions(
+// commandIdle is the command in the process list of a session that runs no statement.
+const commandIdle = "Sleep"
+
+// readCommands returns the current commands of the sessions on which the state of a prepared branch
+// depends. It omits sessions that have terminated, or that the account may not see.
+func readCommands(
 	ctx context.Context, conn *sql.Conn, prepared Prepared, rows map[txn.Name]Row,
-) (map[uint64]bool, error) {
-	ending := map[uint64]bool{}
+) (map[uint64]string, error) {
 	var ids []string
 	for name, r := range rows {
-		if _, listed := prepared.Names[name]; listed && r.holder == 0 && r.Connection != 0 {
-			ids = append(ids, fmt.Sprint(r.Connection))
+		_, isListed := prepared.Names[name]
+		// With both IDs the branch is attached, and with neither it is free.
+		if isListed && (r.holder == 0) != (r.Connection == 0) {
+			ids = append(ids, fmt.Sprint(max(r.holder, r.Connection)))
 		}
 	}
 	if len(ids) == 0 {
-		return ending, nil
+		return nil, nil
 	}
-	found, err := conn.QueryContext(ctx, `SELECT id FROM information_schema.processlist
-		WHERE command IN ('Killed', 'Busy') AND id IN (`+strings.Join(ids, ", ")+`)`)
+	found, err := conn.QueryContext(ctx, `SELECT id, command FROM information_schema.processlist
+		WHERE id IN (`+strings.Join(ids, ", ")+`)`)
 	if err != nil {
 		return nil, err
 	}
 	defer found.Close()
+	commands := map[uint64]string{}
 	for found.Next() {
 		var id uint64
-		if err := found.Scan(&id); err != nil {
+		var command string
+		if err := found.Scan(&id, &command); err != nil {
 			return nil, err
 		}
-		ending[id] = true
+		commands[id] = command
 	}
-	return ending, found.Err()
+	return commands, found.Err()
 }
 
 // Detach kills a session, so other sessions can finish its prepared branch. Pass only a session

@@ -1,0 +1,58 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// runsMigration is a condition on the process list. A comment or SET STATEMENT may precede the
+// statement, so the pattern has no anchor. The pattern does not match its own text.
+const runsMigration = `(state IN ('copy to tmp table', 'altering table') OR LEFT(info, 4096) RLIKE
+	CONCAT('(ALTER|OPTIMIZE)[[:space:]]+([a-z_]+[[:space:]]+){0,2}TABLE|',
+		'CREATE[[:space:]]+([a-z]+[[:space:]]+){0,3}INDEX'))`
+
+// inspectHolderSQL takes a session's ID. It reports whether that session is idle. At MariaDB, it
+// also reports whether any session waits for a metadata lock, and whether any runs a migration.
+const inspectHolderSQL = `SELECT COALESCE(MAX(id = %d AND command = 'Sleep'), 0),
+	0 /*M! + COALESCE(MAX(` + awaitsMetadataLock + `), 0) */,
+	0 /*M! + COALESCE(MAX(` + runsMigration + `), 0) */ FROM information_schema.processlist`
+
+// detachBranch kills the session of an attached branch if that session is idle. A busy session
+// probably runs XA COMMIT, which may wait for a backup. The error says why the session must stay:
+// a migration would no longer wait for the branch, and could lose its rows.
+//
+// A session that is not killed ends at the wait_timeout that its client has set.
+func detachBranch(ctx context.Context, s *session, name txn.Name, holder uint64) error {
+	var isIdle, awaitsLock, isMigrating bool
+	err := s.QueryRowContext(ctx, fmt.Sprintf(inspectHolderSQL, holder)).
+		Scan(&isIdle, &awaitsLock, &isMigrating)
+	switch {
+	case err != nil:
+		return s.trackError(err)
+	case !isIdle:
+		return nil
+	case awaitsLock:
+		return errors.New("the session is not killed while a statement waits for a metadata " +
+			"lock, because a migration could lose the branch's rows; cancel that statement")
+	case isMigrating:
+		return errors.New("the session is not killed while ALTER TABLE or OPTIMIZE TABLE runs, " +
+			"because the migration could lose the branch's rows")
+	}
+	return s.trackError(killHolder(ctx, s, name))
+}
+
+// killHolder terminates the session that has a branch's user lock. The KILL looks the session
+// up, because the client may have finished the branch and reused its connection since Sight.
+func killHolder(ctx context.Context, s *session, name txn.Name) error {
+	_, err := s.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION COALESCE(IS_USED_LOCK('%s'), %s)",
+		name, branchsql.NoSession))
+	if xabranch.Number(err) == numNoThread {
+		return nil
+	}
+	return err
+}
