@@ -30,13 +30,15 @@ func inEachStage(check func(*trial, *migration)) func(*trial, string) {
 	return func(c *trial, bank string) {
 		for _, isCopying := range []bool{true, false} {
 			c.openAccount()
-			started, err := testdb.StartMigration(c.t.Context(), c.mysql[bank].AdminSQL, newName())
+			ctx := c.t.Context()
+			created, err := testdb.NewMigration(ctx, c.mysql[bank].AdminSQL, newName(), isCopying)
 			if c.must(err); err != nil {
 				return
 			}
-			m := &migration{started, bank, []step{sql(bank, started.Insert)}}
-			if !isCopying {
-				m.write = append(m.write, c.call(func() { c.must(m.FinishCopy(c.t.Context())) }))
+			m, insert := &migration{Migration: created, bank: bank}, sql(bank, created.Insert)
+			m.write = []step{insert, c.call(func() { c.must(m.AwaitLock(ctx)) })}
+			if isCopying {
+				m.write = []step{c.call(func() { c.must(m.AwaitCopy(ctx)) }), insert}
 			}
 			check(c, m)
 			c.must(m.Wait())
@@ -49,7 +51,7 @@ func inEachStage(check func(*trial, *migration)) func(*trial, string) {
 
 // attachedMigration: a request is lost, and the copy ends before the coordinator gets the next one.
 func attachedMigration(c *trial, m *migration) {
-	c.interceptRetry(loseRequest, func(*exchange) { c.must(m.FinishCopy(c.t.Context())) })
+	c.interceptRetry(loseRequest, func(*exchange) { c.must(m.AwaitLock(c.t.Context())) })
 	c.expectCommit(c.attempt(c.transferThen(m.write...)))
 }
 
@@ -62,7 +64,7 @@ func attachedBackup(c *trial, m *migration) {
 	c.openAccount()
 	tx := c.transferThen(m.write...).within(backupTimeout)
 	c.expectCommit(c.attemptDuringBackup(tx, []string{m.bank}, func() {
-		c.must(m.FinishCopy(c.t.Context()))
+		c.must(m.AwaitLock(c.t.Context()))
 		<-time.After(backupTime)
 	}))
 }

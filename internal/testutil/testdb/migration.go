@@ -3,94 +3,85 @@ package testdb
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // Migration is an online ALTER TABLE at MariaDB 11.2 or later. It loses the rows of a prepared
-// branch that leaves its session and commits after the ALTER.
-//
-// The copy pauses at the table's only row, whose foreign key refers to a locked row.
+// branch that leaves its session and commits after the ALTER. Its methods may be called
+// concurrently.
 type Migration struct {
 	// Insert adds a row to the table. Count returns the number of such rows.
 	Insert, Count string
 
 	admin *sql.DB
 	alter string
-	pause *sql.Tx
+	start func()
 	done  chan struct{}
 	err   error
 }
 
-// StartMigration creates a table, and returns when the ALTER is copying it. The caller must call
-// [Migration.Wait], unless there is an error.
-func StartMigration(ctx context.Context, admin *sql.DB, table string) (*Migration, error) {
+// NewMigration creates the table. If isSlow is true, its copy takes about 0.3 s of CPU
+// time, because the server offers no way to pause a copy. The caller must call [Migration.Wait].
+func NewMigration(
+	ctx context.Context, admin *sql.DB, table string, isSlow bool,
+) (*Migration, error) {
 	m := &Migration{admin: admin, done: make(chan struct{}),
-		Insert: "INSERT INTO " + table + " VALUES (30, NULL)",
-		Count:  "SELECT COUNT(*) FROM " + table + " WHERE cents = 30 FOR UPDATE",
-		alter:  "ALTER TABLE " + table + " MODIFY cents BIGINT, LOCK=NONE"}
-	for _, text := range []string{
-		"CREATE TABLE %s_parent (id INT PRIMARY KEY) SELECT 1 AS id",
-		"CREATE TABLE %s (cents INT PRIMARY KEY, parent INT REFERENCES %[1]s_parent (id))",
-		"INSERT INTO %s VALUES (1, 1)",
-	} {
-		if _, err := admin.ExecContext(ctx, fmt.Sprintf(text, table)); err != nil {
-			return nil, err
-		}
+		Insert: "INSERT INTO " + table + " VALUES (0)",
+		Count:  "SELECT COUNT(*) FROM " + table + " WHERE id = 0 FOR UPDATE",
+		alter: "ALTER TABLE " + table + " MODIFY id BIGINT, " +
+			"ADD CHECK (SHA2(REPEAT(SIGN(id), 1000000 * SIGN(id)), 512) <> ''), LOCK=NONE"}
+	m.start = sync.OnceFunc(func() {
+		go func() {
+			defer close(m.done)
+			_, m.err = admin.ExecContext(ctx, m.alter)
+		}()
+	})
+	create := "CREATE TABLE " + table + " (id INT PRIMARY KEY)"
+	if isSlow {
+		create += " SELECT seq AS id FROM seq_1_to_40"
 	}
-	var err error
-	if m.pause, err = admin.BeginTx(ctx, nil); err != nil {
-		return nil, err
-	}
-	if _, err := m.pause.ExecContext(ctx, "SELECT * FROM "+table+"_parent FOR UPDATE"); err != nil {
-		return nil, errors.Join(err, m.pause.Rollback())
-	}
-	go func() {
-		defer close(m.done)
-		_, m.err = admin.ExecContext(ctx, m.alter)
-	}()
-	if err := m.awaitState(ctx, "copy to tmp table"); err != nil {
-		return nil, errors.Join(err, m.Wait())
-	}
-	return m, nil
+	_, err := admin.ExecContext(ctx, create)
+	return m, err
 }
 
-// FinishCopy returns when the ALTER has copied the table, and waits for a lock. It returns an error
-// if the ALTER has ended instead.
-func (m *Migration) FinishCopy(ctx context.Context) error {
-	return errors.Join(m.resume(), m.awaitState(ctx, "Waiting for % lock"))
+// AwaitCopy starts the ALTER, and returns when it is copying the table or has ended.
+func (m *Migration) AwaitCopy(ctx context.Context) error {
+	return m.awaitState(ctx, "copy to tmp table")
 }
 
-// Wait lets the ALTER continue, and returns its error.
+// AwaitLock starts the ALTER if necessary, and returns when it waits for a lock or has ended.
+func (m *Migration) AwaitLock(ctx context.Context) error {
+	return m.awaitState(ctx, "Waiting for % lock")
+}
+
+// Wait starts the ALTER if necessary, and returns its error.
 func (m *Migration) Wait() error {
-	err := m.resume()
+	m.start()
 	<-m.done
-	return errors.Join(err, m.err)
-}
-
-func (m *Migration) resume() error {
-	if err := m.pause.Rollback(); !errors.Is(err, sql.ErrTxDone) {
-		return err
-	}
-	return nil
+	return m.err
 }
 
 func (m *Migration) awaitState(ctx context.Context, pattern string) error {
+	m.start()
 	ctx, cancel := context.WithTimeout(ctx, testmain.Timeout)
 	defer cancel()
 	for {
 		var found bool
 		err := m.admin.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.processlist
 			WHERE info = ? AND state LIKE ?`, m.alter, pattern).Scan(&found)
-		if found || err != nil {
-			return err
+		if err != nil {
+			return fmt.Errorf("wait for the migration's state %q: %w", pattern, err)
+		}
+		if found {
+			return nil
 		}
 		select {
 		case <-m.done:
-			return fmt.Errorf("the migration has ended before the state %q", pattern)
+			return m.err
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
