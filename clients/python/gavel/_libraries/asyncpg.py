@@ -58,6 +58,9 @@ class AsyncpgDriver(PostgresDriver):
             return Status.CLOSED
         return Status.OPEN if self._connection.is_in_transaction() else Status.IDLE
 
+    def is_autocommit(self) -> bool:
+        return True
+
     async def begin(self) -> list[str]:
         if self._connection._top_xact is None:
             # With it, the library makes savepoints of the program's transaction() blocks.

@@ -139,6 +139,8 @@ class EngineAdapter(DatabaseAdapter):
         if database.connection is not None or not is_free(database):
             with acting_locally(database):
                 super().connect()
+        else:  # Django clears this mark of an earlier block when it connects, which is now within the block.
+            database.closed_in_transaction = False
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         if self._adopted_driver is None:

@@ -86,6 +86,9 @@ class Psycopg2Driver(PostgresDriver):
             base: type = type(cursor)
         connection.cursor_factory = guard_cursors(base)
 
+    def is_autocommit(self) -> bool:
+        return bool(self._connection.autocommit)
+
     def set_idle_autocommit(self, is_on: bool) -> None:
         self._connection.autocommit = is_on
 

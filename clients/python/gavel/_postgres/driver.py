@@ -53,6 +53,10 @@ class PostgresDriver(Driver):
         await self.execute(["ROLLBACK"])
 
     @abc.abstractmethod
+    def is_autocommit(self) -> bool:
+        """Reports whether the library would send no BEGIN before a statement."""
+
+    @abc.abstractmethod
     def get_announced_pid(self) -> int:
         """Returns the process id that the server or a pooler has sent at the start of the connection."""
 

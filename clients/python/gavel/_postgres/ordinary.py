@@ -116,7 +116,11 @@ class UnguardedBranch(OrdinaryBranch):
             raise
 
     def _can_continue(self) -> bool:
-        return self.scope.is_ordinary and not (self.has_begun and self.driver.status() is _IDLE)
+        """Reports whether the next statement would run within the transaction."""
+        if not self.scope.is_ordinary:
+            return False
+        # The program can turn the driver's autocommit on until the library has sent BEGIN.
+        return self.driver.status() is not _IDLE if self.has_begun else not self.driver.is_autocommit()
 
     def _record_lead(self, lead: Lead, *, has_failed: bool) -> None:
         if not (self.has_queried or lead.is_begin):

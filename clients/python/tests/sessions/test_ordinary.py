@@ -141,6 +141,18 @@ class Ordinary(Drivers):
             gc.collect()
 
     @with_each_driver
+    def test_autocommit_of_the_driver_commits_nothing(self) -> None:
+        with self.binds[Order].connect() as connection:
+            kept = connection.connection.dbapi_connection
+        with self.assertRaises((KeyError, gavel.Aborted, self.binds[Order].dialect.dbapi.Error)):
+            with self.Session.begin() as session:
+                session.connection({"mapper": Order})
+                kept.autocommit = True
+                add(session, Order)
+                raise KeyError
+        self.expect_rows(0, 0)
+
+    @with_each_driver
     def test_cursor_of_an_event_cannot_commit(self) -> None:
         def run(sql: str) -> None:
             def listen(_: object, cursor: Any, *__: object) -> None:

@@ -90,6 +90,9 @@ class PsycopgDriver(PostgresDriver):
         """The library chooses its wait function at its import, which may precede the patch."""
         return has_greenlets() and not self.asynchronous and waiting.wait is getattr(waiting, "wait_c", None)
 
+    def is_autocommit(self) -> bool:
+        return bool(self._connection._autocommit)
+
     def set_idle_autocommit(self, is_on: bool) -> None:
         self._connection._autocommit = is_on  # The public setter runs a whole operation to check the status.
 

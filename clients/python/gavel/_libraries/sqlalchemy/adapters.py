@@ -511,6 +511,9 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         private_names.ADAPTED_ASYNCPG.require(adapted)
         self._adapted = adapted
 
+    def is_autocommit(self) -> bool:
+        return bool(self._adapted.autocommit)
+
     async def begin(self) -> list[str]:
         if self.status() is Status.IDLE:
             # Any statement makes the dialect begin. This one takes no snapshot.

@@ -76,7 +76,8 @@ class DatabaseWrapper(EngineWrapper, base.DatabaseWrapper):  # type: ignore[misc
         return connection
 
     def _set_autocommit(self, autocommit: bool) -> None:
-        if not self.gavel_keeps_autocommit:
+        # The block's code may have turned the driver's autocommit off. Otherwise the driver sends nothing.
+        if autocommit or not self.gavel_keeps_autocommit:
             super()._set_autocommit(autocommit)
 
     def _commit(self) -> None:

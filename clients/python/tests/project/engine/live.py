@@ -1,6 +1,7 @@
 """Runs with a coordinator, in the databases that it knows. It needs --testrunner project.runner.Runner."""
 
 import contextlib
+import itertools
 import os
 import subprocess
 import sys
@@ -111,6 +112,15 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
                         self.assertTrue(query(other, f"SELECT pg_terminate_backend({pid}, 60000)"))
                     transaction.atomic(create_both)()
         self.assertEqual(count_both(), (4, 4))
+
+    def test_thread_connects_again_after_a_lost_connection(self) -> None:
+        for done, (lost, other) in enumerate(itertools.permutations(self.databases), 1):
+            with self.assertRaises(OperationalError), transaction.atomic():
+                create_both()
+                query(other, f"SELECT pg_terminate_backend({query(lost, 'SELECT pg_backend_pid()')}, 60000)")
+                create_both()
+            transaction.atomic(create_both)()
+            self.assertEqual(count_both(), (done, done))
 
     def test_closing_another_database_is_harmless_or_loud(self) -> None:
         with transaction.atomic():

@@ -116,6 +116,19 @@ class TestOrdinary(TransactionTestCase):
                 raw.cursor().execute("INSERT INTO project_invoice DEFAULT VALUES")
             self.assertEqual(Invoice.objects.using(alias).count(), 0)
 
+    def test_autocommit_of_the_driver_commits_nothing(self) -> None:
+        for alias in self.databases:
+            count_both()
+            with self.subTest(alias), self.assertRaises(KeyError), transaction.atomic():
+                connections[alias].connection.autocommit = True
+                create_both()
+                raise KeyError
+            self.assertEqual(count_both(), (0, 0))
+        with transaction.atomic():
+            connection.connection.autocommit = True
+            create_both()
+        self.assertEqual(count_both(), (1, 1))
+
     def test_other_thread_and_late_task_are_refused(self) -> None:
         def create() -> None:
             with contextlib.closing(connections["billing"]):

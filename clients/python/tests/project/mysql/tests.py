@@ -82,6 +82,25 @@ class TestWithCommits(TransactionTestCase):
         connections["billing"].close()
         self.assertEqual(count_both(), (1, 0))
 
+    def test_thread_connects_again_after_a_lost_connection(self) -> None:
+        for done, alias in enumerate(self.databases, 1):
+            with self.assertRaises(db.Error), transaction.atomic():
+                create_both()
+                connections[alias].cursor().execute("KILL CONNECTION_ID()")
+            transaction.atomic(create_both)()
+            self.assertEqual(count_both(), (done, done))
+
+    def test_autocommit_of_the_driver_ends_with_the_block(self) -> None:
+        for is_on in True, False:
+            count_both()
+            with self.assertRaises(KeyError), transaction.atomic():
+                for alias in self.databases:
+                    connections[alias].connection.autocommit(is_on)
+                create_both()
+                raise KeyError
+            self.assertEqual(count_both(), (0, 0))
+            self.assertTrue(all(connections[alias].connection.get_autocommit() for alias in self.databases))
+
     def test_database_connects_within_the_block(self) -> None:
         connections["billing"].close()
         with self.assertRaises(KeyError), transaction.atomic():
