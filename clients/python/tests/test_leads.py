@@ -1,13 +1,18 @@
-"""Runs the test vectors that all SQL scanners share."""
+"""Runs the test vectors that all SQL scanners share, and scans long texts."""
 
 from __future__ import annotations
 
 import json
 import tracemalloc
 import unittest
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
+from gavel._mysql.text import SESSION_MODE, split_text
 from gavel._postgres.opening import read_lead
+
+T = TypeVar("T")
 
 
 class LeadTest(unittest.TestCase):
@@ -22,12 +27,37 @@ class LeadTest(unittest.TestCase):
                     [vector.get(name, False) for name in ("hasQuery", "locks", "assignsNumber", "setsMode")],
                 )
 
-    def test_long_literal_needs_little_memory(self) -> None:
-        text = "SET a.b = E'" + "x\\'''" * 200_000 + "'; LOCK t"
+
+class LongTextTest(unittest.TestCase):
+    def scan(self, scanner: Callable[[str], T], template: str, fill: str) -> T:
+        text = template.replace("…", fill * (100_000 // len(fill)))
         tracemalloc.start()
-        self.addCleanup(tracemalloc.stop)
-        self.assertTrue(read_lead(text).locks)
-        self.assertLess(tracemalloc.get_traced_memory()[1], 5 * len(text))
+        try:
+            result = scanner(text)
+            self.assertLess(tracemalloc.get_traced_memory()[1], 5 * len(text))
+        finally:
+            tracemalloc.stop()
+        return result
+
+    def test_postgres_scanner_needs_little_memory(self) -> None:
+        for template, fill in (
+            ("E'…'", "x\\'''"), ("'…'", "a;''"), ('"…"', 'a;""'), ("$a$…$a$", "$b;'"), ("/*…*/", "/*;'*/"),
+            ("--…\n", "';"), ("…", "a$"),
+        ):  # fmt: skip
+            with self.subTest(template):
+                self.assertTrue(self.scan(read_lead, f"SET a.b = {template}; LOCK t", fill).locks)
+
+    def test_mysql_scanner_needs_little_memory(self) -> None:
+        for template, fill in (
+            ("'…'", r"{\"k\": \"a; b\\\"}"), ('"…"', r"\";"), ("'…'", "a;''"), ("`…`", "a;'"), ("/*…*/", "*;'"),
+            ("-- …\n", "';"), ("#…\n", "';"),
+        ):  # fmt: skip
+            with self.subTest(template):
+                self.assertEqual(self.scan(split_text, f"DO {template}; COMMIT", fill), ["DO", "COMMIT"])
+
+    def test_mysql_pattern_does_not_rescan_white_space(self) -> None:
+        """A quadratic pattern would need hours."""
+        self.assertIsNone(SESSION_MODE.match("SET" + " " * 2_000_000 + "a = 1"))
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ docs/internals/clients.md has the rules.
 
 from __future__ import annotations
 
+import io
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -46,21 +47,22 @@ UNGUARDED = (
 
 def _split(text: str) -> Iterator[str]:
     """Yields the statements of a text, without comments."""
-    parts: list[str] = []
-    at = 0
+    statement, copied, at = io.StringIO(), 0, 0
     while mark := _DELIMITER.search(text, at):
-        parts.append(text[at : mark.start()])
         at = mark.end()
+        if text[mark.start()] not in ";/-":
+            at = _skip_quoted(text, at, mark[0])
+            continue
+        statement.write(text[copied : mark.start()])
         if mark[0] == ";":
-            yield "".join(parts).strip()
-            parts = []
+            yield statement.getvalue().strip()
+            statement = io.StringIO()
         elif mark[0] == "/*":
             at = _skip_comment(text, at)
-            parts.append(" ")
-        elif not mark[0].startswith("--"):
-            at = _skip_quoted(text, at, mark[0])
-            parts.append(text[mark.start() : at])
-    yield "".join([*parts, text[at:]]).strip()
+            statement.write(" ")
+        copied = at
+    statement.write(text[copied:])
+    yield statement.getvalue().strip()
 
 
 def _skip_comment(text: str, at: int) -> int:

@@ -19,6 +19,7 @@ from .opening import QUERY_STARTS, Lead, Opening
 WRITE_TAG = re.compile(r"(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]")
 INTERRUPTED = "a statement was interrupted, so its effect is unknown"
 
+_SAVEPOINT = re.compile("SAVEPOINT", re.I)
 _IDLE, _OPEN = Status.IDLE, Status.OPEN
 
 
@@ -79,7 +80,7 @@ class UnguardedBranch(OrdinaryBranch):
         if not self.has_queried and (lead.locks or lead.sets_mode or not lead.is_literal):
             return False
         self.has_queried |= lead.has_query
-        self.may_have_savepoint |= "SAVEPOINT" in lead.text.upper()
+        self.may_have_savepoint |= _SAVEPOINT.search(lead.text) is not None
         return True
 
     def record_success(self, lead: Lead | None, tag: str | None) -> None:

@@ -19,7 +19,11 @@ from .adapters import find_branch
 from .pools import run_from_library
 from .session_block import BlockSession
 
-_QUERY = re.compile(r"(?:[\s(]|--.*\n|/\*[^*]*\*/)*(?:SELECT|WITH|(?P<setting>SHOW|SET))\b[^;]*(?:;\s*)?", re.I)
+# The matcher needs memory for each comment. After too many comments, a text counts as a write.
+_QUERY = re.compile(
+    r"[\s(]*(?:(?:--.*\n|/\*[^*]*\*/)[\s(]*){0,10000}(?:SELECT|WITH|(?P<setting>SHOW|SET))\b[^;]*(?:;\s*)?", re.I
+)
+_NOTIFY = re.compile("pg_notify", re.I)
 
 
 class StatementWatch:
@@ -93,7 +97,7 @@ class _WatchedCursor:
 def _is_known_write(element: Any) -> bool:
     """A notification changes no row, so the database cannot report it."""
     if isinstance(element, TextClause):
-        return "pg_notify" in element.text.lower()
+        return _NOTIFY.search(element.text) is not None
     if isinstance(element, functions.Function) or getattr(element, "is_literal", False):
-        return "pg_notify" in str(element.name).lower()
+        return _NOTIFY.search(str(element.name)) is not None
     return bool(getattr(element, "is_dml", False))
