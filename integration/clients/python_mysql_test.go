@@ -55,9 +55,10 @@ func pythonMySQLMutants() []mutant {
 	const branch, guard, xa = "_mysql/branch", "_mysql/guard", "_mysql/transactions"
 	const reservations, moved = "_transport/reservations", "changed by -30 and +30"
 	m := pythonMySQLMutant
-	service := m("attached-service", branch, "finish_attached(await_decision())",
-		"finish_attached(None)", "without need")
-	service.library = "django"
+	service := m("attached-service", branch, "await_decision(), None", "None, None", "without need")
+	serviceRetry := m("attached-service-lost-reply", "_transport/service",
+		"Timeouts(limit, left, left,", "Timeouts(limit, 0, 0,", "the service's retry")
+	service.library, serviceRetry.library = "django", "django"
 	return []mutant{
 		m("error-ignored", guard, "number in sql.FATAL", "False", moved),
 		m("paused-process", xa, "sql.IDLE_MARGIN_SECONDS", "600", "stays locked"),
@@ -77,9 +78,13 @@ func pythonMySQLMutants() []mutant {
 		m("attached-visible", "_core/attached", "if pending else", "if False else", "did not wait"),
 		m("attached-no-release", "_core/attached", ` and at.get("released")`, "",
 			"a commit without a release"),
-		m("attached-lost-reply", branch, "commits is not None and ", "", "changed by +0 and +30"),
+		m("attached-in-doubt", branch, "elif commits is False:", "else:", "changed by +0 and +30"),
+		m("attached-lost-reply", "_transport/service", "self._patience, self._patience)", "0, 0)",
+			"has given up its branch"),
+		m("attached-concurrent", "_core/attached", "branch.start_commit()", "pass",
+			"has not sent XA COMMIT"),
 		m("attached-late", branch, ">= limit / 1000", "< 0", "reused after a late commit"),
-		service,
+		service, serviceRetry,
 
 		m("native-lock-timeout", guard, "return self.is_enclosed or", "return True or",
 			"want SQLSTATE 40001"),
@@ -106,6 +111,7 @@ func pythonMySQLProgramMutants() []mutant {
 		m(djangoAtMySQL, engine, "if autocommit or not", "if not", "test_autocommit"),
 		m(djangoAtMySQL, "_libraries/django_engine", "database.closed_in_transaction = False",
 			"pass", "test_thread_connects_again"),
+		m(sessionsAtMySQL, branch, "self.hold_attached(lambda: True)", "pass", "test_waiting"),
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),

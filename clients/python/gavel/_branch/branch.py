@@ -114,8 +114,15 @@ class Branch(Claim, abc.ABC):
         """Reports whether the prepared branch stays on its connection. Such a branch has a blocking driver."""
         return False
 
+    def start_commit(self) -> None:
+        """Sends the commit of an attached branch without waiting. `finish_attached` reports the result."""
+        raise NotImplementedError
+
     def finish_attached(self, commits: bool | None) -> bool:
-        """Commits, rolls back or, with None, detaches. Reports False if the coordinator must finish the branch."""
+        """Commits, rolls back or, with None, detaches. Reports False unless the branch is known to have ended.
+
+        A commit that waits is never interrupted. Some time after the timeout, `end` continues it in the background.
+        """
         raise NotImplementedError
 
     def hold_attached(self, await_decision: Callable[[], bool | None]) -> None:

@@ -17,9 +17,10 @@ from .._transport.http import Cancellation
 from .._transport.responses import CallError
 from .branch import Branch
 
-# In seconds: the pause between two checks, the time after which a statement counts as waiting, and the time for which a
-# statement of a failed transaction may go on before its connection is cut.
-_TICK, _SLOW, _GRACE = 0.1, 0.2, 10.0
+# In seconds: the pause between two checks, and the time after which a statement counts as waiting.
+_TICK, _SLOW = 0.1, 0.2
+#: How long a statement may keep the program waiting after its transaction has failed or expired, in seconds.
+GRACE = 10.0
 
 
 class _Wait:
@@ -38,7 +39,7 @@ class _Wait:
         branch, now = self._branch, time.monotonic()
         if branch.scope.has_failed():
             self._failed_since = self._failed_since or now
-            if now - self._failed_since > _GRACE or self._is_database_silent:
+            if now - self._failed_since > GRACE or self._is_database_silent:
                 branch.driver.disconnect()
             else:
                 # It is repeated, because a request that arrives before the statement has no effect.

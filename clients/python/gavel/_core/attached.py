@@ -1,8 +1,9 @@
 """MariaDB drops the metadata locks of a prepared branch that leaves its session, and a migration could then lose its
-rows. So the branch stays attached to its connection, and one call of the coordinator decides what happens to it:
+rows. So the branch stays attached to its connection, and the coordinator's response decides what happens to it:
 
     the branch is released            commit on its connection
     the transaction is rolled back    roll back on its connection
+    no final outcome                  ask again, until the outcome timeout
     anything else                     disconnect, and the coordinator finishes the branch
 """
 
@@ -29,7 +30,12 @@ def commit_attached(
     attached: Mapping[int, Branch], transaction: Mapping[str, Any], commit: Callable[[], tuple[str, ...]]
 ) -> tuple[str, ...]:
     """Returns the resources that have yet to commit. `commit` sends the request without attached branches."""
-    ended = [number for number, at in attached.items() if at.finish_attached(read_decision(transaction, number))]
+    decisions = {number: read_decision(transaction, number) for number in attached}
+    # The adapter kills a session that stays idle, so no branch may wait for the commit of another branch.
+    for number, branch in attached.items():
+        if decisions[number]:
+            branch.start_commit()
+    ended = [number for number, branch in attached.items() if branch.finish_attached(decisions[number])]
     if not transaction:
         return commit()
     # The coordinator lists a committed branch as pending until it has read the branch's row.

@@ -472,9 +472,10 @@ class Committer:
         )
 
     def _commit_attached(self, votes: list[Vote], attached: dict[int, Branch]) -> tuple[str, ...]:
-        service, id = self._service, self.scope.id
+        service, id, sent_at = self._service, self.scope.id, time.monotonic()
         decision = service.decide(id, votes, self._next_request, self.has_calls, list(attached))
-        return commit_attached(attached, decision, lambda: service.commit(id, votes, None, self.has_calls))
+        elapsed = time.monotonic() - sent_at
+        return commit_attached(attached, decision, lambda: service.commit(id, votes, None, self.has_calls, elapsed))
 
     def _list_attached(self) -> dict[int, Branch]:
         return {self._enlistments[at.resource].number: at for at in self._list_branches() if at.is_attached()}

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._branch.branch import STRAY_ROLLBACK
-from .._branch.driver import Status, shut_down, unjoined_checks
+from .._branch.driver import Status, await_readable, shut_down, unjoined_checks
 from .._errors import Aborted
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
@@ -22,9 +22,10 @@ from .._threads import has_greenlets
 from .compatibility import PrivateNames, require_version
 from .imports import call_after_import
 
-_PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result")
+_PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result", "_execute_command", "_read_query_result")
 # Libraries recognize a closed connection and a deadlock by these numbers.
 _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
+_COM_QUERY = 3
 # A connection that never joins must not pay for parsing its long texts.
 _MAX_UNGUARDED_TEXT = 1000
 
@@ -74,6 +75,15 @@ class PymysqlDriver(_Driver):
     def read_sqlstate(self, error: Exception) -> str:
         return getattr(error, "sqlstate", None) or "HY000"  # Older versions drop it.
 
+    def send(self, statement: str) -> None:
+        self.call_unguarded(lambda: self._connection._execute_command(_COM_QUERY, statement))
+
+    def await_reply(self, timeout: float | None) -> bool:
+        return await_readable(self._connection._sock.fileno(), timeout)
+
+    def receive(self) -> None:
+        self.call_unguarded(self._connection._read_query_result)
+
     def run_separately(self, statement: str) -> None:
         second = object.__new__(self._connection._gavel_base)
         vars(second).update({**vars(self._connection), "_sock": None, "_rfile": None, "_result": None})
@@ -104,6 +114,15 @@ class MysqlclientDriver(_Driver):
 
     def read_sqlstate(self, error: Exception) -> str:
         return str(getattr(error, "sqlstate", None) or self._connection.sqlstate())
+
+    def send(self, statement: str) -> None:
+        self.call_unguarded(lambda: self._connection.send_query(statement))
+
+    def await_reply(self, timeout: float | None) -> bool:
+        return await_readable(self._connection.fileno(), timeout)
+
+    def receive(self) -> None:
+        self.call_unguarded(self._connection.read_query_result)
 
     def run_separately(self, statement: str) -> None:
         if not hasattr(self._connection, "_gavel_arguments"):

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from .._branch.barrier import Barrier
 from .._branch.driver import Status
 from .._branch.enlistment import Enlistment
-from .._branch.watchdog import watchdog
+from .._branch.watchdog import GRACE, watchdog
 from .._errors import log
 from .._scope import Scope
 from .._tasks import run_in_thread
@@ -31,13 +31,14 @@ _COUNT_WRITES = "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(insert|upd
 class _State(enum.Enum):
     """The state is UNKNOWN during each transition. The connection is closed unless it ends CLEAN.
 
-    CLEAN ── begin ──▶ OPEN ── prepare ──▶ ATTACHED
-      ▲─────────────────┴─────────────────────┘
+    CLEAN ── begin ──▶ OPEN ── prepare ──▶ ATTACHED ── start_commit ──▶ COMMITTING
+      ▲─────────────────┴─────────────────────┴─────────────────────────────┘
     """
 
     CLEAN = enum.auto()
     OPEN = enum.auto()
     ATTACHED = enum.auto()
+    COMMITTING = enum.auto()
     UNKNOWN = enum.auto()
 
 
@@ -180,12 +181,33 @@ class MysqlBranch(Guard):
     def is_attached(self) -> bool:
         return self._state is _State.ATTACHED
 
+    def start_commit(self) -> None:
+        assert self._xa
+        self.is_ending, self._state = True, _State.UNKNOWN
+        try:
+            self.watch_call(self._xa.send_commit)
+        except Exception as error:
+            log.warning("the commit at %s could not be sent, so the coordinator commits: %r", self.resource, error)
+        else:
+            self._state = _State.COMMITTING
+
     def finish_attached(self, commits: bool | None) -> bool:
-        xa, self.is_ending = self._xa, True
+        return self._finish_attached(commits, max(self.scope.deadline - time.monotonic(), 0) + GRACE)
+
+    def _finish_attached(self, commits: bool | None, timeout: float | None) -> bool:
+        xa, self.is_ending, has_ended = self._xa, True, False
         assert xa
-        verb, limit = ("COMMIT", sql.LATE_COMMIT_MILLIS) if commits else ("ROLLBACK", sql.LATE_ROLLBACK_MILLIS)
-        has_ended = commits is not None and self._clean_up(lambda: xa.run(verb))
+        if commits and self.is_attached():
+            self.start_commit()
+        if self._state is _State.COMMITTING:
+            # The watchdog does not see this wait. A backup can block the commit, and a disconnect would detach it.
+            if not self.driver.await_reply(timeout):
+                return False
+            has_ended = self._clean_up(self.driver.receive)
+        elif commits is False:
+            has_ended = self._clean_up(lambda: xa.run("ROLLBACK"))
         # The adapter may have seen the user lock, and its KILL would hit the connection's next user.
+        limit = sql.LATE_COMMIT_MILLIS if commits else sql.LATE_ROLLBACK_MILLIS
         if not has_ended or time.monotonic() - self._prepared_at >= limit / 1000:
             self._state = _State.UNKNOWN
             self.driver.close()
@@ -194,7 +216,7 @@ class MysqlBranch(Guard):
     def hold_attached(self, await_decision: Callable[[], bool | None]) -> None:
         def hold() -> None:
             try:
-                self.finish_attached(await_decision())
+                self._finish_attached(await_decision(), None)
             finally:
                 watchdog.remove(self)
                 self.driver.close()
@@ -205,6 +227,8 @@ class MysqlBranch(Guard):
 
     async def end(self, committed: bool = False) -> None:
         with self.call_mutex:
+            if self.is_held() and self._state is _State.COMMITTING:
+                self.hold_attached(lambda: True)
             if not self.is_held():
                 return
             try:

@@ -50,6 +50,18 @@ class MysqlDriver(Driver):
         """Runs a statement of this package. Returns the values of all rows, or else the generated key."""
 
     @abc.abstractmethod
+    def send(self, statement: str) -> None:
+        """Sends a statement without rows. `receive` must be the next use of the connection."""
+
+    @abc.abstractmethod
+    def await_reply(self, timeout: float | None) -> bool:
+        """Reports whether the reply or a disconnect has arrived in time. An interrupt leaves the connection intact."""
+
+    @abc.abstractmethod
+    def receive(self) -> None:
+        """Reads the reply to `send`, and raises its error."""
+
+    @abc.abstractmethod
     def run_separately(self, statement: str) -> None:
         """Runs a statement on a new connection with the same settings."""
 

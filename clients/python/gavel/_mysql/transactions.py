@@ -82,6 +82,10 @@ class XaTransaction:
     def commit(self) -> None:
         self._driver.run(f"XA COMMIT {self._xid} ONE PHASE")
 
+    def send_commit(self) -> None:
+        """Starts the second phase. The caller receives the reply."""
+        self._driver.send(f"XA COMMIT {self._xid}")
+
     def roll_back(self) -> bool:
         """Reports whether the branch still existed."""
         gone = sql.WRONG_XA_STATE, sql.UNKNOWN_XID

@@ -90,7 +90,8 @@ class Coordinators:
                 is_refused = failure.is_final and not (once and is_uncertain)
                 is_refused |= method in ISOLATION_METHODS and failure.reason in LAG_REASONS
                 is_refused |= failure.is_outage_of(unused)
-                is_refused |= failure.is_outage and HAS_WORK in headers  # A retry would keep the rows locked.
+                # A retry would keep the rows locked. A prepared branch keeps its rows anyway.
+                is_refused |= failure.is_outage and HAS_WORK in headers and method != AWAIT_DECISION
                 if failure.is_outcome or is_refused or (cancellation and cancellation.is_cancelled()):
                     raise
                 # Even if this call has no time left, the next call must not wait for the same silent coordinator.

@@ -118,6 +118,11 @@ def _has_outcome(response: Any) -> bool:
     return isinstance(response["transaction"].get("outcome", ""), str)
 
 
+def _has_final_outcome(response: Any) -> bool:
+    outcome: str = response["transaction"]["outcome"]
+    return outcome in ("OUTCOME_COMMITTED", "OUTCOME_ROLLED_BACK") or outcome.startswith("OUTCOME_HEURISTIC")
+
+
 def _has_lease(response: Any) -> bool:
     parse_seconds(response["lock"].get("left", "0s"))
     return int(response["lock"]["token"]) > 0
@@ -129,7 +134,7 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "CommitTransaction": _is_committed,
     "ExecuteTransaction": _is_committed,
     "GetTransaction": _has_outcome,
-    AWAIT_DECISION: _has_outcome,
+    AWAIT_DECISION: _has_final_outcome,
     "AwaitCommits": lambda response: response == {},
     "OpenSnapshots": lambda response: response["lease"] and all(s["name"] and s["text"] for s in response["snapshots"]),
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),

@@ -105,10 +105,15 @@ class TransactionService:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""
         self._call_with_retries("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
 
-    def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool) -> tuple[str, ...]:
-        """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
-        timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
-        sent_at = time.monotonic()
+    def commit(
+        self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool, elapsed: float = 0.0
+    ) -> tuple[str, ...]:
+        """Asks for the commit until the outcome is known, and returns the resources that have yet to commit.
+
+        `elapsed` is the part of the outcome timeout that `decide` has used, in seconds.
+        """
+        patience, sent_at = self._patience - elapsed, time.monotonic()
+        timeouts = Timeouts(_APPLY_WAIT + _MARGIN, patience, patience)
         try:
             response = self._send_commit(_build_commit(id, votes, has_calls), timeouts, prefetch)
         except CallError as failure:
@@ -119,7 +124,7 @@ class TransactionService:
         else:
             return tuple(response.get("pendingResources", ()))
         # This coordinator does not take the request. It may still know the outcome.
-        self.wait(id, max(sent_at + self._patience - time.monotonic(), 0))
+        self.wait(id, max(sent_at + patience - time.monotonic(), 0))
         return ()
 
     def _send_commit(
@@ -138,12 +143,13 @@ class TransactionService:
     def decide(
         self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool, attached: list[int]
     ) -> dict[str, Any]:
-        """Asks once for a commit with attached branches. Returns {} if `commit` must find the outcome."""
+        """Is `commit` with attached branches. Returns {} after a final refusal, and after the outcome timeout."""
         # With this level and plan, a coordinator that ignores the numbers also responds at once.
         request = _build_commit(id, votes, has_calls)
         request.update(attached=attached, ackLevel="ACK_LEVEL_DECIDED", plan="PLAN_CLASSIC")
+        timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
         try:
-            return dict(self._send_commit(request, _ONE_COMMIT, prefetch)["transaction"])
+            return dict(self._send_commit(request, timeouts, prefetch)["transaction"])
         except CallError as failure:
             if failure.is_outcome:
                 _raise_outcome(failure)
@@ -151,12 +157,12 @@ class TransactionService:
             return {}
 
     def await_decision(self, request: Mapping[str, Any], left: float) -> dict[str, Any]:
-        """Waits once for the caller's decision about attached branches of a part. Returns {} without a decision."""
+        """Waits for the caller's decision about attached branches of a part. Returns {} without a decision."""
+        # The coordinator responds at the transaction's deadline. The margin lets that response arrive.
+        limit = max(left, 0) + 1
+        timeouts = Timeouts(limit, left, left, time.monotonic() + limit)
         try:
-            response = self.coordinators.call(
-                AWAIT_DECISION, request, Timeouts(max(left, 0) + 1, 0, 0), headers=HAS_WORK
-            )
-            return dict(response["transaction"])
+            return dict(self.coordinators.call(AWAIT_DECISION, request, timeouts, headers=HAS_WORK)["transaction"])
         except CallError as failure:
             if failure.is_outcome and failure.reason != "HEURISTIC_OUTCOME":
                 return {"outcome": "OUTCOME_ROLLED_BACK"}

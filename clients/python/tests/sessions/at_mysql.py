@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib
 import os
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 import test_differential
 from banks import NAMES
@@ -18,8 +21,23 @@ from shop import OBSERVERS, Invoice, Order, Shop, clear_tables
 from sqlalchemy import exc, func, insert, select, text
 
 import gavel.testing
+from gavel._branch.driver import await_readable
 
 DRIVER = os.environ["DRIVER"]
+
+
+def add_row(connection: Any, id: int = 1) -> None:
+    connection.query(f"INSERT INTO session_order (id) VALUES ({id})")
+
+
+def fetch(connection: Any, query: str) -> Any:
+    with connection.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchone()[0]
+
+
+def has_session(observer: Any, id: int) -> bool:
+    return bool(observer.execute(f"SELECT 1 FROM information_schema.processlist WHERE id = {id}").fetchone())
 
 
 class Differential(test_differential.Comparison):
@@ -169,6 +187,34 @@ gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
                 self.assertIn("deadlock", str(caught.exception))
                 self.assertTrue(gavel.retryable(caught.exception))
         self.expect_rows(0, 0)
+
+    def test_waiting_commit_continues_in_the_background(self) -> None:
+        def await_reply(descriptor: int, timeout: float | None) -> bool:
+            if timeout is None:
+                return backup_ends.wait() and await_readable(descriptor, None)
+            if is_interrupted:
+                raise KeyboardInterrupt
+            return False
+
+        if "MariaDB" not in OBSERVERS[0].execute("SELECT @@version").fetchone()[0]:
+            self.skipTest("MySQL has no attached branches")
+        self.connect(DRIVER)
+        backup_ends = threading.Event()
+        self.addCleanup(backup_ends.set)
+        self.enterContext(mock.patch("gavel._libraries.mysql.await_readable", await_reply))
+        for id, is_interrupted in (1, False), (2, True):
+            connection = self.connect_bare()
+            session = fetch(connection, "SELECT CONNECTION_ID()")
+            connection.commit()
+            with self.assertRaises(KeyboardInterrupt) if is_interrupted else contextlib.nullcontext():
+                with self.client.transaction(*NAMES) as tx:
+                    add_row(tx.join(NAMES[0], connection), id)
+            self.assertFalse(connection.open)
+            self.assertTrue(has_session(OBSERVERS[0], session))
+        backup_ends.set()
+        while has_session(OBSERVERS[0], session):
+            time.sleep(0.01)
+        self.expect_rows(2, 0)
 
     def test_statement_lists_are_refused(self) -> None:
         self.connect(DRIVER)
