@@ -71,6 +71,8 @@ func pythonMySQLMutants() []mutant {
 		m("mysql-refusals", branch, "if scope.locks:", "if False:", moved),
 		m("mysql-session", branch, "self._xa.unlock", "bool", "the session after a rollback"),
 		m("mysql-settings", "_mysql/server", `self._row[3] != "1"`, "False", "a crash could lose"),
+		m("mysql-backup-lock", branch, "self.is_preparing = True", "self.is_ending = True",
+			"has not got its lock"),
 		m("mysql-barrier-waits", guard, "run_blocking(self.barrier.wait())", "pass", "22012"),
 
 		m("attached-metadata-lock", branch, `"mayStayAttached"`, `""`, "no metadata lock"),

@@ -36,6 +36,8 @@ class Branch(Claim, abc.ABC):
     driver: Driver
     #: The connection is committing or being cleaned up, so its statements must not be cancelled.
     is_ending = False
+    #: The branch's work is complete, so other transactions are better victims of a deadlock.
+    is_preparing = False
     #: Replaces `Driver.is_returned` if a library has the pool.
     check_returned: Callable[[], bool] | None = None
     #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.

@@ -51,6 +51,8 @@ class _Wait:
     def _await_deadlock(self) -> None:
         branch, scope = self._branch, self._branch.scope
         request: dict[str, Any] = {"wait": {"transactionId": scope.id, "resource": branch.resource}}
+        if branch.is_preparing:
+            request["wait"]["ending"] = True
         branches = [claim for claim in list(scope.claims.values()) if isinstance(claim, Branch)]
         if sessions := [session for other in branches if (session := other.describe_session())]:
             request["wait"]["sessions"] = sessions
@@ -69,9 +71,8 @@ class _Wait:
         # The wait may have ended while the answer was on its way.
         if answer.get("cycle") and branch.running_statement() == self.statement:
             cycle = ", ".join(f"{w.get('transactionId')} waits at {w.get('resource')}" for w in answer["cycle"])
-            scope.fail(
-                f"deadlock over several databases ({cycle})", resource=branch.resource, sqlstate="40P01", retryable=True
-            )
+            kind = "over several databases" if len(answer["cycle"]) > 1 else "with a backup's lock"
+            scope.fail(f"deadlock {kind} ({cycle})", resource=branch.resource, sqlstate="40P01", retryable=True)
 
 
 class _Watchdog:

@@ -150,12 +150,20 @@ class MysqlBranch(Guard):
     async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
         if self._enlistment.read_only:
             return {"branch": self._enlistment.number, "vote": "VOTE_READ_ONLY"}
-        return {"branch": self._enlistment.number, "vote": "VOTE_YES", "evidence": self.run_internal(self._prepare_xa)}
+        # The row can wait for a backup that waits for this branch. The answer to that wait must not cancel XA PREPARE,
+        # so the watchdog sees two calls.
+        self.is_preparing = True
+        evidence = self.run_internal(self._insert_row)
+        self.run_internal(self._prepare_xa)
+        return {"branch": self._enlistment.number, "vote": "VOTE_YES", "evidence": evidence}
 
-    def _prepare_xa(self) -> dict[str, Any]:
+    def _insert_row(self) -> dict[str, Any]:
         assert self._xa
         self._xa.lock()
-        evidence = self._xa.insert_row()
+        return self._xa.insert_row()
+
+    def _prepare_xa(self) -> None:
+        assert self._xa
         self._xa.end()
         # After an error the branch may be prepared. Without a vote, the coordinator rolls it back.
         self._state, self._prepared_at = _State.UNKNOWN, time.monotonic()
@@ -166,7 +174,6 @@ class MysqlBranch(Guard):
             self._state = _State.ATTACHED
         else:  # No other session can finish the branch while this session exists.
             self.driver.close()
-        return evidence
 
     async def commit(self) -> None:
         self.check_finished()
