@@ -53,8 +53,12 @@ class _Driver(MysqlDriver):
 
     def close(self) -> None:
         connection, self.session.is_closed = self._connection, True
-        if connection._gavel_base.open.__get__(connection):
-            self.call_unguarded(connection.close)
+        try:
+            if connection._gavel_base.open.__get__(connection):
+                self.call_unguarded(connection.close)
+        except connection.OperationalError as error:
+            if error.args[0] != _SERVER_GONE:  # After ping(True), mysqlclient 2.3 reports a closed connection as open.
+                raise
 
     def native_error(self, aborted: Aborted) -> Exception:
         error: Any = aborted.__cause__
@@ -102,9 +106,16 @@ class MysqlclientDriver(_Driver):
         require_version("mysqlclient", ".".join(map(str, sys.modules["MySQLdb"].version_info[:3])), "2.1")
         patch_mysql_drivers()
         super().__init__(connection, "MySQLdb")
+        self.renew()
+
+    def renew(self) -> None:
         # The library may refuse calls of other threads during a statement.
-        self._descriptor = connection.fileno() if connection.open else -1
+        self._descriptor = self._connection.fileno() if self._connection.open else -1
         self._inode = self._read_inode()
+
+    def has_lost_session(self) -> bool:
+        """After ping(True), the C library replaces a lost socket within any call."""
+        return self._read_inode() != self._inode
 
     def _read_inode(self) -> int | None:
         try:
@@ -133,7 +144,7 @@ class MysqlclientDriver(_Driver):
 
     def disconnect(self) -> None:
         # After a lost connection, the descriptor may belong to another socket.
-        if self._connection._gavel_base.open.__get__(self._connection) and self._read_inode() == self._inode:
+        if self._connection._gavel_base.open.__get__(self._connection) and not self.has_lost_session():
             with contextlib.suppress(OSError, ValueError):  # It is closed already.
                 shut_down(self._descriptor)
 

@@ -72,6 +72,7 @@ class MysqlBranch(Guard):
                     "join before the first statement: commit or roll back before the block"
                 )
             driver.session.may_have_transaction = False
+            driver.renew()  # Until the start, the library may reconnect.
             if scope.is_isolated:
                 self.barrier = Barrier(scope, self.resource, enlistment, driver, barriers)
         self.has_begun = True

@@ -73,6 +73,10 @@ class MysqlDriver(Driver):
     def close(self) -> None:
         """The server rolls an open branch back, and detaches a prepared branch. It may be repeated."""
 
+    def has_lost_session(self) -> bool:
+        """Reports whether the library has reconnected since `renew` without the guard's knowledge, or is about to."""
+        return False
+
     @property
     def server(self) -> Server:
         assert self.session.server

@@ -88,6 +88,8 @@ class Guard(Branch):
     def watch_call(self, send: Callable[[], T]) -> T:
         """Makes a call that the watchdog sees."""
         with self.call_mutex:
+            if self.has_begun and self.driver.has_lost_session():
+                self.driver.close()  # The call fails, instead of running outside the branch.
             try:
                 self._running = self._started = self._started + 1
                 return send()

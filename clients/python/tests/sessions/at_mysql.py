@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -36,8 +37,18 @@ def fetch(connection: Any, query: str) -> Any:
         return cursor.fetchone()[0]
 
 
-def has_session(observer: Any, id: int) -> bool:
-    return bool(observer.execute(f"SELECT 1 FROM information_schema.processlist WHERE id = {id}").fetchone())
+def has_session(id: int) -> bool:
+    return bool(OBSERVERS[0].execute(f"SELECT 1 FROM information_schema.processlist WHERE id = {id}").fetchone())
+
+
+def await_end(session: int) -> None:
+    while has_session(session):
+        time.sleep(0.01)
+
+
+def kill_session(connection: Any) -> None:
+    OBSERVERS[0].execute(f"KILL {connection.thread_id()}")
+    await_end(connection.thread_id())
 
 
 class Differential(test_differential.Comparison):
@@ -48,9 +59,9 @@ class Differential(test_differential.Comparison):
 
 
 class Sessions(Shop):
-    def connect_bare(self, name: str = NAMES[0]) -> Any:
+    def connect_bare(self, name: str = NAMES[0], **options: Any) -> Any:
         module = importlib.import_module("MySQLdb" if DRIVER == "mysqldb" else DRIVER)
-        return self.enterContext(module.connect(**parse_mysql_url(os.environ[name.upper()])))
+        return self.enterContext(module.connect(**parse_mysql_url(os.environ[name.upper()]), **options))
 
     def test_caught_error_undoes_only_its_statement(self) -> None:
         self.connect(DRIVER, pool_pre_ping=True)
@@ -188,6 +199,27 @@ gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
                 self.assertTrue(gavel.retryable(caught.exception))
         self.expect_rows(0, 0)
 
+    def test_reconnect_within_a_block_commits_nothing(self) -> None:
+        def transfer(notice_loss: Any, continues: bool) -> None:
+            connection = self.connect_bare(autocommit=True)
+            connection.ping(True)
+            with self.client.transaction() as tx:
+                add_row(tx.join(NAMES[0], connection))
+                tx.join(NAMES[1]).execute(insert(Invoice).values(id=1))
+                kill_session(connection)
+                with contextlib.suppress(gavel.Aborted, connection.Error):
+                    notice_loss(connection)
+                if continues:
+                    with contextlib.suppress(gavel.Aborted, connection.Error):
+                        add_row(connection, 2)
+
+        self.connect(DRIVER)
+        warnings.simplefilter("ignore", DeprecationWarning)
+        for notice_loss in lambda c: c.ping(True), lambda c: c.set_character_set("latin1"), bool:
+            for continues in True, False:
+                self.assertRaises(gavel.Aborted, transfer, notice_loss, continues)
+                self.expect_rows(0, 0)
+
     def test_waiting_commit_continues_in_the_background(self) -> None:
         def await_reply(descriptor: int, timeout: float | None) -> bool:
             if timeout is None:
@@ -204,16 +236,14 @@ gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
         self.enterContext(mock.patch("gavel._libraries.mysql.await_readable", await_reply))
         for id, is_interrupted in (1, False), (2, True):
             connection = self.connect_bare()
-            session = fetch(connection, "SELECT CONNECTION_ID()")
-            connection.commit()
+            session = connection.thread_id()
             with self.assertRaises(KeyboardInterrupt) if is_interrupted else contextlib.nullcontext():
                 with self.client.transaction(*NAMES) as tx:
                     add_row(tx.join(NAMES[0], connection), id)
             self.assertFalse(connection.open)
-            self.assertTrue(has_session(OBSERVERS[0], session))
+            self.assertTrue(has_session(session))
         backup_ends.set()
-        while has_session(OBSERVERS[0], session):
-            time.sleep(0.01)
+        await_end(session)
         self.expect_rows(2, 0)
 
     def test_statement_lists_are_refused(self) -> None:
