@@ -114,6 +114,8 @@ func pythonMySQLProgramMutants() []mutant {
 		m(djangoAtMySQL, "_libraries/django_engine", "database.closed_in_transaction = False",
 			"pass", "test_thread_connects_again"),
 		m(sessionsAtMySQL, branch, "self.hold_attached(lambda: True)", "pass", "test_waiting"),
+		m(sessionsAtMySQL, "_mysql/guard", "self.driver.drop_stream(fail)", "None",
+			"shorten_a_stream"),
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),

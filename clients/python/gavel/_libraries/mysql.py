@@ -23,6 +23,7 @@ from .compatibility import PrivateNames, require_version
 from .imports import call_after_import
 
 _PYMYSQL = PrivateNames("PyMySQL", "_sock", "_rfile", "_result", "_execute_command", "_read_query_result")
+_PYMYSQL_RESULT = PrivateNames("PyMySQL", "_read_rowdata_packet_unbuffered")
 # Libraries recognize a closed connection and a deadlock by these numbers.
 _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
 _COM_QUERY = 3
@@ -73,6 +74,7 @@ class PymysqlDriver(_Driver):
     def __init__(self, connection: Any) -> None:
         require_version("PyMySQL", ".".join(map(str, sys.modules["pymysql"].VERSION[:3])), "1.0")
         _PYMYSQL.require(connection)
+        _PYMYSQL_RESULT.require_once(sys.modules["pymysql.connections"].MySQLResult)
         patch_mysql_drivers()
         super().__init__(connection, "pymysql")
 
@@ -87,6 +89,15 @@ class PymysqlDriver(_Driver):
 
     def receive(self) -> None:
         self.call_unguarded(self._connection._read_query_result)
+
+    def drop_stream(self, fail: Callable[[], Exception]) -> None:
+        def read_row() -> None:
+            raise fail()
+
+        result = self._connection._result
+        # The program may have fetched all rows, but not yet the end.
+        if result and result.unbuffered_active and result._read_rowdata_packet_unbuffered() is not None:
+            result._read_rowdata_packet_unbuffered = read_row
 
     def run_separately(self, statement: str) -> None:
         second = object.__new__(self._connection._gavel_base)

@@ -73,6 +73,9 @@ class MysqlDriver(Driver):
     def close(self) -> None:
         """The server rolls an open branch back, and detaches a prepared branch. It may be repeated."""
 
+    def drop_stream(self, fail: Callable[[], Exception]) -> None:
+        """Must come before a statement that would silently discard streamed rows. A later fetch raises `fail()`."""
+
     def has_lost_session(self) -> bool:
         """Reports whether the library has reconnected since `renew` without the guard's knowledge, or is about to."""
         return False

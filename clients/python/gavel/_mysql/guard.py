@@ -32,6 +32,10 @@ _IMPLICIT_COMMIT = (
 _HIDDEN_DEADLOCK = (
     "the server has ended the branch, probably for a deadlock whose error was caught, as by a procedure's handler"
 )
+_DROPPED_STREAM = (
+    "another statement on the connection has discarded the rest of a streamed result: fetch all rows first, or open "
+    "the stream on another connection before the block"
+)
 _LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options"
 
 
@@ -68,7 +72,7 @@ class Guard(Branch):
             self._last_statements = self._admit_text(text)
             if self.barrier:
                 run_blocking(self.barrier.wait())
-            self.driver.session.is_streaming = False
+            self._end_stream()
             if not self._end_counts and any(map(PROGRAM.match, self._last_statements)):
                 self._end_counts = self._count_ends()
             return self.continue_text(send)
@@ -107,8 +111,20 @@ class Guard(Branch):
     def discard_results(self) -> None:
         """Raises the error of a statement whose result the program has not read."""
         if self.may_have_results() or self.may_have_committed:
-            self._last_statements, self.driver.session.is_streaming = [], False
+            self._last_statements = []
+            self._end_stream()
             self.continue_text(lambda: self.driver.run("DO 0"))
+
+    def _end_stream(self) -> None:
+        """All sessions of a block share the connection, so one session's statement can end another's stream."""
+        scope, resource = self.scope, self.resource
+
+        def fail() -> Error:
+            return scope.fail(_DROPPED_STREAM, resource=resource) if scope.open else scope.late_error()
+
+        if self.driver.session.is_streaming:
+            self.driver.session.is_streaming = False
+            self.continue_text(lambda: self.driver.drop_stream(fail))
 
     def check_procedures(self) -> None:
         """A procedure's handler can swallow the refusal of its transaction or DDL, and then its work is missing."""

@@ -79,6 +79,23 @@ class Sessions(Shop):
                 session.execute(insert(Invoice).values(id=id))
         self.expect_rows(4, 4)
 
+    def test_second_session_cannot_shorten_a_stream(self) -> None:
+        def copy_orders(batch_size: int) -> None:
+            with self.client.transaction(), self.Session() as reader, self.Session() as writer:
+                for ids in reader.scalars(select(Order.id).execution_options(yield_per=batch_size)).partitions():
+                    writer.execute(insert(Order), [{"id": -id} for id in ids])
+                writer.commit()
+                reader.commit()
+
+        self.connect(DRIVER)
+        warnings.filterwarnings("ignore", "Previous unbuffered result")
+        OBSERVERS[0].execute("INSERT INTO session_order (id) VALUES (1), (2), (3), (4)")
+        self.assertRaises(gavel.Aborted if DRIVER == "pymysql" else exc.DBAPIError, copy_orders, 3)
+        self.expect_rows(4, 0)
+        if DRIVER == "pymysql":  # mysqlclient refuses any statement before the end of the stream.
+            copy_orders(4)
+            self.expect_rows(8, 0)
+
     def test_close_within_a_block_fails_only_after_a_write(self) -> None:
         self.connect(DRIVER)
         with self.client.transaction(), self.Session() as session:
