@@ -116,6 +116,8 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, branch, "self.hold_attached(lambda: True)", "pass", "test_waiting"),
 		m(sessionsAtMySQL, "_mysql/guard", "self.driver.drop_stream(fail)", "None",
 			"shorten_a_stream"),
+		m(sessionsAtMySQL, "_scope", "self.has_refused_work |= is_work", "pass", "refused_cleanup"),
+		m(djangoAtMySQL, "django/_backend", "and peer is not self", "and False", "refused_cleanup"),
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),

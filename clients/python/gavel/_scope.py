@@ -87,6 +87,8 @@ class Scope:
     last_sqlstate = ""
     #: Set if some of the work may have committed alone.
     hazard: Heuristic | None = None
+    #: Work was refused, so the program's cleanup may be missing at any database. No pool may get its sessions back.
+    has_refused_work = False
     #: The watchdog closes the connection to a silent database.
     has_outage = False
     #: The transaction is open, has no Committer yet, and has not failed.
@@ -155,6 +157,7 @@ class Scope:
 
     def refuse(self, why: str) -> Error:
         """Fails the transaction for a statement that would run outside of it. Returns the error of that statement."""
+        self.has_refused_work = True
         if self.has_failed():
             return self.error()
         self.fail(why)
@@ -213,11 +216,12 @@ class Scope:
         error.__cause__ = first.__cause__
         return error
 
-    def check(self) -> None:
-        """Raises unless the program may send a statement."""
+    def check(self, *, is_work: bool = True) -> None:
+        """Raises unless the program may send a statement. The end of a block is not work."""
         if not self.open:
             raise self.late_error()
         if self.has_failed():
+            self.has_refused_work |= is_work
             raise self.error()
 
     def late_error(self) -> Refused:
@@ -306,7 +310,8 @@ def find_claim(target: object) -> Claim | None:
         if own is not None and own is claim:
             break
         if own is not None and not own.is_returned():
-            raise scope.error() if scope.open and scope.has_failed() else scope.late_error()
+            scope.check()
+            raise scope.late_error()
     return claim
 
 

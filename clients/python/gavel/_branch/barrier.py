@@ -88,6 +88,7 @@ class Barrier:
         try:
             await self._scope.call(self._await_commits)
         except CallError as failure:
+            self._scope.has_refused_work = True
             effect = f"a statement at {self._resource} was not sent"
             raise fail_isolation(self._scope, failure, effect, self._resource) from failure.__cause__
         self._scope.check()

@@ -73,6 +73,10 @@ class Driver(abc.ABC):
         """Makes the running statement fail at once. Any thread may call it, and it does not block."""
 
     @abc.abstractmethod
+    def close(self) -> None:
+        """Closes the connection. The server rolls back what is not prepared. It may be repeated."""
+
+    @abc.abstractmethod
     def native_error(self, aborted: Aborted) -> Exception:
         """Returns the error that the library would raise for the same cause."""
 

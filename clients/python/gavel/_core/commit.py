@@ -291,6 +291,9 @@ class Committer:
             _, (source, handle) = self._leases.popitem()
             try:
                 with detached():
+                    for branch in self._list_branches() if self.scope.has_refused_work else ():
+                        if branch.resource == source.resource:
+                            source.discard(branch.driver)
                     await source.release(handle)
             except Exception:
                 log.exception("a connection to %s could not be returned to its pool", source.resource)
@@ -540,7 +543,7 @@ class Committer:
     async def _prepare(self, votes: list[Vote]) -> None:
         scope, resource = self.scope, ""
         try:
-            scope.check()
+            scope.check(is_work=False)
             await self._run_hooks_before()
             if self._reservation and any(branch.needs_two_phases() for branch in self._list_branches()):
                 await self._promote_transaction()

@@ -80,7 +80,7 @@ class InnerBlock:
             return
         try:
             if error is None:
-                scope.check()
+                scope.check(is_work=False)
             elif not scope.has_failed():
                 scope.fail(f"an inner block raised {type(error).__name__}", cause=error)
         finally:

@@ -123,7 +123,7 @@ class Part(Committer):
         if len(scope.inner_blocks) > 1:
             return
         self._check_sessions_joined()
-        scope.check()
+        scope.check(is_work=False)
         try:
             for adapter in self._adapters:
                 if asynchronous == scope.asynchronous:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from .._branch.driver import Driver
 from .._branch.texts import Texts
 from .._errors import Refused
 from .._policy import Policy
@@ -56,6 +57,9 @@ class Source(abc.ABC):
     @abc.abstractmethod
     async def acquire(self, timeout: float) -> Any:
         """Returns an object that can join. `timeout` is the time that the transaction has left, in seconds."""
+
+    def discard(self, driver: Driver) -> None:
+        """Runs before `release` if the pool must not lend the connection again, unless the adapter ensures that."""
 
     async def release(self, handle: Any) -> None:
         """Takes back a result of `acquire` after its transaction has ended."""

@@ -471,6 +471,10 @@ class DatabaseAdapter(Adapter):
         # A cache that assumes a commit only drops too many rows. A cache that assumes a rollback serves stale rows.
         is_commit = self.scope.may_have_committed or (self.scope.hazard is not None and self._has_joined)
         is_closed = self._has_joined and self._driver.status() is Status.CLOSED
+        is_dirty = self._has_joined and self.scope.has_refused_work and not self._is_enclosed
+        if is_dirty and not is_closed and database.connection is not None:
+            self._driver.close()  # Django's close() may only return the connection to a pool.
+            is_closed = True
         may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)
         with detached():
             block, self._block = self._block, None

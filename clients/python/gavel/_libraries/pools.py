@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from typing import Any
 
-from .._branch.driver import unjoined_checks
+from .._branch.driver import Driver, unjoined_checks
 from .._core.pool_gate import PoolLimit
 from .._core.pool_wait import current_wait
 from .._core.source import Source
@@ -105,6 +105,10 @@ class _Pool(Source):
             return await self._take_connection(timeout)
         finally:
             _is_own_call.reset(token)
+
+    def discard(self, driver: Driver) -> None:
+        if not self.pinned:
+            driver.close()
 
     async def release(self, handle: Any) -> None:
         if handle is not self.pinned:

@@ -69,10 +69,6 @@ class MysqlDriver(Driver):
     def read_sqlstate(self, error: Exception) -> str:
         """Returns the SQLSTATE of the server's latest error."""
 
-    @abc.abstractmethod
-    def close(self) -> None:
-        """The server rolls an open branch back, and detaches a prepared branch. It may be repeated."""
-
     def drop_stream(self, fail: Callable[[], Exception]) -> None:
         """Must come before a statement that would silently discard streamed rows. A later fetch raises `fail()`."""
 

@@ -69,7 +69,11 @@ class Guard(Branch):
             self.scope.check()
             if not self.has_begun:
                 raise self.scope.refuse("a statement came before the end of the join")
-            self._last_statements = self._admit_text(text)
+            try:
+                self._last_statements = self._admit_text(text)
+            except Error:
+                self.scope.has_refused_work = True
+                raise
             if self.barrier:
                 run_blocking(self.barrier.wait())
             self._end_stream()

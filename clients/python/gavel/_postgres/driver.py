@@ -89,10 +89,6 @@ class PostgresDriver(Driver):
     def cancel(self) -> None:
         """Cancels the running statement, and returns when the server has the request. Another thread calls it."""
 
-    @abc.abstractmethod
-    def close(self) -> None:
-        """Closes the connection. The server rolls back what is not prepared."""
-
     def is_clean(self) -> bool:
         """Reports whether `drain` and `reset` certainly have nothing to do."""
         return False

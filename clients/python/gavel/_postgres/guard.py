@@ -299,6 +299,7 @@ class Guard(Branch):
         if not self._running:
             self.check_open(proven=self.driver.proves_rollback())
         if kind is Kind.COMMIT:
+            self.scope.has_refused_work = True
             raise self.scope.fail(STRAY_COMMIT, resource=self.resource)
         if kind is Kind.ROLLBACK:
             self.scope.fail(STRAY_ROLLBACK, resource=self.resource)

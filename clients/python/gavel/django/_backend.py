@@ -199,7 +199,13 @@ class EngineWrapper(BaseDatabaseWrapper):  # type: ignore[misc]
 
     def validate_no_broken_transaction(self) -> None:
         if self.gavel_adapter or self.needs_rollback:
-            for peer in self._list_peers():
+            peers = self._list_peers()
+            for peer in peers:
+                # If the error was at another database, Django's own backend would run the statement.
+                if peer.needs_rollback and peer is not self:
+                    adapter = peer.gavel_adapter
+                    adapter.scope.has_refused_work |= not (self.needs_rollback and adapter.is_unused())
+            for peer in peers:
                 super(EngineWrapper, peer).validate_no_broken_transaction()
 
     def on_commit(self, *args: Any, **kwargs: Any) -> None:

@@ -18,7 +18,7 @@ from unittest import mock
 import test_differential
 from banks import NAMES
 from driver.library import parse_mysql_url
-from shop import OBSERVERS, Invoice, Order, Shop, clear_tables
+from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables
 from sqlalchemy import exc, func, insert, select, text
 
 import gavel.testing
@@ -215,6 +215,25 @@ gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
                 self.assertIn("deadlock", str(caught.exception))
                 self.assertTrue(gavel.retryable(caught.exception))
         self.expect_rows(0, 0)
+
+    def test_only_a_refused_cleanup_costs_the_connections(self) -> None:
+        def read_sessions(session: Any) -> list[int]:
+            return [session.scalar(select(func.connection_id()), bind_arguments={"mapper": at}) for at in MODELS]
+
+        self.connect(DRIVER)
+        for block in contextlib.nullcontext, self.client.transaction:
+            for cleans_up in False, True:
+                with self.assertRaises((gavel.Aborted, exc.DBAPIError)), block(), self.Session.begin() as session:
+                    before = read_sessions(session)
+                    try:
+                        session.execute(text("KILL QUERY CONNECTION_ID()"), bind_arguments={"mapper": Invoice})
+                    finally:
+                        if cleans_up:
+                            session.execute(text("SET foreign_key_checks = 1"), bind_arguments={"mapper": Invoice})
+                if cleans_up:
+                    await_end(before[0])
+                with self.Session.begin() as session:
+                    self.assertEqual([a == b for a, b in zip(before, read_sessions(session))], [not cleans_up] * 2)
 
     def test_reconnect_within_a_block_commits_nothing(self) -> None:
         def transfer(notice_loss: Any, continues: bool) -> None:

@@ -30,7 +30,7 @@ from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, unwrap
 from ..mysql import patch_mysql_drivers
 from . import private_names
-from .patches import replace_method, screen_methods
+from .patches import discard_at_close, replace_method, screen_methods
 from .pools import admit_session, run_from_library
 from .takeover import BlockTakeover, find_outermost_block, own_rollback
 
@@ -483,8 +483,12 @@ class _Link:
     def release(self) -> None:
         event.remove(self.connection, "commit", self._on_commit)
         event.remove(self.connection, "rollback", self._on_rollback)
-        if self.branch.driver.status() is Status.CLOSED and not self.connection.closed:
+        if self.connection.closed or self.connection.invalidated:
+            return
+        if self.branch.driver.status() is Status.CLOSED:
             self.connection.invalidate()
+        elif self.branch.scope.has_refused_work:
+            discard_at_close(self.connection)
 
     def _on_commit(self, _: object) -> None:
         if not self._announcing:
@@ -501,6 +505,8 @@ class _Link:
         run_from_library(self.branch.end(), scope.asynchronous)
         if self.branch.needs_name and self.branch.driver.status() is Status.CLOSED:
             self.connection.invalidate()  # The error of the library's ROLLBACK would hide the cause.
+        elif scope.has_refused_work and not self.connection.invalidated:
+            discard_at_close(self.connection)
 
 
 class _AdaptedAsyncpg(AsyncpgDriver):

@@ -52,7 +52,24 @@ class _Screened:
         if claim is not None and self._name != "rollback":
             claim.scope.check()
             if self._name == "commit":
+                claim.scope.has_refused_work = True
                 raise claim.scope.fail(STRAY_COMMIT)
         if self._replaced is not None:
             return self._replaced(*args, **kwargs)
         return getattr(type(target), self._name)(target, *args, **kwargs)
+
+
+def discard_at_close(connection: Any) -> None:
+    """Keeps a connection from going back to its pool. Until then, the program can use its database session."""
+    # A strong reference would keep a connection open that the program has dropped.
+    get_connection, replaced = weakref.ref(connection), vars(connection).get("close")
+
+    def close() -> None:
+        target: Any = get_connection()
+        if not target.closed:
+            target.invalidate()
+        replaced() if replaced else type(target).close(target)
+
+    if not hasattr(connection, "_gavel_is_discarded"):
+        connection._gavel_is_discarded, connection.close = True, close
+    connection.connection.invalidate(soft=True)  # The garbage collector returns a connection without close().

@@ -87,16 +87,15 @@ class TestOrdinary(TransactionTestCase):
             self.assertEqual(count_both(), (done, done))
 
     def test_early_end_commits_nothing(self) -> None:
-        raw = connection.cursor().connection
-        ends: list[Callable[[], object]] = [
-            lambda: query("default", "SELECT 1; COMMIT AND CHAIN"), raw.commit,
-            raw.rollback, commit_below_driver,
+        ends: list[Callable[[Any], object]] = [
+            lambda _: query("default", "SELECT 1; COMMIT AND CHAIN"), lambda raw: raw.commit(),
+            lambda raw: raw.rollback(), lambda _: commit_below_driver(),
         ]  # fmt: skip
         for end in ends:
             with self.assertRaises(gavel.Error), transaction.atomic():
                 Order.objects.create()
                 with contextlib.suppress(gavel.Error):
-                    end()
+                    end(connection.connection)
                 Invoice.objects.create()
             self.assertEqual(count_both(), (0, 0))
 

@@ -90,6 +90,17 @@ class TestWithCommits(TransactionTestCase):
             transaction.atomic(create_both)()
             self.assertEqual(count_both(), (done, done))
 
+    def test_refused_cleanup_leaves_no_setting(self) -> None:
+        with self.assertRaises(transaction.TransactionManagementError), transaction.atomic():
+            connection.cursor().execute("SET foreign_key_checks = 0")
+            try:
+                Invoice.objects.create(replaces_id=-1)
+            finally:
+                connection.cursor().execute("SET foreign_key_checks = 1")
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT @@foreign_key_checks")
+            self.assertEqual(cursor.fetchone(), (1,))
+
     def test_autocommit_of_the_driver_ends_with_the_block(self) -> None:
         for is_on in True, False:
             count_both()
