@@ -216,7 +216,7 @@ func TestMySQLMutants(t *testing.T) {
 		t.Run("python/"+m.says, func(t *testing.T) {
 			dir := copyClient(t, t.TempDir(), pythonClient)
 			m.write(t, dir)
-			line := w.setUpPythonAtMySQL(t, dir, "pymysql")(m.behaviour + " -k " + m.says)
+			line := w.setUpPythonAtMySQL(t, dir, m.library)(m.behaviour + " -k " + m.says)
 			out, err := testproc.Command(nil, line...).CombinedOutput()
 			if err == nil || !strings.Contains(string(out), m.says) {
 				t.Errorf("the test ended with %v, want a failure:\n%s", err, out)

@@ -102,11 +102,16 @@ func pythonMySQLMutants() []mutant {
 	}
 }
 
-// pythonMySQLProgramMutants have the arguments of Python in place of a behaviour.
+// pythonMySQLProgramMutants have the arguments of Python in place of a behaviour, and the driver
+// in place of a library.
 func pythonMySQLProgramMutants() []mutant {
 	const engine, branch = "django/mysql/base", "_mysql/branch"
 	m := pythonMySQLMutant
+	reconnect := m(sessionsAtMySQL, "_mysql/guard", "self.driver.has_lost_session()", "False",
+		"test_reconnect")
+	reconnect.library = "mysqldb"
 	return []mutant{
+		reconnect,
 		m(djangoAtMySQL, engine, "raise fail_as_unjoined(", "print(", "test_driver_call"),
 		m(djangoAtMySQL, engine, "and not database.gavel_adapter", "and False",
 			"test_atomic_migration"),
@@ -118,6 +123,8 @@ func pythonMySQLProgramMutants() []mutant {
 			"shorten_a_stream"),
 		m(sessionsAtMySQL, "_scope", "self.has_refused_work |= is_work", "pass", "refused_cleanup"),
 		m(djangoAtMySQL, "django/_backend", "and peer is not self", "and False", "refused_cleanup"),
+		m(sessionsAtMySQL, "_mysql/guard", "                hook()", "                pass",
+			"test_write_counts"),
 		m(sessionsAtMySQL, branch, " or self.may_have_results()", "", "end_a_stream"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),

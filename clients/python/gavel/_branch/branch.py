@@ -28,6 +28,15 @@ class WriteDetector(Protocol):
     async def poll(self) -> bool:
         """Reports whether the branch may have written since the last call."""
 
+    def postpone(self, before_statement: Callable[[], None]) -> bool:
+        """Reports whether a poll would replace state that the program's next statement may read.
+
+        If so, `before_statement` runs before each statement of the program, until the next `poll` or `stop`.
+        """
+
+    def stop(self) -> None:
+        """Replaces a postponed poll whose result no longer matters."""
+
 
 class Branch(Claim, abc.ABC):
     """The work of a transaction on one connection. It has the connection from its creation until `end`."""

@@ -27,6 +27,8 @@ _PYMYSQL_RESULT = PrivateNames("PyMySQL", "_read_rowdata_packet_unbuffered")
 # Libraries recognize a closed connection and a deadlock by these numbers.
 _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
 _COM_QUERY = 3
+# These methods of a connection describe its last statement.
+_LAST_VALUES = ("insert_id", "affected_rows", "warning_count", "info")
 # A connection that never joins must not pay for parsing its long texts.
 _MAX_UNGUARDED_TEXT = 1000
 
@@ -47,7 +49,12 @@ class _Driver(MysqlDriver):
         return Status.OPEN if self.session.may_have_transaction else Status.IDLE
 
     def run(self, statement: str) -> list[str]:
-        cursor = self._cursor_class(self._connection)
+        connection, base = self._connection, self._connection._gavel_base
+        if self.session.last_values is None:
+            self.session.last_values = {
+                name: getattr(base, name)(connection) for name in _LAST_VALUES if hasattr(base, name)
+            }
+        cursor = self._cursor_class(connection)
         self.call_unguarded(lambda: cursor.execute(statement))
         values = [value for row in cursor.fetchall() for value in row] if cursor.description else [cursor.lastrowid]
         return [value.decode(errors="replace") if isinstance(value, bytes) else str(value) for value in values]
@@ -214,7 +221,11 @@ def _decode_text(text: Any) -> str:
 Send = Callable[[], Any]
 
 
-def _send_text(connection: Any, send: Send, text: str) -> Any:
+def _send_text(connection: Any, send_text: Send, text: str) -> Any:
+    def send() -> Any:
+        connection._gavel_session.last_values = None
+        return send_text()
+
     if isinstance(guard := find_claim(connection), Guard):
         return guard.run_text(send, text)
     if check := unjoined_checks.get(connection):
@@ -246,7 +257,7 @@ def _note_stream(connection: Any) -> None:
 
 
 def _read_results(connection: Any, send: Send, *_: object) -> Any:
-    _require_open(connection)
+    _require_open(connection).last_values = None
     guard = get_claim_by_id(id(connection))
     return guard.continue_text(send) if isinstance(guard, Guard) else send()
 
@@ -305,6 +316,11 @@ def _close_connection(connection: Any, send: Send) -> None:
         send()
 
 
+def _read_last_value(connection: Any, send: Send, *, name: str) -> Any:
+    values = connection._gavel_session.last_values
+    return send() if values is None else values[name]
+
+
 def _require_open(connection: Any) -> Session:
     session: Session = connection._gavel_session
     if session.is_closed:
@@ -329,6 +345,7 @@ _INTERCEPTORS: dict[str, Callable[..., Any]] = {
     "change_user": _replace_session,
     "ping": _ping_server,
     "close": _close_connection,
+    **{name: functools.partial(_read_last_value, name=name) for name in _LAST_VALUES},
 }
 
 

@@ -290,7 +290,20 @@ class WriteDetector:
 
     async def poll(self) -> bool:
         branch, before = self._branch, self._counts
+        self.stop()
         if not branch.scope.open or branch.scope.has_failed() or branch.may_have_results():
             return True
-        self._counts = branch.run_internal(lambda: branch.driver.run(_COUNT_WRITES))
+        try:
+            self._counts = branch.run_internal(lambda: branch.driver.run(_COUNT_WRITES))
+        except Exception as error:
+            branch.fail(f"its writes could not be counted: {error}", error)
+            return True
         return self._counts != before
+
+    def postpone(self, before_statement: Callable[[], None]) -> bool:
+        """A poll replaces FOUND_ROWS(), ROW_COUNT() and the warnings."""
+        self._branch.statement_hooks[self] = before_statement
+        return True
+
+    def stop(self) -> None:
+        self._branch.statement_hooks.pop(self, None)

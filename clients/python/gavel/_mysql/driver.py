@@ -38,6 +38,8 @@ class Session:
     is_closed = False
     #: Ends when gavel has closed a connection that it has taken.
     holder: Future[None] | None = None
+    #: The library's values for the program's last statement, once a statement of gavel has replaced them.
+    last_values: dict[str, object] | None = None
     #: The thread whose calls bypass the guard.
     sender: int | None = None
 

@@ -17,7 +17,7 @@ from .._scope import Scope
 from .._tasks import run_blocking, run_in_thread
 from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
-from .text import BEGIN, END, PLAIN, PROGRAM, ROLLBACK_TO, SESSION_MODE, XA, fill_text, split_text
+from .text import BEGIN, END, PASSES_COUNT, PLAIN, PROGRAM, ROLLBACK_TO, SESSION_MODE, SET, XA, fill_text, split_text
 
 T = TypeVar("T")
 
@@ -35,6 +35,10 @@ _HIDDEN_DEADLOCK = (
 _DROPPED_STREAM = (
     "another statement on the connection has discarded the rest of a streamed result: fetch all rows first, or open "
     "the stream on another connection before the block"
+)
+_REPLACED_COUNT = (
+    "gavel's check before the first CALL would replace ROW_COUNT() and FOUND_ROWS(): save the value with SET, and "
+    "pass the variable"
 )
 _LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options"
 
@@ -54,6 +58,8 @@ class Guard(Branch):
         self.may_have_committed = False
         #: Each use of the connection holds it.
         self.call_mutex = threading.RLock()
+        #: They run before each statement of the program.
+        self.statement_hooks: dict[object, Callable[[], None]] = {}
         self._last_statements: list[str] = []
         # The result of _count_ends before the first stored program.
         self._end_counts: list[str] = []
@@ -66,6 +72,8 @@ class Guard(Branch):
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Sends statements of the program."""
         with self.call_mutex:
+            for hook in list(self.statement_hooks.values()):
+                hook()
             self.scope.check()
             if not self.has_begun:
                 raise self.scope.refuse("a statement came before the end of the join")
@@ -110,7 +118,8 @@ class Guard(Branch):
     def may_have_results(self) -> bool:
         """Reports whether another statement could discard results that the program has yet to read."""
         statements = self._last_statements
-        return self.driver.session.is_streaming or len(statements) > 1 or not all(map(PLAIN.match, statements))
+        has_one_result = len(statements) <= 1 and all(PLAIN.match(text) or SET.match(text) for text in statements)
+        return self.driver.session.is_streaming or not has_one_result
 
     def discard_results(self) -> None:
         """Raises the error of a statement whose result the program has not read."""
@@ -202,6 +211,8 @@ class Guard(Branch):
                 raise self.fail(_LATE_MODE)
             if self.is_unnamed:
                 raise fail_without_name(self.scope, "run a statement that might commit")
+        if statements and not self._end_counts and PASSES_COUNT.match(statements[0]):
+            raise self.fail(_REPLACED_COUNT)
         self.may_have_committed |= self.is_unnamed and ";" in text and "\\" in text
         return statements
 

@@ -22,6 +22,9 @@ BEGIN = re.compile(r"BEGIN(?:\s+WORK)?$|START\s+TRANSACTION\b", re.I)
 END = re.compile(rf"(?!{_ROLLBACK_TO}\b)(?:COMMIT|ROLLBACK)\b", re.I)
 #: The statement may run a handler for errors.
 PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
+PASSES_COUNT = re.compile(r"(?:CALL|EXECUTE)\b.*\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I | re.S)
+#: MariaDB's SET STATEMENT can run any statement.
+SET = re.compile(r"SET\b(?!\s+STATEMENT\b)", re.I)
 _NEXT_MODE = re.compile(r"SET\s+(?:TRANSACTION|@@(?:tx|transaction)_(?:isolation|read_only))\b", re.I)
 _KEEPS_NEXT_MODE = re.compile(r"(?:SET|USE)\b", re.I)
 SESSION_MODE = re.compile(

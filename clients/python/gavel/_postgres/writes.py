@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from .._branch.driver import Status
 from .branch import PostgresBranch
 
@@ -42,6 +44,12 @@ class WriteDetector:
         except Exception as error:
             scope.fail(f"its writes could not be counted: {error}", resource=branch.resource, cause=error)
             return True
+
+    def postpone(self, before_statement: Callable[[], None]) -> bool:
+        return False
+
+    def stop(self) -> None:
+        pass
 
     async def _read_baseline(self) -> None:
         """The counts include a leading LOCK TABLE, and the rows of the session's recent transactions."""

@@ -18,9 +18,10 @@ from unittest import mock
 import test_differential
 from banks import NAMES
 from driver.library import parse_mysql_url
-from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables
+from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables, read_rows
 from sqlalchemy import exc, func, insert, select, text
 
+import gavel.sqlalchemy
 import gavel.testing
 from gavel._branch.driver import await_readable
 
@@ -29,12 +30,6 @@ DRIVER = os.environ["DRIVER"]
 
 def add_row(connection: Any, id: int = 1) -> None:
     connection.query(f"INSERT INTO session_order (id) VALUES ({id})")
-
-
-def fetch(connection: Any, query: str) -> Any:
-    with connection.cursor() as cursor:
-        cursor.execute(query)
-        return cursor.fetchone()[0]
 
 
 def has_session(id: int) -> bool:
@@ -103,6 +98,55 @@ class Sessions(Shop):
         with self.assertRaisesRegex(gavel.Aborted, "was closed"), self.client.transaction(), self.Session() as session:
             session.execute(select(func.add_order(1)), bind_arguments={"mapper": Order})
         self.expect_rows(0, 0)
+
+    def test_write_check_keeps_the_state_of_the_last_query(self) -> None:
+        self.connect(DRIVER)
+        OBSERVERS[0].execute("INSERT INTO session_order (id) VALUES (1), (2), (3)")
+        with self.client.transaction(), gavel.sqlalchemy.Session(self.engines[0]) as session:
+            for read in ["SELECT FOUND_ROWS()"], ["SET @rows = FOUND_ROWS()", "SELECT @rows"]:
+                session.execute(text("SELECT SQL_CALC_FOUND_ROWS id FROM session_order LIMIT 1"))
+                self.assertEqual([session.execute(text(statement)) for statement in read][-1].scalar(), 3)
+            session.execute(text("SELECT 1 / 0"))
+            self.assertEqual(session.scalar(text("SHOW COUNT(*) WARNINGS")), 1)
+
+    def test_write_counts_for_the_session_that_has_sent_it(self) -> None:
+        def run(writer_commits: bool) -> None:
+            with self.client.transaction(), self.Session() as writer, self.Session() as reader:
+                reader.scalars(select(Order)).all()
+                writer.execute(select(func.add_order(1)), bind_arguments={"mapper": Order})
+                reader.scalars(select(Order)).all()
+                self.client.join(NAMES[0]).execute(insert(Order).values(id=2))
+                reader.close()
+                if writer_commits:
+                    writer.commit()
+
+        self.connect(DRIVER)
+        self.assertRaisesRegex(gavel.Aborted, "was closed", run, False)
+        run(True)
+        self.expect_rows(2, 0)
+
+    def test_second_database_keeps_the_values_of_the_driver(self) -> None:
+        self.connect(DRIVER)
+        connection = self.connect_bare()
+        with self.client.transaction() as tx:
+            tx.join(NAMES[0], connection).query("INSERT INTO session_order (id) VALUES (1), (LAST_INSERT_ID(7))")
+            before = connection.insert_id(), connection.affected_rows()
+            tx.join(NAMES[1])
+            self.assertEqual([before, (connection.insert_id(), connection.affected_rows())], [(7, 2)] * 2)
+            add_row(connection, 2)
+            self.assertEqual((connection.insert_id(), connection.affected_rows()), (0, 1))
+
+    def test_first_call_cannot_pass_a_replaced_count(self) -> None:
+        def call(*statements: str) -> None:
+            with self.client.transaction() as tx:
+                for statement in "INSERT INTO session_order (id) VALUES (7), (8)", *statements:
+                    tx.join(NAMES[0]).execute(text(statement))
+
+        self.connect(DRIVER)
+        add = "CALL try_statement(CONCAT('DO add_order(', {}, ')'))".format
+        self.assertRaisesRegex(gavel.Aborted, "pass the variable", call, add("ROW_COUNT()"))
+        call("SET @rows = ROW_COUNT()", add("@rows"))
+        self.assertEqual([id for id, _ in read_rows()[0]], [2, 7, 8])
 
     def test_lone_branch_outlasts_its_reservation(self) -> None:
         self.connect(DRIVER)

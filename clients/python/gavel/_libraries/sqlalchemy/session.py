@@ -304,6 +304,7 @@ class _Transaction(orm.SessionTransaction):
     def _record_undo(self) -> None:
         """Must come before the rollback to this savepoint."""
         if block := self.shared.block:
+            block.finish_checks()
             block.has_written = self.had_written
             if self._connections and block.count_other_writes() != self.other_writes:
                 block.scope.fail(SHARED_SAVEPOINT, reason="ROLLED_BACK_BY_CLIENT")
@@ -356,6 +357,8 @@ def _adopt_transaction(session: Session, transaction: Any) -> None:
         return
     transaction.shared = parent.shared
     if block := transaction.shared.block:
-        transaction.had_written, transaction.other_writes = block.has_written, block.count_other_writes()
-        if not transaction.nested:  # It is a flush or a bulk operation.
+        if transaction.nested:
+            block.finish_checks()
+            transaction.had_written, transaction.other_writes = block.has_written, block.count_other_writes()
+        else:  # It is a flush or a bulk operation.
             block.record_write()

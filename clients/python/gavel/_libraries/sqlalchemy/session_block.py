@@ -9,11 +9,12 @@ from typing import Any
 from sqlalchemy import util
 from sqlalchemy.orm import Session, make_transient
 
-from ..._branch.branch import Branch
+from ..._branch.branch import Branch, WriteDetector
 from ..._core.adapter import Adapter
 from ..._errors import Aborted
 from ..._scope import Claim, Scope
 from .adapters import ConnectionAdapter, has_changes
+from .pools import run_from_library
 
 ROLLED_BACK = "a session has rolled back within the block: use begin_nested() to undo only a part of the work"
 SHARED_SAVEPOINT = "a rollback to a savepoint would undo the work of another session: use one session in a savepoint"
@@ -30,6 +31,8 @@ class BlockSession(Adapter):
         self.has_written = False
         #: The session's listeners have yet to learn the outcome of a commit().
         self.awaits_outcome = False
+        #: For each connection: the postponed check of the session's latest queries. See `finish_checks`.
+        self.open_checks: dict[object, WriteDetector] = {}
         self._writes = 0
         self._claim: Claim | None = None
         # The objects that earlier commits have inserted, with the attributes that those commits have expired.
@@ -52,9 +55,35 @@ class BlockSession(Adapter):
         if not self.scope.owner.options.read_only:
             self.has_written = True
             self._writes += 1
+            while self.open_checks:
+                self.open_checks.popitem()[1].stop()
+
+    def check_writes(self, connection: object, detector: WriteDetector) -> None:
+        """Records the writes since the detector's last poll: now, or before other code uses the connection."""
+
+        def finish_before_other_code() -> None:
+            if not getattr(self.session, "_gavel_watch", None):
+                self._finish_check(connection)
+
+        self.open_checks[connection] = detector
+        if not detector.postpone(finish_before_other_code):
+            self._finish_check(connection)
+
+    def finish_checks(self) -> None:
+        """Must come before a use of `has_written`."""
+        for connection in list(self.open_checks):
+            self._finish_check(connection)
+
+    def _finish_check(self, connection: object) -> None:
+        detector = self.open_checks.pop(connection, None)
+        if detector and run_from_library(detector.poll(), self.scope.asynchronous):
+            self.record_write()
 
     def count_other_writes(self) -> int:
-        return sum(other._writes for other in self._list_others())
+        others = self._list_others()
+        for other in others:
+            other.finish_checks()
+        return sum(other._writes for other in others)
 
     def needs_write_check(self) -> bool:
         """Reports whether a query could write, and that write could change the result of close() or of a savepoint."""
@@ -66,17 +95,19 @@ class BlockSession(Adapter):
         return [a for a in self.scope.owner.adapters if isinstance(a, BlockSession) and a is not self]
 
     def record_commit(self, inserted: Iterable[Any], updated: Iterable[Any], deleted: Iterable[Any]) -> None:
+        self.finish_checks()
         self.has_written, self.awaits_outcome = False, True
         self._inserted += [(state.object, dict(state.dict)) for state in inserted if state.object is not None]
         self._updated.update(updated)
         self._deleted.update(deleted)
 
     def record_end(self) -> None:
+        claim, self._claim = self._claim, None
+        if claim:
+            claim.release()
+        self.finish_checks()
         if self.has_written:
             self.scope.fail(_CLOSED, reason="ROLLED_BACK_BY_CLIENT")
-        if self._claim:
-            self._claim.release()
-        self._claim = None
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         raise AssertionError("only the connections of the session join")
@@ -92,6 +123,7 @@ class BlockSession(Adapter):
         return next((connection.native_error(aborted) for connection in connections), None)
 
     def has_late_changes(self) -> bool:
+        self.finish_checks()
         return self._claim is not None and (self.has_written or has_changes(self.session))
 
     async def release(self, committed: bool) -> None:

@@ -43,9 +43,10 @@ class StatementWatch:
     def add_connection(self, connection: Connection, block: BlockSession) -> None:
         """Must come before the statement uses the connection."""
         self._blocks[connection] = block
+        is_covered = connection in self._detectors or connection in block.open_checks
         if self._is_write:
             block.record_write()
-        elif self._is_setting or connection in self._detectors or not block.needs_write_check():
+        elif self._is_setting or is_covered or not block.needs_write_check():
             return
         elif (branch := find_branch(connection)) and block.scope.database_errors.is_unrecovered(branch.resource):
             block.record_write()  # The check would fail, and a rollback to a savepoint resets this record.
@@ -78,9 +79,7 @@ class StatementWatch:
     def _record_writes(self) -> None:
         while self._detectors:
             connection, detector = self._detectors.popitem()
-            block = self._blocks[connection]
-            if run_from_library(detector.poll(), block.scope.asynchronous):
-                block.record_write()
+            self._blocks[connection].check_writes(connection, detector)
 
 
 class _WatchedCursor:
