@@ -19,7 +19,8 @@ import (
 // bareConnections has the libraries whose programs own their connections, unless they register
 // pools. The client cannot replace such a connection, so the program cleans up after the block.
 const bareConnections = `psycopg psycopg-asyncio psycopg2 psycopg2-plain asyncpg psycopg-autocommit
-	psycopg-traced debian-psycopg pymysql mysqlclient pg-client pg-wrapper pg-traced bare-jdbc`
+	psycopg-traced debian-psycopg pymysql mysqlclient pg-client pg-wrapper pg-traced bare-jdbc
+	sqlalchemy-connection sqlalchemy-asyncio-connection django-raw`
 
 // mishap is one kind of failure.
 type mishap struct {
