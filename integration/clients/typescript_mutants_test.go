@@ -97,7 +97,7 @@ func typeScriptMutants() []mutant {
 			old: "const limit = serverLimit(left);", new: `const limit = "1h";`,
 			says: "the row at bank_a stays locked"},
 		{behaviour: "deadlock", library: "pg", file: state,
-			old: "void this.#awaitDeadlock(resource, waiting.signal);", new: "",
+			old: "void this.#awaitDeadlock(resource, step, waiting.signal);", new: "",
 			says: "deadline exceeded"},
 		{behaviour: "lost-session", library: "pg", file: "dist/postgres/session.js",
 			old: `client.prependListener("error",`, new: `client.prependListener("none",`,

@@ -1,8 +1,9 @@
 // MariaDB drops the metadata locks of a prepared branch that leaves its session, and a migration could then lose its rows. So
-// the branch stays attached to its connection, and one call of the coordinator decides what happens to it:
+// the branch stays attached to its connection, and the coordinator's response decides what happens to it:
 //
 //     the branch is released            commit on its connection
 //     the transaction is rolled back    roll back on its connection
+//     no final outcome                  ask again, until the time is over
 //     anything else                     disconnect, and the coordinator finishes the branch
 import { emitWarning, InDoubtError } from "../base/errors.js";
 import type { TransactionAnswer } from "../transport/api.js";
@@ -50,13 +51,13 @@ export async function commitAttached(attached: Attached, decision: TransactionAn
 export class HeldBranches {
   readonly #held = new Map<Branch, { id: string; since: number }>();
 
-  /** Returns when the branches have given their connections back. */
+  /** Returns when the branches have ended, or commit in the background. */
   async hold(id: string, attached: Attached, decision: Promise<TransactionAnswer | undefined>): Promise<void> {
     for (const branch of attached.values()) this.#held.set(branch, { id, since: performance.now() });
+    const decided = decision.finally(() => attached.forEach((branch) => this.#held.delete(branch)));
     try {
-      await finishAttached(attached, await decision);
+      await finishAttached(attached, await decided);
     } finally {
-      for (const branch of attached.values()) this.#held.delete(branch);
       await Promise.all([...attached.values()].map((branch) => branch.release(detached)));
     }
   }

@@ -26,6 +26,8 @@ import type { Settings } from "./state.js";
 
 // How long after its deadline a part still asks for the outcome, in milliseconds.
 const outcomePatience = 60_000;
+// How long the function of a failed transaction keeps the connections of pools, in milliseconds.
+const unwindTimeout = 250;
 const failedAtBegin = "the transaction failed while it began";
 const debug = debuglog("gavel");
 
@@ -69,6 +71,7 @@ export class Attempt {
   // Resources at which the program prepares the work.
   readonly #manual = new Set<string>();
   #mustReserveSlots = false;
+  #unwindTimer: NodeJS.Timeout | undefined;
 
   constructor(service: Service, begun: Begun | undefined, readonly settings: Settings) {
     this.#service = service;
@@ -83,14 +86,7 @@ export class Attempt {
       requests: [],
       onDeadlock: (resource, reason) => this.state.failInPoolDeadlock(resource, reason),
     };
-    this.state = new State(service, settings, (error) => {
-      this.#poolGate.leave(this.#poolUser);
-      // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
-      // guarded until it ends.
-      for (const branch of this.#joined.values()) {
-        void (branch.lease.isLent ? branch.finish() : branch.release({ kind: "rolled back", error }));
-      }
-    });
+    this.state = new State(service, settings, (error) => this.#handleFailure(error));
     this.state.scope.poolUser = this.#poolUser;
     if (begun) this.#recordBranches(begun.answer);
   }
@@ -203,6 +199,7 @@ export class Attempt {
     const earlier = this.#handles.get(resource);
     const { id, phase, policy } = this.state;
     const registered = policy.sources.get(resource);
+    if (this.state.failure) this.state.recordSkipped();
     if (earlier && policy.reusesJoins && phase === "open") {
       if (earlier.source === source) return this.state.race(earlier.handle);
       if (earlier.registered && earlier.registered !== registered) {
@@ -312,7 +309,29 @@ export class Attempt {
       this.state.fail(late);
       throw late;
     }
+    if (this.state.failure) this.state.recordSkipped();
     this.state.check();
+  }
+
+  /**
+   * Rolls the branches back at once. Only the end of the function shows whether it has cleanup for their sessions, so the
+   * connections go back then. If the function continues for long, the connections are closed instead.
+   */
+  #handleFailure(error: Error): void {
+    this.#poolGate.leave(this.#poolUser);
+    for (const branch of this.#joined.values()) void branch.finish();
+    const release = () => {
+      // A client that the program has lent stays guarded until the function ends.
+      for (const branch of this.#joined.values()) if (!branch.lease.isLent) void branch.release({ kind: "rolled back", error });
+    };
+    if (this.state.phase !== "open") {
+      release();
+      return;
+    }
+    this.#unwindTimer = setTimeout(() => {
+      this.state.recordSkipped();
+      release();
+    }, unwindTimeout).unref();
   }
 
   #addBranch(resource: string, lease: Lease): Branch {
@@ -437,8 +456,9 @@ export class Attempt {
   async #commitGlobally(): Promise<string[]> {
     const [{ id }, votes, attached] = [this.state, this.#collectVotes(), this.#listAttached()];
     if (attached.size === 0) return await this.#service.commit(id, votes, this.#nextBegin, this.#hasCalls);
+    const askedAt = performance.now();
     const decision = await this.#service.decide(id, votes, this.#nextBegin, this.#hasCalls, [...attached.keys()]);
-    return await commitAttached(attached, decision, () => this.#service.commit(id, votes, undefined, this.#hasCalls));
+    return await commitAttached(attached, decision, () => this.#service.commit(id, votes, undefined, this.#hasCalls, askedAt));
   }
 
   /** Ends the attached branches of a part when its caller has decided. */
@@ -500,6 +520,7 @@ export class Attempt {
   /** Ends a failed transaction in this process. */
   async #abandonWork(error: unknown): Promise<void> {
     this.state.seal();
+    clearTimeout(this.#unwindTimer);
     await this.#endBranches({ kind: "rolled back", error });
   }
 

@@ -38,7 +38,10 @@ export interface Branch {
   drain(): Promise<unknown>;
   prepare(): Promise<void>;
   commitPlainly(): Promise<void>;
-  /** Commits an attached branch that the coordinator has released. Reports false if the branch was detached instead. */
+  /**
+   * Commits an attached branch that the coordinator has released, and reports whether the branch has committed. A slow commit
+   * continues in the background. `release` then returns at once, and the connection goes back when the server has responded.
+   */
   commitAttached?(): Promise<boolean>;
   finish(): Promise<void>;
   release(outcome: Outcome): Promise<void>;

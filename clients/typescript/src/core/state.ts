@@ -19,6 +19,14 @@ import { Snapshots } from "./snapshots.js";
 const deadlockCheckDelay = 200;
 // The time before each check of a database whose pool lends no connection, in milliseconds.
 const outageCheckInterval = 1000;
+// Libraries send these statements after an error. The rollback of the branch includes their effect.
+const rollbackStatement = /^\s*(?:ROLLBACK|RELEASE)\b[^;]*(?:;\s*)?$/i;
+
+/**
+ * The kind of a statement that may wait. The coordinator avoids a "before prepare" statement as the victim of a deadlock. A
+ * "prepare" statement is never cancelled for a deadlock.
+ */
+type Step = "work" | "before prepare" | "prepare";
 
 /** What the branches of a transaction have in common. */
 export interface Settings {
@@ -87,6 +95,11 @@ export class State {
   readonly databaseErrors = new DatabaseErrors();
   /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
   overridesThrown = false;
+  /**
+   * The failure has kept a statement of the program from running. That statement and the code after it may have been cleanup,
+   * such as the release of a user lock. So no pool gets its connection back.
+   */
+  mayHaveSkippedCleanup = false;
   #findPolicy: () => Policy;
   readonly #service: Service;
   readonly #poolGate: PoolGate;
@@ -158,13 +171,24 @@ export class State {
     return this.failure && this.#copyError(this.failure);
   }
 
+  /** Returns the error for work of the program if the transaction has failed. The caller must not run that work. */
+  refuseIfFailed(statement = ""): Error | undefined {
+    if (this.failure) this.recordSkipped(statement);
+    return this.copyFailure();
+  }
+
+  /** Records that work of the program has not run because of an earlier error. */
+  recordSkipped(statement = ""): void {
+    this.mayHaveSkippedCleanup ||= !rollbackStatement.test(statement);
+  }
+
   /** Returns why a new statement cannot run, or undefined if it can. */
-  refuseNewWork(): Error | undefined {
+  refuseNewWork(statement: string | undefined): Error | undefined {
     if (this.phase === "preparing") {
       // The work is not complete, so the rest must not commit.
       this.failAt("", new Error("a statement came after the end of the function; await all work within it"));
     }
-    if (this.failure || this.phase === "open") return this.copyFailure();
+    if (this.failure || this.phase === "open") return this.refuseIfFailed(statement);
     const refusal = new RefusedError(
       `${nameOf(this.id)} has ended, so the statement was not sent; await all work within its function`,
       { id: this.id },
@@ -244,13 +268,13 @@ export class State {
   }
 
   /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
-  watch<T>(resource: string, statement: Promise<T>): Promise<T> {
+  watch<T>(resource: string, statement: Promise<T>, step: Step = "work"): Promise<T> {
     let waiting: AbortController | undefined;
     const timer = setTimeout(() => {
       // The database finds the deadlocks of a transaction that has no other branch.
       if (!this.id) return;
       waiting = new AbortController();
-      void this.#awaitDeadlock(resource, waiting.signal);
+      void this.#awaitDeadlock(resource, step, waiting.signal);
     }, deadlockCheckDelay).unref();
     return onSettled(statement, () => {
       clearTimeout(timer);
@@ -286,17 +310,17 @@ export class State {
     }
   }
 
-  async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
+  async #awaitDeadlock(resource: string, step: Step, signal: AbortSignal): Promise<void> {
     const describeWait = () => {
       const sessions = this.sessions.map(({ joinedAt, ...session }) => ({ ...session, age: formatDuration(performance.now() - joinedAt) }));
-      return { transactionId: this.id, resource, ...(sessions.length > 0 && { sessions }) };
+      return { transactionId: this.id, resource, ...(sessions.length > 0 && { sessions }), ...(step !== "work" && { ending: true }) };
     };
     const result = await this.#service.awaitDeadlock(describeWait, this.left(), signal);
     if (result instanceof Error) this.#interruptWork(abortedBy(this.id, resource, result));
-    if (result !== true) return;
+    if (result !== true || step === "prepare") return;
+    const deadlock = step === "work" ? "a deadlock over several databases" : "a deadlock, probably with the lock of a backup";
     this.#interruptWork(new AbortedError(
-      `${nameOf(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
-        "none of its changes remain",
+      `${nameOf(this.id)} was rolled back to end ${deadlock}, while it waited at ${resource}; none of its changes remain`,
       { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true },
     ));
   }

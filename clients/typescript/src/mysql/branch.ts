@@ -17,7 +17,7 @@ import type { Callback, Command, Connection } from "./mysql2.js";
 import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { isCall, mayCommit, maySet, parseSavepoint, split } from "./text.js";
+import { isCall, mayCommit, maySetIsolation, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 
 // How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
@@ -60,7 +60,7 @@ export class MysqlBranch implements Branch, Owner {
   #mayHaveCommitted = false;
   #boundariesBeforeCall: number | undefined;
   #isolation: string | undefined;
-  #hasSetAutocommit = false;
+  #commitsInBackground = false;
   #finished: Promise<void> | undefined;
   #released: Promise<void> | undefined;
 
@@ -125,7 +125,7 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   accept(command: Command): void {
-    const refusal = this.#state.refuseNewWork();
+    const refusal = this.#state.refuseNewWork(textOf(command));
     if (refusal) {
       endCommand(command, refusal);
       return;
@@ -153,7 +153,7 @@ export class MysqlBranch implements Branch, Owner {
       state.check();
       if (state.isTest || xa?.answer.readOnly) await this.#session.refresh();
       if (!xa || !state.id) await this.#transaction?.end();
-      else if (!xa.answer.readOnly) await state.watch(this.resource, this.#prepareXa(xa));
+      else if (!xa.answer.readOnly) await this.#prepareXa(xa);
     }).catch((error: unknown) => {
       this.#checkHiddenDeadlock(error);
       throw error;
@@ -177,8 +177,10 @@ export class MysqlBranch implements Branch, Owner {
     this.#status = "clean";
   }
 
-  commitAttached(): Promise<boolean> {
-    return this.#enqueueStep(async () => this.isAttached && (await this.#endAttached("COMMIT", text.LATE_COMMIT_MILLIS)));
+  async commitAttached(): Promise<boolean> {
+    const commit = this.#enqueueStep(async () => this.isAttached && (await this.#endAttached("COMMIT", text.LATE_COMMIT_MILLIS)));
+    this.#commitsInBackground = !(await endsWithin(cleanupTimeout, commit));
+    return !this.#commitsInBackground && (await commit);
   }
 
   /** Leaves the session clean, attached or closed. */
@@ -192,19 +194,19 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   release(outcome: Outcome): Promise<void> {
-    return (this.#released ??= (async () => {
+    this.#released ??= (async () => {
       await this.finish();
       // No commit can follow: the coordinator has rolled back, or this process will never ask it for the commit.
       if (this.isAttached && outcome.kind === "rolled back") await this.#endAttached("ROLLBACK", text.LATE_ROLLBACK_MILLIS);
-      // After a failure, the program could not turn autocommit on again. The connection's next user would lose its writes.
-      if (this.#status !== "clean" || (this.#hasSetAutocommit && this.#state.failure)) this.#disconnect();
+      if (this.#status !== "clean" || (this.#transaction && this.#state.mayHaveSkippedCleanup)) this.#disconnect();
       if (this.#transaction) this.#session.owner = undefined;
       try {
         await runOutside(() => this.lease.release?.(outcome, this.#status !== "clean"));
       } catch (error) {
         emitWarning(`the connection to ${this.resource} could not be released`, error);
       }
-    })());
+    })();
+    return this.#commitsInBackground ? Promise.resolve() : this.#released;
   }
 
   get #session(): Session {
@@ -294,16 +296,15 @@ export class MysqlBranch implements Branch, Owner {
     const statements = split(textOf(command) ?? "");
     try {
       this.#checkCommand(command, statements);
-      this.#hasSetAutocommit ||= statements.some((statement) => maySet(statement, "autocommit"));
       // The branch keeps its level when the session's level changes, and the server shows only the session's level.
-      if (statements.some((statement) => isCall(statement) || maySet(statement, "isolation"))) await this.#loadIsolation();
+      if (statements.some((statement) => isCall(statement) || maySetIsolation(statement))) await this.#loadIsolation();
       if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#session.countBoundaries();
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
     } catch (error) {
       state.failAt(this.resource, error);
     }
     this.#queued--;
-    const refusal = state.copyFailure();
+    const refusal = state.refuseIfFailed(textOf(command));
     if (refusal || isSkipped(command)) {
       this.#barrier?.endStatement();
       endCommand(command, refusal ?? null);
@@ -340,6 +341,8 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   #failByStray(what: string): void {
+    // XA also rejects cleanup, such as SET autocommit = 1.
+    this.#state.recordSkipped();
     this.#state.failWithAdvice(`the function has sent ${what} at ${this.resource}, but only the end of the function may end the transaction`);
   }
 
@@ -374,8 +377,12 @@ export class MysqlBranch implements Branch, Owner {
 
   async #prepareXa(xa: XaTransaction): Promise<void> {
     this.working = formatDuration(performance.now() - this.#joinedAt);
-    await xa.lock();
-    const evidence = await xa.insertRow();
+    // The row can wait for a backup's pending FLUSH TABLES WITH READ LOCK, which can wait for the rows of this branch.
+    const evidence = await this.#state.watch(this.resource, xa.lock().then(() => xa.insertRow()), "before prepare");
+    await this.#state.watch(this.resource, this.#endAndPrepare(xa, evidence), "prepare");
+  }
+
+  async #endAndPrepare(xa: XaTransaction, evidence: Evidence): Promise<void> {
     await xa.end();
     // After an error the branch may be prepared. Without a vote, the coordinator rolls it back.
     this.#status = "unknown";
@@ -388,7 +395,10 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   async #endAttached(verb: "COMMIT" | "ROLLBACK", limit: number): Promise<boolean> {
-    const hasEnded = await this.#cleanUp(() => this.#xa?.run(verb));
+    const ended = this.#xa?.run(verb);
+    // A backup can block the commit for long. A disconnect would detach the branch, so this wait has no limit.
+    if (verb === "COMMIT") await Promise.allSettled([ended]);
+    const hasEnded = await this.#cleanUp(() => ended);
     // The adapter may have seen the user lock, and its KILL would hit the connection's next user.
     if (performance.now() - this.#preparedAt >= limit) this.#disconnect();
     return hasEnded;

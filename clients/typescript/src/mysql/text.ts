@@ -42,8 +42,8 @@ export function isCall(statement: string): boolean {
   return /^(?:CALL|EXECUTE|BEGIN)\b/i.test(statement);
 }
 
-export function maySet(statement: string, setting: "autocommit" | "isolation"): boolean {
-  return /^SET\b/i.test(statement) && statement.toLowerCase().includes(setting);
+export function maySetIsolation(statement: string): boolean {
+  return /^SET\b/i.test(statement) && /isolation/i.test(statement);
 }
 
 /** Returns the new value if a text only sets the session's autocommit. */

@@ -25,6 +25,8 @@ import { isWrite, trackSavepoints } from "./tags.js";
 
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
+// The server rejects a statement because an earlier statement has failed.
+const inFailedTransaction = "25P02";
 
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is checked before
@@ -139,7 +141,7 @@ export class Branch implements Owner {
   }
 
   accept(query: Query): void {
-    const refusal = this.#state.refuseNewWork();
+    const refusal = this.#state.refuseNewWork(textOf(query, this.guard?.client));
     if (refusal) {
       this.guard?.refuse(query, refusal);
       return;
@@ -222,6 +224,9 @@ export class Branch implements Owner {
     return (this.#released ??= (async () => {
       if (this.isReader && !this.#deferredBegin && outcome.kind === "committed") await this.#commitReader();
       await this.finish();
+      // The program can clean up its own client after the transaction.
+      const mayBeDirty = this.#isUsed && !this.lease.isLent && this.#state.mayHaveSkippedCleanup;
+      if (mayBeDirty && this.#isPinned && outcome.kind !== "committed") await this.#session.disconnect();
       const isBroken = this.guard?.session.lost !== undefined;
       // Without a pin nothing was rolled back here, so the library's own ROLLBACK must reach the server.
       if (!this.#isPinned) this.guard?.detach(this);
@@ -424,8 +429,7 @@ export class Branch implements Owner {
     try {
       await barrier.beginStatement();
     } catch (error) {
-      this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
-      throw error;
+      throw this.#refuseQuery(query, error);
     }
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     const handleReadyForQuery = query.handleReadyForQuery.bind(query);
@@ -487,8 +491,7 @@ export class Branch implements Owner {
       if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
       this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
     } catch (error) {
-      this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
-      throw error;
+      throw this.#refuseQuery(query, error);
     }
     await this.#send(query, [], lead.setsMode && this.#hasCursor && !this.#state.snapshots);
     this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? restart : undefined;
@@ -497,13 +500,20 @@ export class Branch implements Owner {
     if (!this.#hasCursor && this.#session.status === "T") await this.#tagSession([]);
   }
 
+  /** Fails a query that cannot be sent after an error, and returns that error. */
+  #refuseQuery(query: Query, error: unknown): unknown {
+    this.#state.recordSkipped();
+    this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
+    return error;
+  }
+
   async #isSerializable(): Promise<boolean> {
     return this.#session.status === "T" && (await this.#show([], "transaction_isolation")) === "serializable";
   }
 
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
   async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
-    const refusal = this.#state.copyFailure();
+    const refusal = this.#state.refuseIfFailed(textOf(query, this.guard?.client));
     if (refusal) {
       this.guard?.refuse(query, refusal);
       return;
@@ -515,6 +525,7 @@ export class Branch implements Owner {
       // The program can react to the error before the report is complete.
       if (sqlstate(error)) this.#error ??= error;
       if (sqlstate(error)) this.#state.recordError(this.resource, error);
+      if (sqlstate(error) === inFailedTransaction) this.#state.recordSkipped(textOf(query, this.guard?.client));
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, ...rest);

@@ -167,9 +167,14 @@ export class Session {
     }
   }
 
-  /** Closes the connection, so the server rolls back. Pools notice that before they lend it again. */
+  /** Is `disconnect` with a warning. */
   async close(why: string, cause: unknown): Promise<void> {
     if (!this.lost) emitWarning(`${why}, so its connection was closed`, cause);
+    await this.disconnect();
+  }
+
+  /** Closes the connection, so the server rolls back. Pools notice that before they lend it again. */
+  async disconnect(): Promise<void> {
     this.#lost ??= createClosedError();
     const { stream } = this.#client.connection;
     const wasOpen = !stream.destroyed;

@@ -106,6 +106,7 @@ const isObject = (value: unknown): value is Json => typeof value === "object" &&
 const asObject = (value: unknown) => (isObject(value) ? value : {});
 const asText = (value: unknown) => (typeof value === "string" ? value : "");
 const isCommitted = ({ transaction }: Json) => asObject(transaction).outcome === "OUTCOME_COMMITTED";
+const hasOutcome = (transaction: unknown) => !["", "OUTCOME_UNKNOWN"].includes(asText(asObject(transaction).outcome));
 const hasLock = ({ lock }: Json) => isObject(lock);
 const isBranchList = (list: unknown) => Array.isArray(list) && list.every((one) => asText(asObject(one).resource) !== "");
 
@@ -118,7 +119,8 @@ export function isBegun(value: unknown): value is Answer {
 /** For each method, reports whether a body with status 200 comes from a coordinator. */
 const validators = {
   BeginTransaction: isBegun,
-  EnlistBranch: ({ branches, transaction }: Json, request: Json) => (request.attached ? isObject(transaction) : isBranchList(branches)),
+  // An older coordinator ignores `attached`, and returns no transaction.
+  EnlistBranch: ({ branches, transaction }: Json, { attached }: Json) => (attached && transaction ? hasOutcome(transaction) : isBranchList(branches)),
   CommitTransaction: isCommitted,
   ExecuteTransaction: isCommitted,
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",

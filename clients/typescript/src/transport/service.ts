@@ -216,37 +216,39 @@ export class Service {
 
   /**
    * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
-   * branch without a vote makes the transaction roll back.
+   * branch without a vote makes the transaction roll back. The patience counts from `askedAt`, the time of the first request.
    */
-  async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]> {
-    const begun = performance.now();
+  async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean, askedAt = performance.now()): Promise<string[]> {
+    const left = () => Math.max(askedAt + this.#patience - performance.now(), 0);
     try {
-      return (await this.#sendCommit(buildCommit(id, votes, complete), this.#patience, nextBegin)).pendingResources ?? [];
+      return (await this.#sendCommit(buildCommit(id, votes, complete), left(), nextBegin)).pendingResources ?? [];
     } catch (error) {
       const failure = throwIfOutcome(error);
       if (!failure.isFinal) throw inDoubtError(id, failure.message, failure.reason, failure);
     }
     // This coordinator does not take the request. It may still know the outcome.
-    await this.wait(id, Math.max(begun + this.#patience - performance.now(), 0));
+    await this.wait(id, left());
     return [];
   }
 
-  /** Asks once for the commit of a transaction with attached branches. Returns undefined if `commit` must find the outcome. */
+  /** Is `commit` for a transaction with attached branches. Returns undefined after a final refusal, or when the patience is over. */
   async decide(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean, attached: number[]): Promise<TransactionAnswer | undefined> {
     // With this level and plan, a coordinator that ignores the numbers also responds at once.
     const request = { ...buildCommit(id, votes, complete), attached, ackLevel: "ACK_LEVEL_DECIDED", plan: "PLAN_CLASSIC" };
     try {
-      return (await this.#sendCommit(request, 0, nextBegin)).transaction;
+      return (await this.#sendCommit(request, this.#patience, nextBegin)).transaction;
     } catch (error) {
       emitWarning(noDecision, throwIfOutcome(error));
       return undefined;
     }
   }
 
-  /** Waits once for the caller's decision about the attached branches of a part. `left` is in milliseconds. */
+  /** Asks for the caller's decision about the attached branches of a part, for the `left` milliseconds until the deadline. */
   async awaitDecision(request: { transactionId: string; attached: number[] }, left: number): Promise<TransactionAnswer | undefined> {
+    // The coordinator responds at the deadline. The margin lets that response arrive.
+    const limits = { attempt: left + 1000, start: left, total: left, signal: AbortSignal.timeout(left + 1000) };
     try {
-      return (await this.#coordinators.call("EnlistBranch", request, { attempt: left + 1000, start: 0, total: 0 }, { hasWork: true })).transaction;
+      return (await this.#coordinators.call("EnlistBranch", request, limits, { hasWork: true })).transaction;
     } catch (error) {
       if (error instanceof CallError && error.isOutcome && parseOutcome(error) instanceof AbortedError) {
         return { transactionId: request.transactionId, outcome: "OUTCOME_ROLLED_BACK" };
