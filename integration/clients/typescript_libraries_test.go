@@ -31,17 +31,21 @@ func TestTypeScriptMistakes(t *testing.T) {
 		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
 }
 
-// TestTypeScriptApplications runs the client's tests of registered libraries and of services.
+// TestTypeScriptApplications runs the client's tests of registered libraries, of the sessions
+// that they share, and of services.
 func TestTypeScriptApplications(t *testing.T) {
 	t.Parallel()
-	runNodeTests(t, "applications.test.js")
+	runNodeTests(t, "applications.test.js", "borrowers.test.js", "cleanup.test.js")
 }
 
-// runNodeTests runs a test file in the driver's folder, with real servers.
-func runNodeTests(t *testing.T, file string) {
+// runNodeTests runs test files in the driver's folder, with real servers.
+func runNodeTests(t *testing.T, files ...string) {
 	t.Helper()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
-	t.Log(languages.Output(t, append(w.nodeTestCommand(t, dir), dir+"/driver/"+file)...))
+	command := w.nodeTestCommand(t, dir)
+	for _, file := range files {
+		t.Log(languages.Output(t, append(command, dir+"/driver/"+file)...))
+	}
 }
 
 // nodeTestCommand prepares a copy of the client, and returns the start of a command for its tests.

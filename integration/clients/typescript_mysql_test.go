@@ -22,7 +22,8 @@ func (w *world) mysqlNodeCommand(t *testing.T, dir string, flags ...string) []st
 	t.Helper()
 	languages.LinkNodeLibraries(t, root, dir)
 	return slices.Concat([]string{"env"}, w.listMySQLEnv(), []string{"node"}, flags,
-		[]string{"--test-reporter=spec", dir + "/driver/mysql.test.js"})
+		[]string{"--test", "--test-reporter=spec", dir + "/driver/mysql.test.js",
+			dir + "/driver/borrowers.test.js", dir + "/driver/cleanup.test.js"})
 }
 
 func nodeMutant(behaviour, file, old, new, says string) mutant {
@@ -60,6 +61,13 @@ func nodeMySQLMutants() []mutant {
 		m("attached-no-release", attached, " && at.released", "", "a commit without a release"),
 		m("attached-lost-reply", branch, ` && outcome.kind === "rolled back"`, "",
 			"changed by +0 and +30"),
+		m("attached-lost-reply", service, "(request, this.#patience,", "(request, 0,", "given up"),
+		m("attached-service-lost-reply", service, "total: left, signal: Abort",
+			"total: 0, signal: Abort", "given up"),
+		m("attached-service-lost-reply", "transport/api", "hasOutcome(transaction)", "true",
+			"given up"),
+		m("attached-backup", branch, `verb === "COMMIT"`, "false", "interrupted its waiting"),
+		m("aftermath", branch, "this.#state.mayHaveSkippedCleanup", "false", "the program's lock"),
 		m("attached-rollback", branch, `outcome.kind === "rolled back"`, "false", "not rolled"),
 		m("attached-late", branch, ">= limit", "< 0", "reused after a late commit"),
 		m("attached-service", attached, "void branch.release(detached);", "",
@@ -81,13 +89,31 @@ func nodeMySQLMutants() []mutant {
 	}
 }
 
-// nodeMySQLProgramMutants name a test of driver/mysql.test.js in place of a behaviour.
+// nodeMySQLProgramMutants name a test of mysqlNodeCommand in place of a behaviour.
 func nodeMySQLProgramMutants() []mutant {
 	const branch, pool, commits = "mysql/branch", "libraries/mysql2", "Missing expected rejection"
 	// The statement runs on the wrong connection, and waits for its own transaction.
 	const blocks = "rolled back at its timeout"
+	const variables, borrowers, differs = "mysql/variables", "core/borrowers", "deep-equal"
+	const reused = "the sessions are reused"
 	m := nodeMutant
 	return []mutant{
+		m("pg: each inner", variables, "await this.#switchTo(borrowers);", "", differs),
+		m("typeorm: each inner", borrowers, "loan.run(async () => await callback())", "callback()",
+			differs),
+		m("each way to assign", variables, "isTarget ||= ", "void ", "INTO @zero"),
+		m("across the queries", borrowers, "[borrower, ...", "[...", differs),
+		m("pg: single queries", pool, "loan.end()", "undefined", differs),
+		m("a count is right", branch, "if (replaced)", "if (false)", commits),
+		m("the client has replaced", variables, "this.#current.delete(rowCount);", "", commits),
+		m("the client has replaced", variables, "usage.isCall && ", "false && ", commits),
+		m("pg: only a refused", "core/state", "!rollbackStatement.test(statement)", "true",
+			"the sessions are closed"),
+		m("skipped cleanup", "core/attempt", "recordSkipped();\n            release();",
+			"left(); release();", reused),
+		m("reader of a stream", "mysql/read-ahead", "(this.#end ?? 0)", "0", blocks),
+		m("reads ahead only", "mysql/read-ahead", " + maxBytes", " + Infinity", "40 rows"),
+		m("reset at bank_b", "mysql/mysql2", `"resetConnectionResponse"`, `"other"`, "did not match"),
 		m("taken earlier", "mysql/session", "this.checkUnjoined?.(command)", "undefined", blocks),
 		m("changeUser", branch, `!("pingResponse" in command)`, "false", "did not match"),
 		m("SAVEPOINT missing", branch, `command?.tag === "ROLLBACK"`, "false", commits),
@@ -98,11 +124,11 @@ func nodeMySQLProgramMutants() []mutant {
 			`text.COUNT_ENDS.replace("|analyze", "")`, commits),
 		m("a procedure", "mysql/text", "CALL|EXECUTE", "CALL", commits),
 		m("has swallowed", branch, `"40001"`, `"XAE07"`, "validation function"),
-		m("level to SERIALIZABLE", branch, `"isolation"`, `"other"`, commits),
+		m("level to SERIALIZABLE", "mysql/text", "/isolation/i", "/other/i", commits),
 		m("pg: REPEATABLE", branch, "this.#isolation = level;", "", commits),
 		m("uncommitted", pool, "if (!this.#isAutocommit", "if (false", commits),
 		m("uncommitted", pool, "this.#isCommitted = false;", "", commits),
-		m("uncommitted", branch, "this.#hasSetAutocommit && ", "false && ", "deep-equal"),
+		m("uncommitted", branch, "this.#state.recordSkipped();", "", "deep-equal"),
 		m("concurrent work", branch, "this.#state.policy.checksSavepoints", "false", commits),
 		m("callbacks", branch, "{ value: this }", "{ value: connection }", commits),
 		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", blocks),

@@ -4,6 +4,7 @@ package clients
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
@@ -36,6 +37,29 @@ func TestTypeScriptORMs(t *testing.T) {
 		t.Run(storage, func(t *testing.T) {
 			t.Setenv("STORAGE_DRIVER", storage)
 			runNodeTests(t, "orms/typeorm-transactional.test.js")
+		})
+	}
+}
+
+// TestTypeScriptSessionMutants covers the tests of shared sessions at PostgreSQL. Each mutant names
+// a test file in place of a behaviour.
+func TestTypeScriptSessionMutants(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	const sequences, commits = "postgres/sequences", "Missing expected rejection"
+	for _, m := range []mutant{
+		nodeMutant("borrowers", sequences, `return "lastval";`, ";", commits),
+		nodeMutant("borrowers", sequences, `return "currval";`, ";", commits),
+		nodeMutant("cleanup", "postgres/branch", "=== inFailedTransaction", "=== 0", "are reused"),
+	} {
+		t.Run(m.behaviour, func(t *testing.T) {
+			dir := copyClient(t, t.TempDir(), typeScript)
+			m.write(t, dir)
+			out := runFailing(t, append(w.nodeTestCommand(t, dir), "--test-name-pattern=^(pg|each)",
+				dir+"/driver/"+m.behaviour+".test.js"))
+			if !strings.Contains(out, m.says) {
+				t.Errorf("the output lacks %q:\n%s", m.says, out)
+			}
 		})
 	}
 }

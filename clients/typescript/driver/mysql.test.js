@@ -163,6 +163,36 @@ test("callbacks, listeners, streams and prepared statements stay in their transa
   assert.deepEqual(await readBalances(), [0, 0]);
 });
 
+test("the reader of a stream can await other statements", async (t) => {
+  const { gavel, pool, increment, readBalances } = await openBank(t);
+  const rows = "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 30) SELECT n FROM s";
+  const read = async (stream) => {
+    let count = 0;
+    for await (const { n } of stream) await pool.query(increment).then(() => assert.equal(Number(n), ++count));
+  };
+  await gavel.transaction(banks, async () => {
+    await read(pool.pool.query(rows).stream({ highWaterMark: 1 }));
+    const { connection } = await pool.getConnection();
+    const unread = connection.execute(rows).stream({ highWaterMark: 1 });
+    await pool.query(increment).then(() => read(unread));
+  }, { timeout: 10_000 });
+  assert.deepEqual(await readBalances(), [0, 61]);
+});
+
+test("a stream reads ahead only up to its limit", async (t) => {
+  const { gavel, pool } = await openBank(t);
+  const rows = "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 40) SELECT REPEAT('x', 1 << 20) FROM s";
+  await gavel.transaction(banks, async () => {
+    const { connection } = await pool.getConnection();
+    const stream = connection.query(rows).stream({ highWaterMark: 1 });
+    const waiter = pool.query("DO 1");
+    await Promise.race([waiter, once(connection.stream, "pause")]);
+    assert.ok(stream.readableLength > 10 && stream.readableLength < 20, `the stream has ${stream.readableLength} rows`);
+    assert.equal((await stream.toArray()).length, 40);
+    await waiter;
+  });
+});
+
 test("a waiter does not join the transaction that closes a connection", async (t) => {
   const { gavel, pool, increment, readBalances } = await openBank(t, "pg", {}, 1);
   const connection = await pool.getConnection();
@@ -174,6 +204,9 @@ test("a waiter does not join the transaction that closes a connection", async (t
 const mistakes = {
   "taken earlier": ({ earlier, increment }) => earlier.execute(increment),
   "changeUser or reset": ({ connection }) => connection.changeUser({}),
+  // The pool's events have the driver's own connection.
+  "reset at bank_b": ({ pooled }) => pooled.promise().reset(),
+  "sent changeUser": ({ pooled }) => pooled.promise().changeUser({}),
   "level to SERIALIZABLE": ({ connection }) =>
     connection.query("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE").then(() => connection.beginTransaction()).then(() => connection.commit()),
   "closed the connection": async ({ connection }) => connection.destroy(),
@@ -190,9 +223,10 @@ for (const [message, mistake] of Object.entries(mistakes)) {
   test(`an ignored mistake rolls back: ${message}`, async (t) => {
     const bank = await openBank(t);
     const earlier = await bank.pool.getConnection();
+    const acquired = once(bank.pool.pool, "acquire");
     await assert.rejects(bank.gavel.transaction(banks, async () => {
       await bank.addBoth();
-      await mistake({ ...bank, earlier, connection: await bank.pool.getConnection() }).catch(() => undefined);
+      await mistake({ ...bank, earlier, pooled: (await acquired)[0], connection: await bank.pool.getConnection() }).catch(() => undefined);
     }), new RegExp(message));
     assert.deepEqual(await bank.readBalances(), [0, 0]);
   });

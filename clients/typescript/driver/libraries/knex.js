@@ -4,7 +4,7 @@ import { classifyPg, isMysql, parseMysqlUrl, without } from "./common.js";
 
 export const library = {
   open(url, max) {
-    if (!isMysql(url)) return knex({ client: "pg", connection: url, ...(max && { pool: { max } }) });
+    if (!isMysql(url)) return knex({ client: "pg", connection: url, ...(max && { pool: { min: 0, max } }) });
     const { uri, options, setUp } = parseMysqlUrl(url);
     const afterCreate = (connection, done) => done(setUp(connection));
     return knex({ client: "mysql2", connection: { uri, ...options }, pool: { min: 0, max: max ?? 10, afterCreate } });

@@ -1,4 +1,5 @@
 import type { Attempt } from "./attempt.js";
+import { runAsBorrower } from "./borrowers.js";
 import { currentContext, runBlock, runCallback } from "./context.js";
 import type { Block, Route, Router } from "./context.js";
 import type { Policy } from "./policy.js";
@@ -46,7 +47,7 @@ export class Ambient implements Router {
 
   /** Runs the function of an inner `Gavel.transaction`. */
   async runInner<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T> {
-    return await runBlock(await this.begin(isolation), () => runCallback({}, async () => await work()));
+    return await runBlock(await this.begin(isolation), () => runCallback({}, () => runAsBorrower(async () => await work())));
   }
 
   /** Makes the transaction roll back, and returns its error. */

@@ -385,7 +385,7 @@ export class Attempt {
     const outer = currentContext().outermost;
     const outermost = outer?.running ? outer : state.scope;
     try {
-      return await runWith({ outermost, scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
+      return await runWith({ outermost, scopes, ambient, blocks: undefined, borrowers: undefined, sender: undefined, isAcquiring: false }, async () => {
         if (state.snapshots) await this.#joinRegistered(state.snapshots);
         this.hasStarted = true;
         const result = await work();

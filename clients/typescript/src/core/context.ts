@@ -33,6 +33,14 @@ export interface Block {
   rollBack(cause?: unknown): Promise<void>;
 }
 
+/** Code that would have a separate session without gavel. See borrowers.ts. */
+export interface Borrower {
+  /** It is 0 when no statement of the borrower can follow. */
+  holds: number;
+  /** The borrower is an inner transaction of gavel. */
+  readonly isTransaction?: boolean;
+}
+
 /** Leads from a registered pool to its branch in one transaction. */
 export interface Route {
   /** Identifies the transaction. */
@@ -68,6 +76,8 @@ export interface Context {
   readonly departure?: symbol | undefined;
   /** The ids of the inner transactions that the code belongs to. */
   readonly blocks?: readonly number[] | undefined;
+  /** The borrowers that the code belongs to, the innermost first. */
+  readonly borrowers?: readonly Borrower[] | undefined;
   /** The request of another service that the code handles. It stays set in detached and separate work. */
   readonly request?: object | undefined;
   /** Identifies the call of a middleware or handler that has started the code. */

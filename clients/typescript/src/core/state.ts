@@ -220,6 +220,14 @@ export class State {
     return this.#interruptWork(new TypeError(advice));
   }
 
+  /** Fails the transaction for a call of a function, such as lastval, whose result another statement has replaced. */
+  failByReplacedValue(resource: string, name: string): Error {
+    return this.failWithAdvice(
+      `${name}() at ${resource} would return the result of another statement, because gavel and all work of the transaction share ` +
+        "one connection; take the value from its statement's result, or read it directly after that statement and without concurrent work",
+    );
+  }
+
   /** Fails the transaction to end a cycle of waits for pools. */
   failInPoolDeadlock(resource: string, reason: string): void {
     this.#interruptWork(new AbortedError(`${nameOf(this.id)} was rolled back: ${reason}; none of its changes remain`, {

@@ -50,6 +50,8 @@ interface KnexTransaction {
 }
 
 const registeredClients = shareState("knex.registeredClients", new WeakSet());
+// The connections that `borrowClient` has returned. The pool of Knex does not know them.
+const borrowed = shareState("knex.borrowedConnections", new WeakSet());
 const clientsByPool = shareState("knex.clientsByPool", new WeakMap<object, Set<Knex["client"]>>());
 
 export function isKnex(source: object): source is Knex {
@@ -88,9 +90,13 @@ function patchClientClass(prototype: Knex["client"]): void {
   patchMethod(prototype, "acquireConnection", (acquireConnection, _, client) => {
     const keys = listRegistered(client);
     const route = keys.map(findRoute).find(Boolean);
-    if (route) return findConnector(client).borrowClient(route);
+    if (route) return findConnector(client).borrowClient(route).then((connection) => (borrowed.add(connection), connection));
     const [key] = keys;
     return key ? acquireConnection().then((connection) => findConnector(client).watchClient(key, connection)) : acquireConnection();
+  });
+  patchMethod(prototype, "releaseConnection", (releaseConnection, [connection]) => {
+    if (borrowed.delete(connection)) (connection as { release?(): void }).release?.();
+    return releaseConnection();
   });
   patchMethod(prototype, "transaction", (transaction, [run, config], client) => {
     const keys = listRegistered(client);

@@ -2,6 +2,7 @@ import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
+import { Loan } from "../core/borrowers.js";
 import { currentContext, newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -131,12 +132,13 @@ async function borrowConnection(route: Route): Promise<Connection> {
   // A cancel request needs a second connection of the pool.
   const delegate = (method: Connection["cancelQuery"]) =>
     method && ((...args: unknown[]) => runWith({ isAcquiring: true }, () => method.apply(real, args)));
-  const block = new BlockInterceptor(route);
+  const [block, loan] = [new BlockInterceptor(route), new Loan()];
   // Kysely sends BEGIN within the callback, whose id must be the greater one.
   block.id = newBlockId();
   return {
     executeQuery: (query, ...rest) =>
-      block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? runInBlock(block.id, () => executor.executeQuery(query, ...rest)),
+      block.intercept(query.sql)?.then(() => ({ rows: [] })) ??
+      loan.run(() => runInBlock(block.id, () => executor.executeQuery(query, ...rest))),
     streamQuery: (...args) => executor.stream(...args),
     collectSessionInfo: delegate(real?.collectSessionInfo),
     cancelQuery: delegate(real?.cancelQuery),

@@ -1,6 +1,7 @@
 import { AsyncResource } from "node:async_hooks";
 
 import { patchMethod } from "../base/patch.js";
+import { Loan } from "../core/borrowers.js";
 import { runInBlock, runOutside, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -126,13 +127,13 @@ class AutocommitInterceptor extends BlockInterceptor {
 
 async function borrowClient(route: Route): Promise<Connection> {
   await route.join();
-  const [connection, block] = [route.client() as Connection, new AutocommitInterceptor(route)];
+  const [connection, block, loan] = [route.client() as Connection, new AutocommitInterceptor(route), new Loan()];
   const addCommand = (command: Command) => {
     const text = textOf(command);
     const done = text && (block.interceptModes(text) ?? block.intercept(text));
-    if (!done) return runInBlock(block.id, () => connection.addCommand(command));
+    if (!done) return loan.run(() => runInBlock(block.id, () => connection.addCommand(command)));
     done.then(() => endCommand(command, null), (error: unknown) => endCommand(command, error as Error));
     return command;
   };
-  return overrideMembers(connection, { addCommand });
+  return overrideMembers(connection, { addCommand, release: () => loan.end() });
 }

@@ -1,6 +1,7 @@
 import { AsyncResource } from "node:async_hooks";
 
 import { patchMethod } from "../base/patch.js";
+import { Loan } from "../core/borrowers.js";
 import { runInBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -65,10 +66,10 @@ function watchClient(key: object, client: object): object {
 async function borrowClient(route: Route): Promise<PgClient> {
   await route.join();
   const client = route.client() as PgClient & { once(event: string, listener: Callback): unknown };
-  const block = new BlockInterceptor(route);
+  const [block, loan] = [new BlockInterceptor(route), new Loan()];
   const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
     const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
-    if (!done) return runInBlock(block.id, () => client.query(config as string, ...(rest as [])));
+    if (!done) return loan.run(() => runInBlock(block.id, () => client.query(config as string, ...(rest as []))));
     const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
     return deliverResult(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
   };

@@ -1,6 +1,7 @@
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
+import { runOnLoan } from "../core/borrowers.js";
 import { currentContext, runBlock, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -104,17 +105,17 @@ function routeTransactions(root: Prisma): void {
     const route = client.$connect ? findRoute(root) : undefined;
     const callback = markLocal([root], call.callback);
     if (!route) return await proceed({ ...call, callback });
-    return await runBlock(await route.begin(call.options?.isolationLevel), async () =>
-      await callback(client._createItxClient(await findTransaction(route), "gavel", { stack: ["gavel"] })));
+    return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () =>
+      await callback(client._createItxClient(await findTransaction(route), "gavel", { stack: ["gavel"] }))));
   });
   patchMethod(root, "_transactionWithArray", async (proceed, [call]) => {
     const route = findRoute(root);
     if (!route) return await proceed();
-    return await runBlock(await route.begin(call.options?.isolationLevel), async () => {
+    return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () => {
       const results = [];
       for (const query of call.promises) results.push(await query);
       return results;
-    });
+    }));
   });
 }
 

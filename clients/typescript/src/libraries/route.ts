@@ -1,5 +1,6 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
 import { shareState } from "../base/shared.js";
+import type { Loan } from "../core/borrowers.js";
 import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
 
@@ -44,12 +45,12 @@ export function checkUnjoined(key: object, split: () => Iterable<string>): Error
 }
 
 /** Returns a view of a library's object, whose calls belong to an inner transaction. */
-export function bindToBlock<T extends object>(id: number, handle: T): T {
+export function bindToBlock<T extends object>(id: number, loan: Loan, handle: T): T {
   return new Proxy(handle, {
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
       if (typeof value !== "function" || key === "constructor") return value;
-      return (...args: unknown[]) => runInBlock(id, (): unknown => value.apply(target, args));
+      return (...args: unknown[]) => loan.run(() => runInBlock(id, (): unknown => value.apply(target, args)));
     },
   });
 }

@@ -2,7 +2,8 @@ import { emitWarning } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { markHandled } from "../base/time.js";
+import { markHandled, onSettled } from "../base/time.js";
+import { Loan } from "../core/borrowers.js";
 import { newBlockId, runBlock, runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -133,16 +134,19 @@ function optsOut(sequelize: Sequelize, options: Options | undefined): boolean {
 async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
   const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
   const inner = Object.create(outer as object) as SequelizeTransaction;
-  if (inner.connection) inner.connection = bindToBlock(newBlockId(), inner.connection);
-  inner.commit = () => block.commit();
-  inner.rollback = () => block.rollBack();
+  const loan = new Loan();
+  if (inner.connection) inner.connection = bindToBlock(newBlockId(), loan, inner.connection);
+  inner.commit = () => onSettled(block.commit(), () => loan.end());
+  inner.rollback = () => onSettled(block.rollBack(), () => loan.end());
   if (!run) return inner;
   recordHandle(inner);
   if (Sequelize._cls) patchMethod(Sequelize._cls, "get", hideLeftTransaction);
-  return await runBlock(block, () => Sequelize._clsRun(() => {
+  const runInner = () => Sequelize._clsRun(() => {
     Sequelize._cls?.set("transaction", inner);
-    return run(inner);
-  }));
+    // With `useCLS`, the queries of the callback do not name their transaction.
+    return Sequelize._cls ? loan.run(() => run(inner)) : run(inner);
+  });
+  return await onSettled(runBlock(block, runInner), () => loan.end());
 }
 
 /** Keeps the transaction of `useCLS`, and its savepoints, from detached and separate work. */

@@ -4,6 +4,7 @@ import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
+import { Loan, runOnLoan } from "../core/borrowers.js";
 import { newBlockId, runInBlock, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
@@ -89,7 +90,7 @@ export function routeTypeOrm(source: DataSource): Routing {
     });
     // A callback has its block in the context, so it gets the shared runner's own manager.
     const mark = (run: (...args: unknown[]) => unknown) =>
-      markLocal([source], ({ queryRunner }: Manager, ...rest: unknown[]) => run(queryRunner.manager, ...rest));
+      markLocal([source], ({ queryRunner }: Manager, ...rest: unknown[]) => runOnLoan(() => run(queryRunner.manager, ...rest)));
     patchMethod(source.manager, "transaction", (transaction, args) =>
       transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
@@ -118,6 +119,7 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
   // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
   if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
   const blocks: Block[] = [];
+  const loan = new Loan();
   // A block stays open after a failed commit, because programs then call rollbackTransaction.
   const endBlock = async (method: keyof Block) => {
     const block = blocks.at(-1);
@@ -130,15 +132,18 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
   const overrides = {
     connect,
     get manager() {
-      return id === undefined ? runner.manager : bindToBlock(id, runner.manager);
+      return id === undefined ? runner.manager : bindToBlock(id, loan, runner.manager);
     },
     query(this: QueryRunner, ...args: [string]) {
-      return runInBlock(id, () => runner.query.apply(this, args));
+      return loan.run(() => runInBlock(id, () => runner.query.apply(this, args)));
     },
     // After the transaction, the error of `connect` names the cure.
     isReleased: false,
     isTransactionActive: true,
-    release: () => Promise.resolve(),
+    release: () => {
+      loan.end();
+      return Promise.resolve();
+    },
     startTransaction: async (isolation?: string) => {
       id ??= newBlockId();
       blocks.push(await route.begin(isolation));

@@ -1,9 +1,11 @@
 import { randomUUID } from "node:crypto";
 
 import { abortedBy, describeError, emitWarning, InDoubtError } from "../base/errors.js";
-import { endsWithin, formatDuration } from "../base/time.js";
+import { endsWithin, formatDuration, onSettled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
+import { holdBorrowers } from "../core/borrowers.js";
 import { runOutside } from "../core/context.js";
+import type { Borrower } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
 import type { Branch } from "../core/driver.js";
 import { otherLevel } from "../core/isolation.js";
@@ -14,11 +16,13 @@ import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, overrideMembers, textOf } from "./mysql2.js";
 import type { Callback, Command, Connection } from "./mysql2.js";
+import { ReadAhead } from "./read-ahead.js";
 import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
 import { isCall, mayCommit, maySetIsolation, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
+import { SessionVariables } from "./variables.js";
 
 // How long a statement of a failed transaction may go on before its session is killed, in milliseconds.
 const killDelay = 200;
@@ -46,6 +50,7 @@ export class MysqlBranch implements Branch, Owner {
   readonly #joinedAt = performance.now();
   readonly #state: State;
   readonly #savepoints = new SavepointTracker();
+  readonly #variables = new SessionVariables((statement) => this.#session.run(statement));
   readonly #view: Connection;
   #status: "clean" | "open" | "attached" | "unknown" = "clean";
   #answer: BranchAnswer | undefined;
@@ -53,6 +58,8 @@ export class MysqlBranch implements Branch, Owner {
   #barrier: Barrier | undefined;
   #tail: Promise<unknown> = Promise.resolve();
   #queued = 0;
+  // It belongs to the running command, if that command has no callback.
+  #readAhead: ReadAhead | undefined;
   #preparedAt = 0;
   // An error explains why the server no longer has the transaction.
   #mayBeRolledBack = false;
@@ -94,7 +101,7 @@ export class MysqlBranch implements Branch, Owner {
 
   assign(answer: BranchAnswer): void {
     // A second answer promotes a branch that has begun with a reserved name.
-    if (this.#answer) this.#enqueueWork(async () => await (this.#status === "open" && !this.#state.failure ? this.#xa?.lock() : undefined));
+    if (this.#answer) this.#enqueueWork(() => this.#lockAfterPromotion());
     this.#answer ??= answer;
   }
 
@@ -111,6 +118,7 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   readIsolation(): Promise<string | undefined> {
+    this.#readAhead?.start();
     return this.#enqueueStep(() => this.#loadIsolation());
   }
 
@@ -131,7 +139,9 @@ export class MysqlBranch implements Branch, Owner {
       return;
     }
     this.#queued++;
-    this.#enqueueWork(() => this.#executeCommand(command));
+    this.#readAhead?.start();
+    const { borrowers, release } = holdBorrowers();
+    this.#enqueueWork(() => onSettled(this.#executeCommand(command, borrowers), release));
   }
 
   lose(error: Error): void {
@@ -286,19 +296,30 @@ export class MysqlBranch implements Branch, Owner {
     if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
   }
 
+  async #lockAfterPromotion(): Promise<void> {
+    if (this.#status !== "open" || this.#state.failure) return;
+    const before = this.#session.server;
+    await this.#xa?.lock();
+    this.#variables.recordOwnStatement(this.#session.server === before ? "assignment" : "query");
+  }
+
   async #loadIsolation(): Promise<string | undefined> {
     this.#state.check();
+    if (this.#isolation === undefined) this.#variables.recordOwnStatement("query");
     return (this.#isolation ??= await this.#session.readIsolation());
   }
 
-  async #executeCommand(command: Command): Promise<void> {
+  async #executeCommand(command: Command, borrowers: readonly Borrower[]): Promise<void> {
     const state = this.#state;
     const statements = split(textOf(command) ?? "");
+    const usage = this.#variables.describeUsage(statements, borrowers, !state.failure && this.#session.server.isMariaDb);
     try {
       this.#checkCommand(command, statements);
       // The branch keeps its level when the session's level changes, and the server shows only the session's level.
       if (statements.some((statement) => isCall(statement) || maySetIsolation(statement))) await this.#loadIsolation();
-      if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#session.countBoundaries();
+      if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#countBoundaries();
+      const replaced = !state.failure && statements.length > 0 && (await this.#variables.enter(usage));
+      if (replaced) state.failByReplacedValue(this.resource, replaced);
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
     } catch (error) {
       state.failAt(this.resource, error);
@@ -313,8 +334,24 @@ export class MysqlBranch implements Branch, Owner {
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     if (this.#barrier) command.once("end", () => this.#barrier?.endStatement());
     this.statementError = undefined;
-    await state.watch(this.resource, this.#session.send(command, (error) => this.#recordError(error, statements)));
+    this.#variables.leave(usage, await this.#sendCommand(command, statements));
     await this.#checkResult(statements);
+  }
+
+  /** Returns the insert id of the command's first result. */
+  async #sendCommand(command: Command, statements: string[]): Promise<unknown> {
+    let insertId: unknown;
+    command.once("result", (result?: { insertId?: unknown }) => (insertId = result?.insertId));
+    if (!command.onResult && statements.length > 0) this.#readAhead = new ReadAhead(command, this.lease.connection as Connection);
+    if (this.#queued > 0) this.#readAhead?.start();
+    await this.#state.watch(this.resource, this.#session.send(command, (error) => this.#recordError(error, statements)));
+    this.#readAhead = undefined;
+    return insertId;
+  }
+
+  #countBoundaries(): Promise<number> {
+    this.#variables.recordOwnStatement("query");
+    return this.#session.countBoundaries();
   }
 
   /** Fails the transaction for a command that could end the branch. */

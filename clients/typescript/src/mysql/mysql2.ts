@@ -39,6 +39,8 @@ export interface Connection extends EventEmitter {
   addCommand: (command: Command) => Command;
   prepare(options: unknown, callback: Callback): Command;
   promise(): object;
+  pause(): void;
+  resume(): void;
   release(): void;
   destroy(): void;
 }
@@ -70,6 +72,11 @@ export function hasText(command: Command): boolean {
 /** Reports whether a command only closes a prepared statement. Such a command has no response. */
 export function isStatementClose(command: Command): boolean {
   return "id" in command && !hasText(command);
+}
+
+/** Reports whether a command is `changeUser` or `reset`. The server then rolls back, and begins a new session. */
+export function isReset(command: Command): boolean {
+  return "currentConfig" in command || "resetConnectionResponse" in command;
 }
 
 /** Reports whether mysql2 has ended a command, because its statement could not be prepared. */

@@ -33,9 +33,13 @@ export class Server {
     this.runMark = this.#readColumn(15);
   }
 
+  get isMariaDb(): boolean {
+    return this.#version.includes("MariaDB");
+  }
+
   /** With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a prepared branch. */
   get canCommitInOnePhase(): boolean {
-    return !(this.#isMariaDb && this.#isOn(4));
+    return !(this.isMariaDb && this.#isOn(4));
   }
 
   /** Takes a later row of READ_SERVER. Throws if the session or the database has changed. */
@@ -78,15 +82,11 @@ export class Server {
     return { system: String(BigInt.asUintN(64, system)), database: this.#database };
   }
 
-  get #isMariaDb(): boolean {
-    return this.#version.includes("MariaDB");
-  }
-
   get #isTooOld(): boolean {
     // Servers and proxies may add the prefix for clients that know only MySQL.
     const parts = /^(?:5\.5\.5-)?(\d+)\.(\d+)\.(\d+)/.exec(this.#version)?.slice(1);
-    if (!parts) return !this.#isMariaDb;
-    return parts.reduce((sum, part) => sum * 1000 + Number(part), 0) < (this.#isMariaDb ? 10_005_002 : 8_000_030);
+    if (!parts) return !this.isMariaDb;
+    return parts.reduce((sum, part) => sum * 1000 + Number(part), 0) < (this.isMariaDb ? 10_005_002 : 8_000_030);
   }
 
   #readColumn(index: number): string {

@@ -6,7 +6,7 @@ import { currentContext, runIn, runOutside } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
 import type { BranchAnswer } from "../transport/api.js";
 import * as text from "./branch-sql.js";
-import { endCommand, errorNumber, hasText, library } from "./mysql2.js";
+import { endCommand, errorNumber, hasText, isReset, library } from "./mysql2.js";
 import type { Command, Connection, ConnectionClass, DriverError } from "./mysql2.js";
 import { createError, Server } from "./server.js";
 import { fillText } from "./text.js";
@@ -178,11 +178,12 @@ export class Session {
 
   /** Gives a statement on the real connection to its branch, or refuses it. Reports false if mysql2 must run the command. */
   #divertCommand(command: Command): boolean {
-    if (this.#sent.has(command) || !hasText(command)) return false;
-    if (this.owner) {
+    if (this.#sent.has(command)) return false;
+    if (this.owner && (hasText(command) || isReset(command))) {
       this.owner.accept(command);
       return true;
     }
+    if (!hasText(command)) return false;
     const refusal = this.checkUnjoined?.(command);
     if (refusal) endCommand(command, refusal);
     return refusal !== undefined;

@@ -1,40 +1,42 @@
 // Classifies the program's statements. Unlike PostgreSQL, these servers send no command tags.
+import { splitStatements } from "../base/scanner.js";
+import type { Token } from "../base/scanner.js";
 import type { SavepointCommand } from "../core/savepoints.js";
 import { PLAIN_WORDS } from "./branch-sql.js";
 
 const simpleStart = /^\s*(?:SELECT|INSERT|UPDATE|DELETE)\b/i;
 const plainStart = new RegExp(`^[(\\s]*(?:${PLAIN_WORDS})\\b`, "i");
-const savepoint = /^(SAVEPOINT|RELEASE|ROLLBACK(?=(?:\s+WORK)?\s+TO\b))\b.*?([^`"]+(?=[`"]$)|[^\s`"]+$)/is;
+const savepoint = /^(SAVEPOINT|RELEASE|ROLLBACK(?=(?:\s+WORK)?\s+TO\b))\b/i;
+const savepointName = /[^`"]+(?=[`"]$)|[^\s`"]+$/;
+// The search for the name takes quadratic time, so it sees only the end of the statement.
+const maxNameLength = 1024;
 const autocommit = /^\s*SET\s+(?:(?:SESSION|LOCAL)\s+|@@(?:SESSION\.|LOCAL\.)?)?autocommit\s*:?=\s*(?:(1|ON|'ON'|TRUE)|0|OFF|'OFF'|FALSE)[\s;]*$/i;
 // The content of an executable comment counts as SQL.
 const delimiter = /[;'"`]|\/\*M?!\d*|\/\*.*?(?:\*\/|$)|(?:#|--(?=\s))[^\n]*|$/gs;
 
 /** Returns the statements of a text. Comments are removed wherever they could hide the kind of a statement. */
 export function split(text: string): string[] {
-  if (simpleStart.test(text) && !text.includes(";")) return [text];
-  const statements = [];
-  for (let at = 0, statement = ""; at < text.length; ) {
-    delimiter.lastIndex = at;
-    const mark = delimiter.exec(text)?.[0] ?? "";
-    const isQuote = ["'", '"', "`"].includes(mark);
-    const end = isQuote ? skipQuoted(text, delimiter.lastIndex, mark) : delimiter.lastIndex;
-    statement += isQuote ? text.slice(at, end) : `${text.slice(at, end - mark.length)} `;
-    at = end;
-    if (mark !== ";" && at < text.length) continue;
-    if (statement.trim()) statements.push(statement.trim());
-    statement = "";
-  }
-  return statements;
+  return simpleStart.test(text) && !text.includes(";") ? [text] : [...splitStatements(text, findToken)];
+}
+
+export function findToken(text: string, at: number): Token {
+  delimiter.lastIndex = at;
+  const mark = delimiter.exec(text)?.[0] ?? "";
+  const [start, end] = [delimiter.lastIndex - mark.length, delimiter.lastIndex];
+  if (mark === ";" || mark === "") return { kind: "end", start, end };
+  if (mark === "'" || mark === '"' || mark === "`") return { kind: "quoted", start, end: skipQuoted(text, end, mark) };
+  return { kind: "comment", start, end };
 }
 
 function skipQuoted(text: string, at: number, quote: string): number {
   while (at < text.length && text[at] !== quote) at += text[at] === "\\" && quote !== "`" ? 2 : 1;
-  return at + 1;
+  return Math.min(at + 1, text.length);
 }
 
 export function parseSavepoint(statement: string): SavepointCommand | undefined {
-  const [, tag, name] = savepoint.exec(statement) ?? [];
-  return tag && name ? { tag: tag.toUpperCase(), name: name.toLowerCase() } : undefined;
+  const tag = savepoint.exec(statement)?.[1];
+  const name = tag && savepointName.exec(statement.slice(tag.length).slice(-maxNameLength))?.[0];
+  return name ? { tag: tag.toUpperCase(), name: name.toLowerCase() } : undefined;
 }
 
 /** Reports whether a statement may run a procedure, or a compound statement of MariaDB. */

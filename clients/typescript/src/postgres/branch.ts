@@ -2,6 +2,7 @@ import { abortedBy, emitWarning, sqlstate } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
+import { listBorrowers } from "../core/borrowers.js";
 import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
@@ -19,6 +20,7 @@ import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, textOf } from "./pg.js";
 import type { Client, PgClient, Query } from "./pg.js";
 import { commitPlainly } from "./plain-commit.js";
+import { SequenceTracker } from "./sequences.js";
 import type { Report, Session } from "./session.js";
 import * as sql from "./statements.js";
 import { isWrite, trackSavepoints } from "./tags.js";
@@ -53,6 +55,7 @@ export class Branch implements Owner {
   readonly #joinedAt = performance.now();
   readonly #state: State;
   readonly #savepoints = new SavepointTracker();
+  readonly #sequences = new SequenceTracker(async (query) => (await this.#run([query])).rows.map(([name]) => name ?? ""));
   #answer: BranchAnswer | undefined;
   // The value of gavel.branch. It does not change after its first use.
   #markerName: string | undefined;
@@ -513,7 +516,9 @@ export class Branch implements Owner {
 
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
   async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
-    const refusal = this.#state.refuseIfFailed(textOf(query, this.guard?.client));
+    const statement = textOf(query, this.guard?.client) ?? "";
+    if (this.#state.policy.joinsByContext && !this.#state.failure && this.#session.status !== "E") await this.#checkSequences(statement);
+    const refusal = this.#state.refuseIfFailed(statement);
     if (refusal) {
       this.guard?.refuse(query, refusal);
       return;
@@ -525,7 +530,7 @@ export class Branch implements Owner {
       // The program can react to the error before the report is complete.
       if (sqlstate(error)) this.#error ??= error;
       if (sqlstate(error)) this.#state.recordError(this.resource, error);
-      if (sqlstate(error) === inFailedTransaction) this.#state.recordSkipped(textOf(query, this.guard?.client));
+      if (sqlstate(error) === inFailedTransaction) this.#state.recordSkipped(statement);
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, ...rest);
@@ -537,6 +542,15 @@ export class Branch implements Owner {
     if (wasHealthy || this.#session.status === "T") this.#error = report.error;
     if (!report.error && this.#session.status === "T") this.#state.databaseErrors.recordSuccess(this.resource);
     await this.#checkReport(query, report).catch((error: unknown) => this.#state.failAt(this.resource, error));
+  }
+
+  async #checkSequences(statement: string): Promise<void> {
+    try {
+      const replaced = await this.#sequences.record(statement, listBorrowers());
+      if (replaced) this.#state.failByReplacedValue(this.resource, replaced);
+    } catch (error) {
+      this.#state.failAt(this.resource, error);
+    }
   }
 
   /** Fails the transaction if a query has ended the branch. */

@@ -114,10 +114,10 @@ export class Guard {
       else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks, ambient, blocks, request, step, departure } = context;
+      const { scopes, locks, ambient, blocks, borrowers, request, step, departure } = context;
       // Statements that a callback sends belong to the same transaction.
       query.callback &&= (...results) =>
-        runWith({ scopes, locks, ambient, blocks, request, step, departure }, () => callback?.apply(query, results));
+        runWith({ scopes, locks, ambient, blocks, borrowers, request, step, departure }, () => callback?.apply(query, results));
       owner.accept(query);
     }
     return false;

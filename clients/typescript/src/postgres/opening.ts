@@ -2,6 +2,8 @@
 // so they may run without the cursor. This module finds them at the start of a text;
 // docs/internals/clients.md has the rules.
 
+import { splitStatements } from "../base/scanner.js";
+import type { Token } from "../base/scanner.js";
 import * as patterns from "./branch-sql.js";
 
 const atStart = (pattern: string) => new RegExp(`^(?:${pattern})`, "i");
@@ -21,23 +23,16 @@ const once = atStart(`${patterns.ONCE_PATTERN}|${patterns.ONCE_MODE_PATTERN}`);
 const ending = atStart(patterns.END_PATTERN);
 
 /** Yields the statements of a text, without comments. */
-export function* split(text: string): Generator<string> {
-  for (let at = 0, statement = ""; at < text.length; ) {
-    const mark = matchFrom(delimiter, text, at);
-    const start = delimiter.lastIndex - mark.length;
-    statement += text.slice(at, start);
-    at = delimiter.lastIndex;
-    if (mark === "/*") {
-      at = skipComment(text, at);
-      statement += " ";
-    } else if (mark !== ";" && !mark.startsWith("--")) {
-      at = skipQuoted(text, at, mark);
-      statement += text.slice(start, at);
-    }
-    if (mark !== ";" && at < text.length) continue;
-    if (statement.trim()) yield statement.trim();
-    statement = "";
-  }
+export function split(text: string): Generator<string> {
+  return splitStatements(text, findToken);
+}
+
+export function findToken(text: string, at: number): Token {
+  const mark = matchFrom(delimiter, text, at);
+  const [start, end] = [delimiter.lastIndex - mark.length, delimiter.lastIndex];
+  if (mark === ";" || mark === "") return { kind: "end", start, end };
+  if (mark === "/*") return { kind: "comment", start, end: skipComment(text, end) };
+  return mark.startsWith("--") ? { kind: "comment", start, end } : { kind: "quoted", start, end: skipQuoted(text, end, mark) };
 }
 
 /** Returns the next match, or "". The pattern's `lastIndex` is then the end of the match. */

@@ -4,6 +4,8 @@ import { split } from "./opening.js";
 
 const savepointTags = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
 const lastIdentifier = /"((?:[^"]|"")*)"$|[^\s"]+$/;
+// The search for the name takes quadratic time, so it sees only the end of the statement.
+const maxNameLength = 1024;
 
 export function trackSavepoints(tracker: SavepointTracker, tags: string[], text: string): void {
   const statements = tags.some((tag) => savepointTags.includes(tag)) ? [...split(text)] : [];
@@ -11,7 +13,7 @@ export function trackSavepoints(tracker: SavepointTracker, tags: string[], text:
 }
 
 function parseName(statement: string): string {
-  const match = lastIdentifier.exec(statement);
+  const match = lastIdentifier.exec(statement.slice(-maxNameLength));
   return match?.[1] ?? match?.[0].toLowerCase() ?? "";
 }
 

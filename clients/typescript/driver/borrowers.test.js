@@ -1,0 +1,188 @@
+// Borrowers share their transaction's session, and must not read each other's session state. TestSampledMySQL runs this file at
+// MySQL and MariaDB, and TestTypeScriptApplications at PostgreSQL.
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, test } from "node:test";
+
+import { Gavel } from "@gavel-tx/client";
+
+import { banks, openLibrary, urls } from "./bank.js";
+import { isMysql, openPool } from "./libraries/common.js";
+
+const atMysql = isMysql(urls[0]);
+const observers = urls.map((url) => openPool(url));
+after(() => Promise.all(observers.map((pool) => pool.end())));
+const buyers = ["x", "y", "z"];
+const replaced = /would return the result of another statement/;
+
+/** Returns a registered library at one bank, with a new table of purchases and a new table of their items. */
+async function openShop(t, name, bank = 0) {
+  const { library, db, run } = await openLibrary(t, name, urls[bank], 4);
+  const gavel = new Gavel().register({ [banks[bank]]: library.findSource?.(db) ?? db });
+  t.after(() => gavel.close());
+  const [purchase, item] = ["purchase", "item"].map((table) => `${table}_${randomUUID().slice(0, 8)}`);
+  await observers[bank].query(`CREATE TABLE ${purchase} (id serial PRIMARY KEY, buyer text); CREATE TABLE ${item} (purchase int, buyer text)`);
+  return {
+    gavel, db, run, purchase, item,
+    transaction: (work) => gavel.transaction([banks[bank]], work),
+    /** Runs a transaction of the library. Its steps are statements and functions. */
+    runLocal: (...steps) => library.local(db, async (handle) => {
+      for (const step of steps) await (typeof step === "string" ? library.sql(handle, step) : step());
+    }),
+    addPurchase: (buyer) => `INSERT INTO ${purchase} (buyer) VALUES ('${buyer}')`,
+    addItem: (id, buyer) => `INSERT INTO ${item} VALUES (${id}, '${buyer}')`,
+    /** Returns the buyer of each item, followed by the buyer of its purchase. */
+    async listItems() {
+      const result = await observers[bank].query(`SELECT CONCAT(i.buyer, p.buyer) AS pair FROM ${item} i LEFT JOIN ${purchase} p ON p.id = i.purchase`);
+      return (result.rows ?? result[0]).map(({ pair }) => pair).sort();
+    },
+  };
+}
+
+/** Returns a step that waits until each buyer has reached it. */
+function createMeeting() {
+  const waiting = /** @type {((value?: unknown) => void)[]} */ ([]);
+  return () => new Promise((resolve) => waiting.push(resolve) === buyers.length && waiting.forEach((wake) => wake()));
+}
+
+/** Returns the list that receives the client's statements that save or restore variables. */
+function recordSwitches(t, pool) {
+  const switches = /** @type {string[]} */ ([]);
+  pool.on("connection", (connection) => {
+    const write = connection.writePacket.bind(connection);
+    t.mock.method(connection, "writePacket", (packet) => (packet.buffer.includes("@gavel_saved") && switches.push(String(packet.buffer)), write(packet)));
+  });
+  return switches;
+}
+
+for (const name of atMysql ? ["pg", "knex", "kysely", "drizzle", "typeorm", "sequelize"] : []) {
+  test(`${name}: each inner transaction has its own LAST_INSERT_ID() and variables`, async (t) => {
+    for (const bank of [0, 1]) {
+      const { transaction, runLocal, addPurchase, addItem, listItems } = await openShop(t, name, bank);
+      const [first, second] = [createMeeting(), createMeeting()];
+      const buy = (buyer) => runLocal(addPurchase(buyer), first, addItem("LAST_INSERT_ID()", buyer), "SET @Id = LAST_INSERT_ID()",
+        addPurchase("other"), second, addItem("@`id`", buyer));
+      await transaction(() => Promise.all(buyers.map(buy)));
+      await transaction(() => runLocal(addPurchase("n"), () => runLocal(addPurchase("nested")), addItem("LAST_INSERT_ID()", "n")));
+      assert.deepEqual(await listItems(), ["nn", "xx", "xx", "yy", "yy", "zz", "zz"]);
+    }
+  });
+}
+
+if (atMysql) {
+  test("each way to assign a value belongs to its borrower", async (t) => {
+    for (const bank of [0, 1]) {
+      const { db, run, transaction, runLocal, purchase, item, addPurchase, addItem, listItems } = await openShop(t, "pg", bank);
+      await run(`CREATE PROCEDURE ${purchase}(name text, OUT id int) BEGIN INSERT INTO ${purchase} (buyer) VALUES (name); SET id = LAST_INSERT_ID(); END`);
+      const find = (buyer) => `(SELECT id FROM ${purchase} WHERE buyer = '${buyer}' LIMIT 1)`;
+      const ways = [
+        [(buyer) => `CALL ${purchase}('${buyer}', @id)`, "@id"],
+        [(buyer) => `CALL ${purchase}('${buyer}', @id)`, "LAST_INSERT_ID()"],
+        [(buyer) => `SELECT 0, ${find(buyer)} INTO @zero, @id`, "@id"],
+        [(buyer) => `DO @id := ${find(buyer)}`, "@id"],
+        [(buyer) => `DO LAST_INSERT_ID(${find(buyer)})`, "@@identity"],
+      ];
+      for (const [assign, read] of /** @type {[(buyer: string) => string, string][]} */ (ways)) {
+        const meet = createMeeting();
+        await transaction(() => Promise.all(buyers.map((buyer) => runLocal(assign(buyer), meet, addItem(read, buyer)))));
+        assert.deepEqual(await listItems(), ["xx", "yy", "zz"], assign("x"));
+        await run(`DELETE FROM ${item}`);
+      }
+      // The connections have no BEGIN, and are released before their last statements have run.
+      const meet = createMeeting();
+      await transaction(() => Promise.all(buyers.map(async (buyer) => {
+        const connection = await db.getConnection();
+        await connection.execute(addPurchase(buyer)).then(meet);
+        await Promise.all([connection.query(addItem("LAST_INSERT_ID()", buyer)), connection.release()]);
+      })));
+      assert.deepEqual(await listItems(), ["xx", "yy", "zz"]);
+    }
+  });
+
+  test("an inner transaction of gavel keeps its values across the queries of a pool", async (t) => {
+    const { gavel, run, transaction, addPurchase, addItem, listItems } = await openShop(t, "pg");
+    const meet = createMeeting();
+    const buy = (buyer, wait) => run(addPurchase(buyer)).then(wait).then(() => run(addItem("LAST_INSERT_ID()", buyer)));
+    await transaction(async () => {
+      await Promise.all(buyers.map((buyer) => gavel.transaction([], () => buy(buyer, meet))));
+      await gavel.transaction([], () => run(addPurchase("n")));
+      await run(addItem("LAST_INSERT_ID()", "n"));
+      await buy("s");
+    });
+    assert.deepEqual(await listItems(), ["nn", "ss", "xx", "yy", "zz"]);
+  });
+
+  for (const name of ["pg", "kysely", "drizzle", "typeorm"]) {
+    test(`${name}: single queries and consecutive inner transactions need no further statements`, async (t) => {
+      const { db, run, transaction, runLocal, addPurchase, addItem } = await openShop(t, name);
+      const pool = db.$client ?? db.driver?.pool ?? db.pool;
+      const switches = recordSwitches(t, pool);
+      // TypeORM has opened a connection before the recording.
+      const held = name === "typeorm" ? await pool.promise().getConnection() : undefined;
+      await transaction(async () => {
+        await Promise.all(buyers.map((buyer) => run(addPurchase(buyer))));
+        for (const buyer of buyers) await runLocal(addPurchase(buyer));
+        await Promise.all(buyers.map((buyer) => runLocal(addItem(1, buyer), addItem(2, buyer))));
+        assert.deepEqual(switches, []);
+        await runLocal(addPurchase("n"), () => run(addPurchase("nested")));
+      }).finally(() => held?.release());
+      assert.equal(switches.length, 1);
+    });
+  }
+
+  test("a count is right, or its statement fails", async (t) => {
+    for (const bank of [0, 1]) {
+      const { run, transaction, runLocal, purchase, addPurchase, addItem, listItems } = await openShop(t, "pg", bank);
+      await run(addPurchase("n"));
+      const [update, count] = [`UPDATE ${purchase} SET buyer = 'n', id = id + 0 WHERE id = 1`, `SELECT SQL_CALC_FOUND_ROWS 1 FROM ${purchase} WHERE id = 1 LIMIT 0`];
+      const insertAndQuery = () => runLocal(addPurchase("other"), "SELECT 1 UNION SELECT 2");
+      await assert.rejects(transaction(() => runLocal(update, insertAndQuery, addItem("row_count()", "wrong"))), replaced);
+      await assert.rejects(transaction(() => runLocal(count, insertAndQuery, addItem("FOUND_ROWS()", "wrong"))), replaced);
+      await transaction(() => runLocal(
+        addPurchase("other"), insertAndQuery, update, addItem("ROW_COUNT()", "a"),
+        count, () => runLocal(addPurchase("other")), addItem("FOUND_ROWS()", "b"),
+        insertAndQuery, `${update}; ${addItem("ROW_COUNT()", "c")}`,
+        insertAndQuery, "SELECT 'ROW_COUNT()' /* FOUND_ROWS() */",
+      ));
+      assert.deepEqual(await listItems(), ["an", "bn", "cn"]);
+      // Only at MySQL does an UPDATE change FOUND_ROWS(). The first bank is at MariaDB.
+      const acrossUpdate = transaction(() => runLocal(count, () => runLocal(`UPDATE ${purchase} SET id = id`), "DO 1 / FOUND_ROWS()"));
+      await (bank === 0 ? acrossUpdate : assert.rejects(acrossUpdate, replaced));
+    }
+  });
+
+  test("a count that a statement of the client has replaced is not returned", async (t) => {
+    const [{ gavel, run, purchase, addPurchase }, other] = [await openShop(t, "pg", 1), await openLibrary(t, "pg", urls[0])];
+    gavel.register({ bank_a: other.db });
+    await run(`CREATE PROCEDURE ${purchase}(n int) DO n`);
+    const work = () => run(addPurchase("n")).then(() => other.run("DO 1")).then(() => run("SELECT ROW_COUNT() AS n"));
+    await assert.rejects(gavel.transaction([], work), replaced);
+    assert.deepEqual((await gavel.transaction(banks, work))[0], [{ n: 1 }]);
+    await assert.rejects(gavel.transaction(banks, () => run("SELECT 1").then(() => run(`CALL ${purchase}(FOUND_ROWS())`))), replaced);
+    const countAcrossCall = async () => {
+      for (const text of ["SELECT SQL_CALC_FOUND_ROWS 1", `CALL ${purchase}(0)`, "SELECT FOUND_ROWS()"]) await run(text);
+    };
+    await assert.rejects(gavel.transaction(banks, countAcrossCall), replaced);
+  });
+}
+
+for (const name of atMysql ? [] : ["pg", "knex", "kysely", "drizzle", "typeorm", "sequelize", "prisma"]) {
+  test(`${name}: lastval and currval are right, or their statement fails`, async (t) => {
+    const { transaction, runLocal, purchase, addPurchase, addItem, listItems } = await openShop(t, name);
+    const audit = await openShop(t, name);
+    const currvals = [`currval('${purchase}_id_seq')`, `currval(pg_get_serial_sequence('public.${purchase}', 'id'))`];
+    for (const read of ["lastval()", ...currvals]) {
+      const meet = createMeeting();
+      const buy = (buyer) => runLocal(addPurchase(buyer), meet, addItem(0, "none"), addItem(read, buyer));
+      await assert.rejects(transaction(() => Promise.allSettled(buyers.map(buy))), replaced);
+    }
+    await transaction(async () => {
+      for (const buyer of buyers) await runLocal(addPurchase(buyer), addItem("lastval()", buyer));
+      // The first table has no sequence, and the second table has another sequence.
+      await runLocal(addPurchase("a"), () => runLocal(audit.addItem(0, "none")), addItem("lastval()", "a"));
+      await runLocal(addPurchase("b"), () => runLocal(audit.addPurchase("other")), ...currvals.map((read) => addItem(read, "b")));
+      await runLocal(addPurchase("c"), () => runLocal(addPurchase("other")), "SELECT 'lastval()'", `${addPurchase("c")} RETURNING ${currvals[0]}`);
+    });
+    assert.deepEqual(await listItems(), ["aa", "bb", "bb", "xx", "yy", "zz"]);
+  });
+}

@@ -1,0 +1,150 @@
+// Gives each borrower of a session its own LAST_INSERT_ID() and user variables. When the borrower changes, one SET saves the
+// values that other borrowers still need, and restores the values of the new borrower. The saved values stay in user variables
+// of the session, so they keep their types.
+//
+// No statement can set ROW_COUNT() or FOUND_ROWS(). A statement that would read a replaced count fails instead.
+import { setImmediate as nextTurn } from "node:timers/promises";
+
+import { matchOutsideQuotes } from "../base/scanner.js";
+import { SessionValues } from "../core/borrowers.js";
+import type { Value } from "../core/borrowers.js";
+import type { Borrower } from "../core/context.js";
+import { findToken, isCall } from "./text.js";
+
+const [insertId, rowCount, foundRows] = ["LAST_INSERT_ID", "ROW_COUNT", "FOUND_ROWS"];
+const counts = [rowCount, foundRows];
+const insertStart = /^\s*(?:INSERT|REPLACE|LOAD)\b/i;
+// Without a subquery, these statements do not change FOUND_ROWS(). At MariaDB, the same holds for `changeStart`.
+const keepsFoundRows = /^\s*(?:INSERT|REPLACE|SET|SAVEPOINT|RELEASE|ROLLBACK)\b/i;
+const changeStart = /^\s*(?:UPDATE|DELETE)\b/i;
+// These statements assign each variable that they name, or may do so.
+const assignsAll = /^\s*(?:CALL|EXECUTE|BEGIN|LOAD)\b/i;
+const assignsWithEquals = /^\s*(?:SET|GET)\b/i;
+const event = new RegExp([
+  String.raw`(?<!@)@(?<quote>['"\x60]?)(?<variable>[\w$.\u0080-\uffff]{1,64})\k<quote>\s*(?<operator>:?=)?`,
+  String.raw`\b(?<count>${counts.join("|")})\s*\(`,
+  String.raw`\b(?<into>INTO)\s*(?=@)`,
+  String.raw`\b(?<setsId>${insertId})\s*(?:\((?!\s*\))|:?=)`,
+].join("|"), "gi");
+
+/** What one command does with the state of its session. */
+export interface Usage {
+  readonly borrowers: readonly Borrower[];
+  /** The counts of earlier commands that the command reads. */
+  readonly reads: ReadonlySet<string>;
+  readonly writes: ReadonlySet<string>;
+  /** The command changes LAST_INSERT_ID() only if its result has an id. */
+  readonly isPlainInsert: boolean;
+  /** The command has SQL_CALC_FOUND_ROWS, so the program is going to read FOUND_ROWS(). */
+  readonly calculatesRows: boolean;
+  readonly isCall: boolean;
+}
+
+/** The variables of one branch's session. */
+export class SessionVariables {
+  readonly #values = new SessionValues();
+  // The values that the session has now.
+  readonly #current = new Map<string, Value>();
+  // The variable that has a copy of each saved value, and the variables that are free again.
+  readonly #copies = new Map<Value, string>();
+  readonly #spare: string[] = [];
+  // The latest query has SQL_CALC_FOUND_ROWS.
+  #hasCalculatedRows = false;
+
+  /** `run` sends a statement of this package. */
+  constructor(private readonly run: (statement: string) => Promise<unknown>) {}
+
+  describeUsage(statements: string[], borrowers: readonly Borrower[], isMariaDb: boolean): Usage {
+    const [reads, writes] = [new Set<string>(), new Set<string>()];
+    let isPlainInsert = statements.length === 1;
+    for (const statement of statements) {
+      scanStatement(statement, reads, writes);
+      // A procedure can assign variables that its call does not name.
+      if (isCall(statement)) for (const name of [insertId, ...this.#current.keys()]) writes.add(name);
+      isPlainInsert &&= !writes.has(insertId);
+      if (insertStart.test(statement)) writes.add(insertId);
+      const keepsCount = keepsFoundRows.test(statement) || (isMariaDb && changeStart.test(statement));
+      if (!keepsCount || /\bSELECT\b/i.test(statement)) writes.add(foundRows);
+      writes.add(rowCount);
+    }
+    const calculatesRows = writes.has(foundRows) && statements.some((statement) => /\bSQL_CALC_FOUND_ROWS\b/i.test(statement));
+    return { borrowers, reads, writes, isPlainInsert, calculatesRows, isCall: statements.every(isCall) };
+  }
+
+  /** Gets the session ready for a command. Returns the name of a replaced count if the command would read one. */
+  async enter({ borrowers, reads }: Usage): Promise<string | undefined> {
+    if ([...this.#current.values()].some((value) => this.#mustSave(value, borrowers) || this.#findReplacement(value, borrowers))) {
+      // A library releases the connection of a single query a moment after its result.
+      await nextTurn();
+      await this.#switchTo(borrowers);
+    }
+    return [...reads].find((name) => this.#values.findExpected([name], borrowers) !== this.#current.get(name));
+  }
+
+  /** Records the assignments of a command. `resultId` is the insert id of its result, if the result has that field. */
+  leave(usage: Usage, resultId: unknown): void {
+    const writes = new Set(usage.writes);
+    if (usage.isPlainInsert && resultId === 0) writes.delete(insertId);
+    // A procedure may have no query. If this package has replaced the calculated count, that count therefore stays lost.
+    if (usage.isCall && this.#hasCalculatedRows && !this.#current.has(foundRows)) writes.delete(foundRows);
+    if (writes.has(foundRows)) this.#hasCalculatedRows = usage.calculatesRows;
+    for (const name of writes) this.#current.set(name, this.#values.record(name, usage.borrowers));
+  }
+
+  /** Records a statement of this package between two statements of the program. */
+  recordOwnStatement(kind: "assignment" | "query"): void {
+    this.#current.delete(rowCount);
+    if (kind === "query") this.#current.delete(foundRows);
+  }
+
+  /** Returns the value that the borrowers expect in place of a current value, if it is another value and can be restored. */
+  #findReplacement({ name, number }: Value, borrowers: readonly Borrower[]): Value | undefined {
+    const expected = counts.includes(name) ? undefined : this.#values.findExpected([name], borrowers);
+    return expected?.number === number ? undefined : expected;
+  }
+
+  #mustSave(current: Value, borrowers: readonly Borrower[]): boolean {
+    if (counts.includes(current.name) || this.#copies.has(current)) return false;
+    return this.#findReplacement(current, borrowers) ? this.#values.isNeeded(current) : this.#values.isNeededOutside(current, borrowers);
+  }
+
+  async #switchTo(borrowers: readonly Borrower[]): Promise<void> {
+    const [saves, restores] = [[] as string[], [] as string[]];
+    for (const value of this.#copies.keys()) if (!this.#values.isNeeded(value)) this.#dropCopy(value);
+    for (const value of [...this.#current.values()].filter((current) => this.#mustSave(current, borrowers))) {
+      const copy = this.#spare.pop() ?? `@gavel_saved_${String(this.#copies.size)}`;
+      this.#copies.set(value, copy);
+      saves.push(`${copy} = ${value.name === insertId ? "LAST_INSERT_ID()" : value.name}`);
+    }
+    for (const value of [...this.#current.values()].flatMap((current) => this.#findReplacement(current, borrowers) ?? [])) {
+      const copy = this.#copies.get(value);
+      if (!copy) throw new Error(`the value of ${value.name} was not saved`);
+      restores.push(value.name === insertId ? `last_insert_id = CAST(${copy} AS UNSIGNED)` : `${value.name} = ${copy}`);
+      this.#current.set(value.name, value);
+      // A trigger may change the restored value, so the next switch saves it again.
+      if (!this.#values.isNeededOutside(value, borrowers)) this.#dropCopy(value);
+    }
+    if (saves.length + restores.length === 0) return;
+    this.recordOwnStatement("assignment");
+    await this.run(`SET ${[...saves, ...restores].join(", ")}`);
+  }
+
+  #dropCopy(value: Value): void {
+    const copy = this.#copies.get(value);
+    if (copy) this.#spare.push(copy);
+    this.#copies.delete(value);
+  }
+}
+
+/** Adds the variables that a statement assigns, and the counts that it reads from an earlier command. */
+function scanStatement(statement: string, reads: Set<string>, writes: Set<string>): void {
+  let isTarget = assignsAll.test(statement);
+  const operators = assignsWithEquals.test(statement) ? [":=", "="] : [":="];
+  for (const { groups = {} } of matchOutsideQuotes(statement, event, findToken)) {
+    const { variable, operator = "", count, into, setsId } = groups;
+    isTarget ||= into !== undefined;
+    if (variable && (isTarget || operators.includes(operator))) writes.add(`@\`${variable.toLowerCase()}\``);
+    if (count && !writes.has(count.toUpperCase())) reads.add(count.toUpperCase());
+    if (setsId) writes.add(insertId);
+  }
+}
