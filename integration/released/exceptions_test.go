@@ -25,14 +25,7 @@ func (e exception) excuses(what string) bool {
 // A new call adds a method to a generated gRPC client interface. Only generated code implements
 // those interfaces, so excuse it in api.txt with "./proto/gavel/v1.*ServiceClient.*: added".
 func exceptions() []exception {
-	return []exception{
-		{"0.5.0", "javaclient.txt", "public final class AbortedException extends",
-			"The class is no longer final, which breaks no program."},
-		{"0.5.0", "javaclient.txt", "Gavel: public final class Gavel is gone",
-			"The class implements AutoCloseable, which breaks no program."},
-		{"0.5.0", "javaclient.txt", "public final class GavelJta implements",
-			"The class also implements AutoCloseable, which breaks no program."},
-	}
+	return nil
 }
 
 // excuse applies the exceptions for one file of one release. It returns the breaks that remain, and

@@ -123,7 +123,22 @@ func continueInit(t *testing.T, store string) string {
 	before, out := packInit(t, dir), runInit(t, server, dir, 1)
 	t.Log(out)
 	return fmt.Sprintf("the trial commits = %t\nthe files stay = %t\n",
-		strings.Contains(out, "Trial commit: "), packInit(t, dir) == before)
+		strings.Contains(out, "Trial commit: "), packInit(t, dir) == before) +
+		describeMarkGrants(t, server)
+}
+
+// describeMarkGrants lists the roles that can call the functions of serializable transactions.
+// Since 0.6.0, a new installation grants them only to their users.
+func describeMarkGrants(t *testing.T, server *pghost.Server) (result string) {
+	conn := dial(t, server.DSN("postgres"))
+	for _, role := range []string{"app", "gavel", "public"} {
+		for _, function := range []string{"insert_mark", "validate_marks"} {
+			rows := execute(t, conn, fmt.Sprintf("SELECT FROM pg_proc WHERE proname = '%s' AND "+
+				"has_function_privilege('%s', oid, 'EXECUTE')", function, role))
+			result += fmt.Sprintf("%s can call %s = %t\n", role, function, rows == 1)
+		}
+	}
+	return result
 }
 
 // startServer starts a separate PostgreSQL, because all databases of a server share its roles.

@@ -40,12 +40,12 @@ func TestTypeScriptClientStays(t *testing.T) {
 // TestJavaClientStays: a user can upgrade the client and its starter, and replace the copies of the
 // two example classes by newer ones.
 func TestJavaClientStays(t *testing.T) {
-	const first = "Gavel: public final class Gavel = declared\n"
-	gone := planted{first, first + "Gavel: public void gone() = declared\n", "gone() is gone"}
+	const first = "Gavel: public final class Gavel "
+	gone := planted{first, "Gavel: public void gone() = declared\n" + first, "gone() is gone"}
 	listing("java.txt", javaAPI(t, "clients/java/frozen/Gavel*.java"), gone).check(t)
 	const dir = "clients/java/*/src/main/java/io/github/gaveltx/"
 	listing("javaclient.txt", javaAPI(t, dir+"*.java")+javaAPI(t, dir+"*/*.java"), gone,
-		planted{first, first + "GlobalIsolation: enum GlobalIsolation = (NONE)\n", "was (NONE)"},
+		planted{first, "GlobalIsolation: enum GlobalIsolation = (NONE)\n" + first, "was (NONE)"},
 	).check(t)
 }
 
