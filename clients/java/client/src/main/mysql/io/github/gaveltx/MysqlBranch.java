@@ -33,6 +33,7 @@ abstract class MysqlBranch extends Branch {
   static final Pattern ROLLBACK_TO = Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
 
   final MysqlSession session;
+  final Failover failover;
   final boolean isNative;
   volatile SQLException firstError;
   /** The session has no transaction, user lock or setting of this branch. */
@@ -40,6 +41,8 @@ abstract class MysqlBranch extends Branch {
 
   private final Eviction eviction;
   private final PoolStalls poolStalls;
+  /** It is null unless the driver replays transactions. */
+  private final ReplayGuard replayGuard;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
   /** It is null until the first CALL with nativeMysql. */
@@ -68,6 +71,8 @@ abstract class MysqlBranch extends Branch {
       throws SQLException {
     super(transaction, gavel.background, slot, source, wrapped);
     this.session = new MysqlSession(wrapped);
+    this.failover = new Failover(connection);
+    this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
     this.isNative = gavel.nativeMysql;
     this.eviction = new Eviction(source, connection);
     this.poolStalls = gavel.poolStalls;
@@ -124,6 +129,9 @@ abstract class MysqlBranch extends Branch {
   }
 
   void startTransaction(String statement) throws SQLException {
+    if (replayGuard != null) {
+      replayGuard.markSession(); // A replay must not start with the previous user's statement.
+    }
     for (String mode : StandardSql.modes(transaction.isolation(), List.of(), slot.readOnly())) {
       session.query(mode);
     }
@@ -142,7 +150,8 @@ abstract class MysqlBranch extends Branch {
       throw failByStray("an XA statement", null);
     }
     SQLException earlier = firstError;
-    if (earlier != null && isNative) {
+    // In a new session, MariaDB's driver would skip a rollback to a savepoint without an error.
+    if (earlier != null && (isNative || MysqlErrors.isDisconnect(earlier))) {
       throw failBy(earlier);
     }
     if (earlier != null && (texts.isEmpty() || !ROLLBACK_TO.matcher(texts.get(0)).lookingAt())) {
@@ -186,16 +195,37 @@ abstract class MysqlBranch extends Branch {
   SQLException noteError(SQLException error) {
     SQLException marked = MysqlErrors.markConflict(error);
     // The drivers' own errors, such as an unknown column label, have no positive number.
-    boolean isFailure = firstError == null && error.getErrorCode() > 0 && state == State.OPEN;
+    boolean isFailure = firstError == null && state == State.OPEN
+        && (error.getErrorCode() > 0 || MysqlErrors.isDisconnect(error));
     return isFailure ? recordFailure(marked) : marked;
   }
 
   private SQLException recordFailure(SQLException error) {
-    if (!isNative || !session.hasSurvived(error)) {
+    if (!isNative || !session.hasSurvived(error) || mayHaveReplayed(error)) {
       firstError = error;
       transaction.recordError(this, error);
     }
     return error;
+  }
+
+  /** The error may come from a replayed statement. The driver has skipped the later ones then. */
+  private boolean mayHaveReplayed(SQLException error) {
+    try {
+      if (replayGuard != null) {
+        replayGuard.checkMark();
+      }
+      return false;
+    } catch (SQLException e) {
+      error.addSuppressed(e);
+      return true;
+    }
+  }
+
+  /** Must precede a commit in one phase. With two phases, the branch's row has such a check. */
+  void preventReplay() throws SQLException {
+    if (replayGuard != null) {
+      replayGuard.preventReplay();
+    }
   }
 
   void checkNoFailure() throws SQLException {

@@ -24,6 +24,12 @@ final class MysqlErrors {
         : new SQLTransactionRollbackException(error.getMessage(), CONFLICT, number, error);
   }
 
+  /** Reports whether the session was lost. MariaDB's driver reports 25S03 after it reconnects. */
+  static boolean isDisconnect(SQLException error) {
+    String state = String.valueOf(error.getSQLState());
+    return state.startsWith("08") || state.equals("25S03");
+  }
+
   /** Reports whether a branch could not begin because its session has an open transaction. */
   static boolean isInTransaction(SQLException error) {
     int number = error.getErrorCode();

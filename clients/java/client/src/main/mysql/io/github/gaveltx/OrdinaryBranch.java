@@ -60,6 +60,7 @@ final class OrdinaryBranch extends MysqlBranch {
   @Override
   void sendCommit() throws SQLException {
     checkNoFailure();
+    preventReplay();
     session.query(MysqlSql.CHECK_GUARD);
     commitInOnePhase(MysqlSql.COMMIT);
   }

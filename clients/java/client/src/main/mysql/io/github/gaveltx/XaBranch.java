@@ -1,6 +1,5 @@
 package io.github.gaveltx;
 
-import java.lang.reflect.Proxy;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -64,12 +63,12 @@ final class XaBranch extends MysqlBranch {
 
   /**
    * The server ignores autocommit within a branch, and switching it costs two round trips. But a
-   * wrapper, or a driver's proxy for several hosts, may change the session while autocommit is on.
+   * wrapper or a reconnecting driver may change the session, where each statement would commit.
    */
   @Override
   boolean canKeepAutoCommit() throws SQLException {
-    return isNative && source != connection && wrapped.driverType() != null
-        && !wrapped.isObserved() && !Proxy.isProxyClass(wrapped.driver().getClass());
+    return isNative && source != connection && !wrapped.isObserved()
+        && !failover.mayReconnect(wrapped);
   }
 
   /** Returns false if the facts about the server are stale, or another session has the lock. */
@@ -218,6 +217,7 @@ final class XaBranch extends MysqlBranch {
     if (!beganAlone) {
       session.refresh(); // The test mode refuses what a prepare would refuse.
     }
+    preventReplay();
     session.query("XA END " + xid);
     commitInOnePhase("XA COMMIT " + xid + " ONE PHASE");
   }
