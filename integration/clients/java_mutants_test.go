@@ -98,7 +98,7 @@ func javaGuardMutants() []mutant {
 			"deadline exceeded"),
 		javaClient("paused-process", "Sql", "+ 1000", "+ 3_600_000", "stays locked"),
 		javaClient("deadlock", "Transaction",
-			"enlistment.awaitDeadlock(resource, this::lockSessions, e -> failAt(resource, e))",
+			"enlistment.awaitDeadlock(resource, isEnding, this::lockSessions, onOutage)",
 			"false", "deadline exceeded"),
 		javaClient("pgbouncer", "Sql", "BranchSql.OPEN_JDBC.text()",
 			`BranchSql.OPEN_JDBC.text().replace("true) END", "false) END")`,

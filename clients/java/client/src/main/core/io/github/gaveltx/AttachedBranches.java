@@ -1,21 +1,26 @@
 package io.github.gaveltx;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * The prepared branches of one transaction that stay on their connections. MariaDB drops the
  * metadata locks of a branch that leaves its session, and a migration could then lose its rows.
  *
- * <p>One call of the coordinator decides what happens to each branch:
+ * <p>The coordinator's final response decides what happens to each branch:
  *
  * <pre>
  *   the branch is released            COMMIT on its connection
  *   the transaction is rolled back    ROLLBACK on its connection
  *   anything else                     DETACH: disconnect, and the coordinator finishes the branch
  * </pre>
+ *
+ * A commit can wait for a long time, as during a backup. It is never cancelled. It continues in the
+ * background, and then gives the connection back.
  */
 final class AttachedBranches {
   /** The call that waits for phase two. It takes the numbers of the branches. */
@@ -23,6 +28,8 @@ final class AttachedBranches {
     Json send(List<String> numbers) throws CallFailure;
   }
 
+  /** How long the program waits for the commits on connections from a DataSource. */
+  private static final Duration COMMIT_WAIT = Duration.ofSeconds(10);
   private static final Set<String> PENDING =
       Set.of("", "BRANCH_STATE_ENLISTED", "BRANCH_STATE_PREPARED");
 
@@ -47,12 +54,11 @@ final class AttachedBranches {
     return List.copyOf(held);
   }
 
-  /** Makes the call, and returns its response. In every case, no branch stays attached. */
+  /** Makes the call, and returns its response. Afterwards, no branch awaits a decision. */
   Json finish(Request request) throws CallFailure {
     try {
       Json response = request.send(held.stream().map(branch -> branch.slot.number()).toList());
-      Json transaction = response.get("transaction");
-      background.mapAll(held, branch -> end(branch, chooseEnd(branch, transaction)));
+      endAll(response.get("transaction"));
       return response;
     } catch (CallFailure failure) {
       if (failure.isRollback()) {
@@ -63,6 +69,25 @@ final class AttachedBranches {
       throw failure;
     } finally {
       detachAll();
+    }
+  }
+
+  private void endAll(Json transaction) {
+    CompletableFuture<Void> timeout = new CompletableFuture<>();
+    Background.Task timer = background.after(COMMIT_WAIT, () -> timeout.complete(null));
+    List<CompletableFuture<?>> ends = new ArrayList<>();
+    for (Branch branch : held) {
+      Branch.End end = chooseEnd(branch, transaction);
+      CompletableFuture<Void> done = background.start(() -> end(branch, end));
+      // The program would use its own connection as soon as the call returns.
+      boolean mayContinue = end == Branch.End.COMMIT && branch.source != branch.connection;
+      ends.add(mayContinue ? CompletableFuture.anyOf(done, timeout) : done);
+    }
+    held.clear();
+    try {
+      ends.forEach(CompletableFuture::join);
+    } finally {
+      timer.cancel();
     }
   }
 

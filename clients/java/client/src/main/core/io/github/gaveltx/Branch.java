@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.sql.DataSource;
@@ -73,6 +74,8 @@ abstract class Branch {
   volatile State state = State.NEW;
   /** The branch has ended, and nothing proves that it was rolled back. */
   volatile boolean unproven;
+  /** A thread has begun to end the attached branch. */
+  private final AtomicBoolean isEnding = new AtomicBoolean();
   /** The connection has another user now. A rollback in the background may come that late. */
   private volatile boolean released;
 
@@ -334,7 +337,7 @@ abstract class Branch {
       } else {
         transaction.checkNotFailed();
       }
-      Background.Task watch = transaction.watchForDeadlock(slot.resource());
+      Background.Task watch = transaction.watchForDeadlock(slot.resource(), !transaction.isOpen());
       setRunning(true);
       try {
         return call.run();
@@ -406,16 +409,26 @@ abstract class Branch {
    * commit or rollback. Any thread may call it, and only the first call has an effect.
    */
   boolean endAttached(End end) {
+    if (!isAttached || isEnding.getAndSet(true)) {
+      return false;
+    }
     inUse.lock();
     try {
-      return isAttached && finishOrDetach(end);
+      return finishOrDetach(end);
     } finally {
       inUse.unlock();
     }
   }
 
+  /** Reports whether the branch is attached, and no thread has begun to end it. */
+  boolean isAwaitingDecision() {
+    return isAttached && !isEnding.get();
+  }
+
   private boolean finishOrDetach(End end) {
-    Background.Task limit = background.after(ROLLBACK, this::disconnect);
+    // A commit may wait for a backup. A disconnect would detach the branch, so it has no limit.
+    Background.Task limit =
+        end == End.COMMIT ? null : background.after(ROLLBACK, this::disconnect);
     boolean isConfirmed = false;
     try {
       if (end != End.DETACH) {
@@ -425,7 +438,7 @@ abstract class Branch {
     } catch (SQLException | RuntimeException e) {
       warn("is closed, and the coordinator finishes its branch", e);
     } finally {
-      if (!limit.cancel() || !isConfirmed) {
+      if (limit != null && !limit.cancel() || !isConfirmed) {
         disconnect();
       }
       isAttached = false;
@@ -454,6 +467,9 @@ abstract class Branch {
 
   /** Cancels a running statement and rolls back. If that fails, it closes the connection. */
   void rollBack() {
+    if (isAttached) {
+      return; // The limit below must not close the connection of a waiting commit.
+    }
     Background.Task limit = background.after(ROLLBACK, () -> abortConnection(null));
     // A cancel request is lost if it overtakes its statement.
     while (!inUse.tryLock()) {

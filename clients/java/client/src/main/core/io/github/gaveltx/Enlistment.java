@@ -301,12 +301,13 @@ final class Enlistment {
   /**
    * Blocks until an interrupt, and reports whether the transaction is a deadlock's victim.
    *
+   * @param isEnding means that the branch is being prepared
    * @param onOutage is called instead if the database has stopped responding
    */
-  boolean awaitDeadlock(
-      String resource, Supplier<List<?>> sessions, Consumer<GavelException> onOutage) {
-    Supplier<Map<String, ?>> request = () -> Map.of("wait",
-        Map.of("transactionId", id, "resource", resource, "sessions", sessions.get()));
+  boolean awaitDeadlock(String resource, boolean isEnding, Supplier<List<?>> sessions,
+      Consumer<GavelException> onOutage) {
+    Supplier<Map<String, ?>> request = () -> Map.of("wait", Map.of("transactionId", id,
+        "resource", resource, "ending", isEnding, "sessions", sessions.get()));
     try {
       for (Backoff backoff = new Backoff(); !id.isEmpty() && !deadline.hasPassed(); ) {
         try {
@@ -379,7 +380,7 @@ final class Enlistment {
     }
     Deadline end = Deadline.after(gavel.patience);
     try {
-      Json committed = attached.isEmpty() ? null : commitAttached();
+      Json committed = attached.isEmpty() ? null : commitAttached(end);
       return committed == null
           ? sendCommit(commitRequest(true), end).texts("pendingResources")
           : awaitOthers(committed, end);
@@ -411,12 +412,18 @@ final class Enlistment {
     return request;
   }
 
-  /** Returns the committed transaction, or null if a plain request must ask for the outcome. */
-  private Json commitAttached() {
+  /**
+   * Asks until the end while the branches stay attached. Returns the committed transaction, or null
+   * after a final refusal. A plain request must then ask for the outcome.
+   */
+  private Json commitAttached(Deadline end) throws CallFailure {
     try {
-      return attached.finish(numbers -> sendCommit(attachedRequest(true, numbers), ONCE))
+      return attached.finish(numbers -> sendCommit(attachedRequest(true, numbers), end))
           .get("transaction");
     } catch (CallFailure failure) {
+      if (!failure.isFinal()) {
+        throw failure;
+      }
       Background.LOG.log(System.Logger.Level.DEBUG, "no attached branch was released", failure);
       return null;
     }
@@ -446,20 +453,38 @@ final class Enlistment {
     attached.list().forEach(gavel.poolStalls::watch);
     List<String> resources = attached.list().stream().map(b -> b.slot.resource()).toList();
     try {
-      attached.finish(numbers -> {
-        Map<String, ?> request = Map.of(
-            "transactionId", id, "part", part.name, "resources", resources, "attached", numbers);
-        try {
-          return gavel.coordinators.ask(Rpc.AWAIT_RELEASE, () -> Coordinators.HAS_WORK,
-              () -> request, deadline.left().plusSeconds(1), ONCE);
-        } catch (InterruptedException e) {
-          Thread.currentThread().interrupt();
-          throw new CallFailure("the thread was interrupted", "", e);
-        }
-      });
+      attached.finish(numbers -> askUntilDecided(Map.of(
+          "transactionId", id, "part", part.name, "resources", resources, "attached", numbers)));
     } catch (CallFailure failure) {
       Background.LOG.log(System.Logger.Level.DEBUG, "no attached branch was released", failure);
     }
+  }
+
+  /** Repeats the request of a called service until it has a final outcome, or until the timeout. */
+  private Json askUntilDecided(Map<String, ?> request) throws CallFailure {
+    try {
+      for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+        try {
+          Json response = gavel.coordinators.ask(Rpc.AWAIT_RELEASE, () -> Coordinators.HAS_WORK,
+              () -> request, deadline.left().plusSeconds(1), ONCE);
+          if (isFinal(response.get("transaction").text("outcome")) || deadline.hasPassed()) {
+            return response;
+          }
+        } catch (CallFailure failure) {
+          if (failure.isFinal() || deadline.hasPassed()) {
+            throw failure;
+          }
+          Background.LOG.log(System.Logger.Level.DEBUG, "no decision has arrived yet", failure);
+        }
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new CallFailure("the thread was interrupted", "", e);
+    }
+  }
+
+  private static boolean isFinal(String outcome) {
+    return outcome.matches("OUTCOME_(COMMITTED|ROLLED_BACK|FORGOTTEN|HEURISTIC.*)");
   }
 
   /**

@@ -76,7 +76,7 @@ final class PoolStalls {
     }
   }
 
-  /** Watches the pool of an attached branch until the branch has ended. */
+  /** Watches the pool of an attached branch until its decision has arrived. */
   synchronized void watch(Branch branch) {
     PoolLimit limit = branch.pool;
     if (limit == null) {
@@ -90,7 +90,7 @@ final class PoolStalls {
   }
 
   private synchronized void checkPool(PoolLimit limit, Usage usage) {
-    usage.held.removeIf(branch -> !branch.isAttached);
+    usage.held.removeIf(branch -> !branch.isAwaitingDecision());
     boolean isStalled = !usage.held.isEmpty() && limit.isExhausted(!usage.waiters.isEmpty());
     usage.stalledChecks = isStalled ? usage.stalledChecks + 1 : 0;
     int size = Math.max(limit.size(), usage.borrowers.size());

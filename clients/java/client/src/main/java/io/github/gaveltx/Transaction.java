@@ -12,6 +12,7 @@ import java.util.TreeSet;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 
@@ -537,11 +538,16 @@ public final class Transaction implements AutoCloseable {
         + " ms is over: shorten the work, or raise the timeout", Outcomes.EXPIRED, "57014"));
   }
 
-  /** Returns null if the coordinator does not know the transaction. */
-  Background.Task watchForDeadlock(String resource) {
+  /**
+   * Returns null if the coordinator does not know the transaction.
+   *
+   * @param isEnding means that the branch is being prepared
+   */
+  Background.Task watchForDeadlock(String resource, boolean isEnding) {
     return id().isEmpty() ? null : background.after(DEADLOCK_DELAY, () -> {
       branches.forEach(branch -> background.run(branch::tag));
-      if (enlistment.awaitDeadlock(resource, this::lockSessions, e -> failAt(resource, e))) {
+      Consumer<GavelException> onOutage = e -> failAt(resource, e);
+      if (enlistment.awaitDeadlock(resource, isEnding, this::lockSessions, onOutage)) {
         fail(() -> Outcomes.aborted(
             id(), "it was in a deadlock over databases, and waited at " + resource, "", "40P01"));
       }

@@ -15,6 +15,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /** Runs timers and watchers. Its threads are daemons that end when idle. */
 final class Background {
@@ -78,6 +79,10 @@ final class Background {
     workers.execute(work);
   }
 
+  <T> CompletableFuture<T> start(Supplier<T> work) {
+    return CompletableFuture.supplyAsync(work, workers);
+  }
+
   /** Maps the first item in this thread, and the others in parallel in pooled threads. */
   <A, T> List<T> mapAll(List<A> items, Function<A, T> work) {
     if (items.isEmpty()) {
@@ -85,7 +90,7 @@ final class Background {
     }
     List<CompletableFuture<T>> others = new ArrayList<>();
     for (A item : items.subList(1, items.size())) {
-      others.add(CompletableFuture.supplyAsync(() -> work.apply(item), workers));
+      others.add(start(() -> work.apply(item)));
     }
     List<T> results = new ArrayList<>();
     results.add(work.apply(items.get(0)));
