@@ -74,6 +74,8 @@ abstract class Branch {
   volatile State state = State.NEW;
   /** The branch has ended, and nothing proves that it was rolled back. */
   volatile boolean unproven;
+  /** A statement of the program was not sent. It may have been the cleanup of the session. */
+  private volatile boolean hasRefusal;
   /** A thread has begun to end the attached branch. */
   private final AtomicBoolean isEnding = new AtomicBoolean();
   /** The connection has another user now. A rollback in the background may come that late. */
@@ -323,6 +325,11 @@ abstract class Branch {
     return result;
   }
 
+  /** Keeps the connection from returning to its pool. A rollback undoes no lock of a session. */
+  void noteRefusal() {
+    hasRefusal = true;
+  }
+
   SQLException failBy(SQLException error) {
     transaction.recordError(this, error);
     transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), error));
@@ -555,6 +562,11 @@ abstract class Branch {
   }
 
   void giveBack() throws SQLException {
+    // On its own connection, the program can clean up after the transaction.
+    if (hasRefusal && Eviction.canReplace(source)) {
+      evict();
+      return;
+    }
     try (Connection borrowed = source == connection ? null : connection) {
       // Switching autocommit on commits, so the session must be idle.
       if (!connection.isClosed() && isIdle()) {
@@ -563,6 +575,12 @@ abstract class Branch {
         connection.close();
       }
     }
+  }
+
+  /** Ends the session, and makes the pool replace the connection. */
+  void evict() throws SQLException {
+    disconnect();
+    new Eviction(pool, connection).run(background);
   }
 
   void restoreAutoCommit() throws SQLException {

@@ -104,6 +104,10 @@ final class FirstStatement {
     return hasRows ? statement.getResultSet() : (Object) statement.getUpdateCount();
   }
 
+  boolean hasRun() {
+    return combined != null;
+  }
+
   /** Returns the statement that gets a call of the program. */
   PreparedStatement route(String method) throws SQLException {
     PreparedStatement current = combined;

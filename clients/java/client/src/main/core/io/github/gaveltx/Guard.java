@@ -16,6 +16,8 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.regex.Pattern;
 
 /**
  * Stands in front of a joined connection, and of every JDBC object that leads back to it. It
@@ -37,6 +39,10 @@ final class Guard implements InvocationHandler {
   /** These neither reach the server nor return an unguarded object that can. */
   private static final Set<String> LOCAL = Set.of("prepareStatement", "createStatement", "close",
       "isClosed", "cancel", "getQueryTimeout", "setQueryTimeout");
+
+  /** Matches the methods with which a program may clean its session up. */
+  private static final Pattern MAY_CHANGE_SESSION =
+      Pattern.compile("execute|prepare|createStatement|set(?!Savepoint)");
 
   private final Transaction transaction;
   private final Branch branch;
@@ -124,14 +130,11 @@ final class Guard implements InvocationHandler {
   private Object forwardCall(Object proxy, Method method, Object[] args) throws SQLException {
     Object result;
     if (isSending(method.getName())) {
-      if (!WITHOUT_BARRIER.contains(method.getName())) {
-        branch.passBarrier();
-      }
       result = sendStatement(method, args);
     } else {
       // Libraries still tidy up statements and results after the end.
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
-        transaction.checkOpen();
+        checkOpen(method);
       }
       try {
         result = branch.isDeferred() || isRecording
@@ -164,14 +167,45 @@ final class Guard implements InvocationHandler {
     return guard.newProxy(type);
   }
 
+  private void checkOpen(Method method) throws GavelException {
+    try {
+      transaction.checkOpen();
+    } catch (GavelException e) {
+      noteRefusal(method);
+      throw e;
+    }
+  }
+
+  private void noteRefusal(Method method) {
+    if (MAY_CHANGE_SESSION.matcher(method.getName()).lookingAt()) {
+      branch.noteRefusal();
+    }
+  }
+
   private Object sendStatement(Method method, Object[] args) throws SQLException {
-    List<String> texts = takeTexts(method, args);
-    boolean canCombine = isRecording && first.canRun(method, args);
-    isRecording = false;
-    Object result = canCombine
-        ? branch.executeFirst(first, method.getName(), texts, () -> callTarget(method, args))
-        : branch.execute(
-            texts, () -> branch.runCancellably(target, () -> callTarget(method, args)));
+    AtomicBoolean isSent = new AtomicBoolean();
+    Branch.Call<Object> send = () -> {
+      isSent.set(true);
+      return callTarget(method, args);
+    };
+    boolean canCombine = false;
+    Object result;
+    try {
+      if (!WITHOUT_BARRIER.contains(method.getName())) {
+        branch.passBarrier();
+      }
+      List<String> texts = takeTexts(method, args);
+      canCombine = isRecording && first.canRun(method, args);
+      isRecording = false;
+      result = canCombine
+          ? branch.executeFirst(first, method.getName(), texts, send)
+          : branch.execute(texts, () -> branch.runCancellably(target, send));
+    } catch (SQLException e) {
+      if (!isSent.get() && !(canCombine && first.hasRun())) {
+        noteRefusal(method);
+      }
+      throw e;
+    }
     if (!branch.hasWritten && target instanceof Statement && hasChangedRows(result)) {
       branch.hasWritten = true;
     }

@@ -77,6 +77,10 @@ final class TestBranch extends Branch {
     }
   }
 
+  /** An embedded database can lose its data with its last connection. */
+  @Override
+  void noteRefusal() {}
+
   @Override
   void giveBack() throws SQLException {
     try {

@@ -160,9 +160,10 @@ public final class Transaction implements AutoCloseable {
 
   private Connection joinOnce(String resource, Object source, boolean isLast) throws SQLException {
     lifecycle.lock();
+    Branch earlier = findBranch(resource);
     try {
       checkOpen();
-      Branch branch = findBranch(resource);
+      Branch branch = earlier;
       if (branch == null) {
         snapshots.checkJoin(resource, locks);
         branch = factory.create(resource, source);
@@ -181,6 +182,9 @@ public final class Transaction implements AutoCloseable {
       }
       return branch.guarded;
     } catch (SQLException | RuntimeException e) {
+      if (earlier != null) {
+        earlier.noteRefusal(); // The program may have asked for the connection to clean up.
+      }
       if (state == State.OPEN) {
         errors.add(resource, e); // A wait for the pool can outlast the timeout.
         failAt(resource, e);

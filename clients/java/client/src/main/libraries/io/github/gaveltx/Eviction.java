@@ -11,32 +11,27 @@ import javax.sql.DataSource;
  */
 final class Eviction {
   private static final String HIKARI = "com.zaxxer.hikari.";
+  private static final SourceType SINGLE_CONNECTION =
+      new SourceType("org.springframework.jdbc.datasource.SingleConnectionDataSource");
 
   private final Connection connection;
   /** The HikariDataSource that has lent the connection, or null. */
   private final Object hikari;
 
-  /** Finds the pool now, because a routing DataSource may choose another pool later. */
-  Eviction(Object source, Connection connection) throws SQLException {
+  /** The pool is null for a connection that the program has passed. */
+  Eviction(PoolLimit pool, Connection connection) {
     this.connection = connection;
-    this.hikari = source instanceof DataSource pool ? findHikari(pool, connection) : null;
+    // evictConnection ignores a wrapped connection.
+    this.hikari = pool != null && pool.size() > 0 && isFromHikari(connection) ? pool.pool() : null;
   }
 
   static boolean isFromHikari(Connection connection) {
     return connection.getClass().getName().startsWith(HIKARI);
   }
 
-  private static Object findHikari(DataSource pool, Connection connection) throws SQLException {
-    if (!isFromHikari(connection)) {
-      return null; // evictConnection ignores a wrapped connection.
-    }
-    Class<?> lent = connection.getClass();
-    try {
-      Class<?> type = Class.forName(HIKARI + "HikariDataSource", false, lent.getClassLoader());
-      return pool.isWrapperFor(type) ? pool.unwrap(type) : null;
-    } catch (ClassNotFoundException e) {
-      throw new SQLException("this version of HikariCP has no HikariDataSource", e);
-    }
+  /** Reports whether the source of a connection can replace it. */
+  static boolean canReplace(Object source) {
+    return source instanceof DataSource pool && SINGLE_CONNECTION.find(pool) == null;
   }
 
   /** Takes the place of closing the connection. */

@@ -39,7 +39,6 @@ abstract class MysqlBranch extends Branch {
   /** The session has no transaction, user lock or setting of this branch. */
   volatile boolean isClean;
 
-  private final Eviction eviction;
   private final PoolStalls poolStalls;
   /** It is null unless the driver replays transactions. */
   private final ReplayGuard replayGuard;
@@ -74,7 +73,6 @@ abstract class MysqlBranch extends Branch {
     this.failover = new Failover(connection);
     this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
     this.isNative = gavel.nativeMysql;
-    this.eviction = new Eviction(source, connection);
     this.poolStalls = gavel.poolStalls;
   }
 
@@ -175,6 +173,9 @@ abstract class MysqlBranch extends Branch {
   }
 
   private SQLException explainStatement(SQLException error) {
+    if (error.getErrorCode() == MysqlSql.WRONG_XA_STATE) {
+      noteRefusal(); // Without XA, the server would have run the statement.
+    }
     return switch (error.getErrorCode()) {
       case MysqlSql.WRONG_XA_STATE -> failByStray("COMMIT, ROLLBACK or a statement that commits "
           + "implicitly (such as CREATE, TRUNCATE or LOCK TABLES)", error);
@@ -283,8 +284,7 @@ abstract class MysqlBranch extends Branch {
     if (isClean && !wasCancelled && !connection.isClosed()) {
       super.giveBack();
     } else {
-      disconnect();
-      eviction.run(background);
+      evict();
     }
   }
 }
