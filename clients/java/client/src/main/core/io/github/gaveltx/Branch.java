@@ -570,7 +570,7 @@ abstract class Branch {
     try (Connection borrowed = source == connection ? null : connection) {
       // Switching autocommit on commits, so the session must be idle.
       if (!connection.isClosed() && isIdle()) {
-        restoreAutoCommit();
+        restoreSettings();
       } else if (borrowed == null) {
         connection.close();
       }
@@ -583,7 +583,7 @@ abstract class Branch {
     new Eviction(pool, connection).run(background);
   }
 
-  void restoreAutoCommit() throws SQLException {
+  void restoreSettings() throws SQLException {
     connection.setAutoCommit(wasAutoCommit);
   }
 

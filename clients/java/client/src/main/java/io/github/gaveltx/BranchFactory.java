@@ -87,9 +87,13 @@ final class BranchFactory {
   }
 
   private Branch borrowBranch(String resource, DataSource pool) throws SQLException {
-    PoolLimit limit = PoolLimit.of(pool);
+    DataSource replica = transaction.canUseReplica() ? Replicas.findPool(pool) : null;
+    PoolLimit limit = PoolLimit.of(replica == null ? pool : replica);
     Connection connection = pools.borrow(transaction, resource, pool, limit);
     try {
+      if (replica != null) {
+        Replicas.chooseReadOnlyPool(connection);
+      }
       Branch branch = newBranch(resource, pool, connection);
       branch.pool = limit;
       return branch;

@@ -198,6 +198,11 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
+  /** Reports whether a replica is enough. Locks and global isolation need the primary. */
+  boolean canUseReplica() {
+    return options.readOnly() && locks.isEmpty() && snapshots.level == GlobalLevel.NONE;
+  }
+
   /** Returns the level of each branch. */
   Options.Isolation isolation() {
     return snapshots.branchLevel();

@@ -42,6 +42,11 @@ final class Failover {
     }
   }
 
+  /** Reports whether a read-only connection uses a replica. */
+  boolean hasReplicas() {
+    return url.contains(":replication:");
+  }
+
   /** Reports whether the driver repeats the open transaction in the new session. */
   boolean replaysTransactions() {
     return url.contains("transactionReplay=true");

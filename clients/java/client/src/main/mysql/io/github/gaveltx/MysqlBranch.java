@@ -44,6 +44,7 @@ abstract class MysqlBranch extends Branch {
   private final ReplayGuard replayGuard;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
+  private volatile boolean hasSwitchedToReplica;
   /** It is null until the first CALL with nativeMysql. */
   private Long boundariesBeforeCall;
 
@@ -92,6 +93,11 @@ abstract class MysqlBranch extends Branch {
   /** Autocommit changes last, because restoring it would commit the work of a refused session. */
   @Override
   void start() throws SQLException {
+    if (transaction.canUseReplica() && source != connection && failover.hasReplicas()
+        && !connection.isReadOnly()) {
+      hasSwitchedToReplica = true;
+      connection.setReadOnly(true);
+    }
     try {
       open();
     } catch (SQLException e) {
@@ -115,8 +121,11 @@ abstract class MysqlBranch extends Branch {
   }
 
   @Override
-  void restoreAutoCommit() throws SQLException {
+  void restoreSettings() throws SQLException {
     setAutoCommit(wasAutoCommit);
+    if (hasSwitchedToReplica) {
+      connection.setReadOnly(false);
+    }
   }
 
   /** MySQL's driver would send a statement even if nothing changes. */
