@@ -149,7 +149,7 @@ func nativeMutants() []mutant {
 		javaPooled("native-deadlock", branch, "!session.hasSurvived(error)", "false", conflict),
 		javaPooled("native-lock-timeout", "MysqlSession", "CHECK_IDLE);\n      return false;",
 			"CHECK_IDLE); return true;", conflict),
-		javaPooled("native-implicit-commit", ordinary, "!PLAIN.matcher(text).lookingAt()", "false",
+		javaPooled("native-implicit-commit", ordinary, "!MysqlText.isPlain(text)", "false",
 			"changed by +1"),
 		javaPooled("native-no-coordinator", ordinary,
 			"session.query(MysqlSql.CHECK_GUARD);\n    commit", "commit", "a hidden commit"),

@@ -200,7 +200,7 @@ public final class Transaction implements AutoCloseable {
 
   /** Reports whether a replica is enough. Locks and global isolation need the primary. */
   boolean canUseReplica() {
-    return options.readOnly() && locks.isEmpty() && snapshots.level == GlobalLevel.NONE;
+    return options.readOnly() && locks.isEmpty() && globalLevel() == GlobalLevel.NONE;
   }
 
   /** Returns the level of each branch. */

@@ -4,6 +4,7 @@ import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /**
  * The settings with which a driver of MySQL or MariaDB moves a connection to another session. The
@@ -12,25 +13,28 @@ import java.util.regex.Pattern;
 final class Failover {
   /** A mode of high availability, such as "sequential:", would precede the slashes. */
   private static final Pattern WITHOUT_MODE = Pattern.compile("jdbc:\\w+://");
+  private static final String REPLICATION = "com.mysql.cj.jdbc.ha.ReplicationConnection";
 
+  private final Wrapped wrapped;
   private final String url;
 
-  Failover(Connection connection) throws SQLException {
-    this.url = String.valueOf(connection.getMetaData().getURL());
+  Failover(Wrapped wrapped) throws SQLException {
+    this.wrapped = wrapped;
+    this.url = String.valueOf(wrapped.outer().getMetaData().getURL());
   }
 
   /** Reports whether the driver may continue in a new session. An unknown driver may. */
-  boolean mayReconnect(Wrapped wrapped) {
+  boolean mayReconnect() {
     if (wrapped.driverType() == null || Proxy.isProxyClass(wrapped.driver().getClass())) {
       return true; // MySQL's driver uses a proxy for several hosts.
     }
     return wrapped.driverType().getName().startsWith("com.mysql.")
-        ? hasAutoReconnect(wrapped)
+        ? hasAutoReconnect()
         : !WITHOUT_MODE.matcher(url).lookingAt() || url.contains("autoReconnect");
   }
 
   /** The URL of MySQL's driver lacks the settings that were given as properties. */
-  private static boolean hasAutoReconnect(Wrapped wrapped) {
+  private boolean hasAutoReconnect() {
     try {
       Object settings = wrapped.driverType().getMethod("getPropertySet").invoke(wrapped.driver());
       Object setting = settings.getClass().getMethod("getBooleanProperty", String.class)
@@ -44,7 +48,8 @@ final class Failover {
 
   /** Reports whether a read-only connection uses a replica. */
   boolean hasReplicas() {
-    return url.contains(":replication:");
+    return url.contains(":replication:") || Stream.of(wrapped.driver().getClass().getInterfaces())
+        .anyMatch(type -> type.getName().equals(REPLICATION));
   }
 
   /** Reports whether the driver repeats the open transaction in the new session. */

@@ -5,7 +5,6 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import java.util.Set;
-import java.util.regex.Pattern;
 
 /**
  * A branch at MySQL or MariaDB. This class handles the program's statements and the connection. A
@@ -24,13 +23,6 @@ abstract class MysqlBranch extends Branch {
       "org.mariadb.jdbc.MariaDbConnection");
   /** These names admit a connection whose wrappers cannot unwrap. */
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
-  /** The space and the comments before the first word of a statement. */
-  static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
-  private static final Pattern XA = Pattern.compile(START + "XA\\b");
-  /** Matches a statement that may run a handler for errors. */
-  private static final Pattern CALL =
-      Pattern.compile("(?:^|[;{])" + START + "(?:CALL|EXECUTE|BEGIN)\\b");
-  static final Pattern ROLLBACK_TO = Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
 
   final MysqlSession session;
   final Failover failover;
@@ -71,7 +63,7 @@ abstract class MysqlBranch extends Branch {
       throws SQLException {
     super(transaction, gavel.background, slot, source, wrapped);
     this.session = new MysqlSession(wrapped);
-    this.failover = new Failover(connection);
+    this.failover = new Failover(wrapped);
     this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
     this.isNative = gavel.nativeMysql;
     this.poolStalls = gavel.poolStalls;
@@ -153,20 +145,21 @@ abstract class MysqlBranch extends Branch {
 
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
-    if (texts.stream().anyMatch(text -> XA.matcher(text).lookingAt())) {
+    if (texts.stream().anyMatch(MysqlText::isXa)) {
       throw failByStray("an XA statement", null);
     }
     SQLException earlier = firstError;
-    // In a new session, MariaDB's driver would skip a rollback to a savepoint without an error.
-    if (earlier != null && (isNative || MysqlErrors.isDisconnect(earlier))) {
+    if (earlier != null && isFatal(earlier)) {
       throw failBy(earlier);
     }
-    if (earlier != null && (texts.isEmpty() || !ROLLBACK_TO.matcher(texts.get(0)).lookingAt())) {
+    if (earlier != null && (texts.isEmpty() || !MysqlText.isRollbackToSavepoint(texts.get(0)))) {
       throw new SQLException("an earlier statement at " + slot.resource() + " has failed: roll "
           + "back to a savepoint, or end the transaction", "25P02", earlier);
     }
     try {
-      if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(CALL.asPredicate())) {
+      // The count would change an argument such as ROW_COUNT().
+      if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
+          && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
         boundariesBeforeCall = session.countBoundaries();
       }
       T result = call.run();
@@ -179,6 +172,11 @@ abstract class MysqlBranch extends Branch {
       }
       throw recordFailure(explainStatement(e));
     }
+  }
+
+  /** In a new session, MariaDB's driver would skip a rollback to a savepoint without an error. */
+  private boolean isFatal(SQLException recorded) {
+    return isNative || MysqlErrors.isDisconnect(recorded);
   }
 
   private SQLException explainStatement(SQLException error) {

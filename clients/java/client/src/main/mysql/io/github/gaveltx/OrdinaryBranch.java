@@ -3,7 +3,6 @@ package io.github.gaveltx;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Map;
-import java.util.regex.Pattern;
 
 /**
  * An ordinary transaction at MySQL or MariaDB, for a lone branch that got no name from the
@@ -14,11 +13,6 @@ import java.util.regex.Pattern;
  * and a savepoint proves at the end that the transaction is still the same.
  */
 final class OrdinaryBranch extends MysqlBranch {
-  private static final Pattern PLAIN =
-      Pattern.compile(START + "[(\\s]*+(?:" + MysqlSql.PLAIN_WORDS + ")\\b");
-  private static final int UNKNOWN_SAVEPOINT = 1305;
-  private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
-
   /** A text may have had a COMMIT, so a fatal error does not explain a missing savepoint. */
   private boolean mayHaveCommitted;
 
@@ -39,10 +33,10 @@ final class OrdinaryBranch extends MysqlBranch {
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
     for (String text : texts) {
-      if (!PLAIN.matcher(text).lookingAt() && !ROLLBACK_TO.matcher(text).lookingAt()) {
+      if (!MysqlText.isPlain(text)) {
         throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
       }
-      mayHaveCommitted |= SECOND_STATEMENT.matcher(text).find();
+      mayHaveCommitted |= MysqlText.mayHaveSecondStatement(text);
     }
     return super.runStatement(texts, call);
   }
@@ -70,7 +64,7 @@ final class OrdinaryBranch extends MysqlBranch {
     try {
       session.query(MysqlSql.CHECK_GUARD);
     } catch (SQLException e) {
-      if (e.getErrorCode() != UNKNOWN_SAVEPOINT) {
+      if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
         throw e;
       }
       unproven = firstError == null || mayHaveCommitted;

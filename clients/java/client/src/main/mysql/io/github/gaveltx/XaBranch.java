@@ -67,8 +67,7 @@ final class XaBranch extends MysqlBranch {
    */
   @Override
   boolean canKeepAutoCommit() throws SQLException {
-    return isNative && source != connection && !wrapped.isObserved()
-        && !failover.mayReconnect(wrapped);
+    return isNative && source != connection && !wrapped.isObserved() && !failover.mayReconnect();
   }
 
   /** Returns false if the facts about the server are stale, or another session has the lock. */

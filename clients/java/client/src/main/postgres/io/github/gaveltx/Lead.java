@@ -59,11 +59,12 @@ final class Lead {
   }
 
   private void readText(String text, boolean endsAtPassive) {
-    hasQuery = startsWith(text, QUERY);
-    if (hasQuery) {
-      return; // Most texts need no splitting, and some are very long.
-    }
-    for (SqlSplitter splitter = new SqlSplitter(text); splitter.next(); ) {
+    SqlSplitter splitter = new SqlSplitter(text);
+    while (true) {
+      hasQuery = splitter.nextStartsWith(QUERY); // A query can be too long to copy.
+      if (hasQuery || !splitter.next()) {
+        return;
+      }
       String statement = splitter.statement();
       hasQuery = !startsWith(statement, LEAD) || endsAtPassive && startsWith(statement, PASSIVE);
       if (hasQuery) {

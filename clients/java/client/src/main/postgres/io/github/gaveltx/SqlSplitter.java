@@ -8,6 +8,7 @@ final class SqlSplitter {
   private static final Pattern DELIMITER = Pattern.compile(BranchSql.DELIMITER_PATTERN);
   private static final Pattern ESCAPED = Pattern.compile(BranchSql.ESCAPED_PATTERN);
   private static final Pattern COMMENT_MARK = Pattern.compile("/\\*|\\*/|\\z");
+  private static final Pattern SPACE_OR_LINE_COMMENT = Pattern.compile("\\s++|--[^\\n\\r]*+");
 
   private final String text;
   private final Matcher delimiter;
@@ -27,6 +28,24 @@ final class SqlSplitter {
       statement = readStatement().toString().trim();
     } while (statement.isEmpty() && at < text.length());
     return !statement.isEmpty();
+  }
+
+  /** Reports whether the next statement starts with a pattern. It copies no text. */
+  boolean nextStartsWith(Pattern pattern) {
+    int from = at;
+    Matcher line = SPACE_OR_LINE_COMMENT.matcher(text);
+    while (true) {
+      if (line.region(at, text.length()).lookingAt()) {
+        at = line.end();
+      } else if (text.startsWith("/*", at)) {
+        at += 2;
+        skipComment();
+      } else {
+        boolean isMatch = pattern.matcher(text).region(at, text.length()).lookingAt();
+        at = from;
+        return isMatch;
+      }
+    }
   }
 
   /** Returns the current statement without comments. */
@@ -63,7 +82,7 @@ final class SqlSplitter {
   private void skipComment() {
     Matcher mark = COMMENT_MARK.matcher(text);
     for (int depth = 1; depth > 0 && mark.find(at); at = mark.end()) {
-      depth += mark.group().equals("/*") ? 1 : -1;
+      depth += text.startsWith("/*", mark.start()) ? 1 : -1;
     }
   }
 
