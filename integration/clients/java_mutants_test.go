@@ -248,6 +248,8 @@ func javaPlainMutants() []mutant {
 func javaConnectionMutants() []mutant {
 	const registered, orphan = "marker, registered(slot)", "stays prepared"
 	return []mutant{
+		javaPooled("aftermath", "Branch", "hasRefusal && ", "false && ",
+			"keeps the program's lock"),
 		javaPooled("silent-owner", "Coordinators", javaAdvance,
 			"if (rpc != Rpc.BEGIN) "+javaAdvance, "after a silent coordinator"),
 		javaPooled("gateway-reply", "Coordinators", "!rpc.isValid(answer)",

@@ -28,8 +28,8 @@ func TestJavaSeams(t *testing.T) {
 	units := languages.Javac(t, root, path, s.home+"/client/src/test", s.home+"/starter/src/test")
 	const pkg = "io.github.gaveltx."
 	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
-		"GuardChecks", pkg+"LayersTest", pkg+"SessionTest", pkg+"PoolGateTest",
-		pkg+"spring.HibernateEventsTest")...)
+		"GuardChecks", "BorrowChecks", pkg+"LayersTest", pkg+"SessionTest", pkg+"PoolGateTest",
+		pkg+"ScannerTest", pkg+"spring.HibernateEventsTest")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.

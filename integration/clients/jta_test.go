@@ -50,7 +50,7 @@ func TestJTA(t *testing.T) {
 // TestJavaCheckMutants gives each mutant a JVM that runs one check.
 func TestJavaCheckMutants(t *testing.T) {
 	t.Parallel()
-	const guard, runtime = "GuardChecks#", "RuntimeChecks#"
+	const guard, runtime, borrow = "GuardChecks#", "RuntimeChecks#", "BorrowChecks#"
 	const managers = "ManagerChecks#managersWorkInJtaMode"
 	s := newJTASuite(t)
 	path := s.shop(t, "boot3")
@@ -69,6 +69,9 @@ func TestJavaCheckMutants(t *testing.T) {
 			guard + "replacementOfAFailedTransactionCannotCommit"},
 		{"PostgresBranch", " && pool.size() > 0", "",
 			guard + "sharedConnectionHasItsGuardFromTheStart"},
+		{"Transaction", "earlier.noteRefusal();", "", borrow + "refusedCleanupCostsTheConnection"},
+		{"Transaction", " && globalLevel() == GlobalLevel.NONE", "",
+			borrow + "readOnlyTransactionUsesTheReadOnlyPool"},
 		{"GavelException", "Disconnects.disguise(this, cause)", "cause",
 			runtime + "errorsAreNotTakenForDisconnects"},
 		{"Endpoint", "isGrpc = true;", "",
@@ -81,22 +84,33 @@ func TestJavaCheckMutants(t *testing.T) {
 	} {
 		_, method, _ := strings.Cut(m.check, "#")
 		t.Run(method, func(t *testing.T) {
-			dir := t.TempDir()
-			edit := mutant{file: findJavaSource("*", m.class), old: m.old, new: m.new}
-			file, text, err := edit.apply(s.home)
-			if err == nil {
-				err = os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			out, err := s.run(t, append([]string{languages.Javac(t, root, path, dir)}, path...),
+			classes := compileJavaMutant(t, path, m.class, m.old, m.new)
+			out, err := s.run(t, append([]string{classes}, path...),
 				append(junit(), "--select-method=checks."+m.check)...)
-			if !regexp.MustCompile(method + junitFailed + " .*[eE]xpected").MatchString(out) {
+			if !hasFailedAssertion(out, method) {
 				t.Errorf("the check does not notice the loss of %q (%v)\n%s", m.old, err, out)
 			}
 		})
 	}
+}
+
+// compileJavaMutant returns a folder with one changed class.
+func compileJavaMutant(t *testing.T, path []string, class, old, new string) string {
+	t.Helper()
+	dir := t.TempDir()
+	edit := mutant{file: findJavaSource("*", class), old: old, new: new}
+	file, text, err := edit.apply(root + "/clients/java")
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return languages.Javac(t, root, path, dir)
+}
+
+func hasFailedAssertion(junitOutput, method string) bool {
+	return regexp.MustCompile(method + junitFailed + " .*[eE]xpected").MatchString(junitOutput)
 }
 
 func TestStarterContract(t *testing.T) {

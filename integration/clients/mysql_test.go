@@ -78,6 +78,10 @@ func TestSampledMySQL(t *testing.T) {
 		languages.Output(t, python(djangoAtMySQL)...)
 		languages.Output(t, python(sessionsAtMySQL)...)
 	})
+	t.Run("java", func(t *testing.T) {
+		checks := append(junit(".ReconnectChecks", ".StateChecks"), "--exclude-tag=soak")
+		languages.Output(t, w.javaSessionChecks(t, checks)...)
+	})
 	t.Run("node", func(t *testing.T) {
 		t.Log(languages.Output(t, w.mysqlNodeCommand(t, copyClient(t, t.TempDir(), typeScript))...))
 	})
@@ -124,6 +128,9 @@ func attachedMutants() []mutant {
 		m.library = "template-boot4"
 		return m
 	}
+	retry := javaClient("attached-service-lost-reply", "Enlistment",
+		"failure.isFinal() || deadline.hasPassed()", "true", "the service's retry")
+	retry.library = "template-boot4"
 	return []mutant{
 		javaPooled("attached-metadata-lock", xa, "slot.mayStayAttached()", "false",
 			"no metadata lock"),
@@ -134,6 +141,12 @@ func attachedMutants() []mutant {
 			"finished its branch after a commit without a release"),
 		javaPooled("attached-lost-reply", attached, "failure.isRollback()", "true",
 			"changed by +0 and +30"),
+		javaPooled("attached-lost-reply", "Enlistment", "numbers), end))", "numbers), ONCE))",
+			"in_doubt"),
+		javaPooled("attached-backup", "Branch", "End.COMMIT ? null :",
+			"End.COMMIT ? background.after(Duration.ofSeconds(2), this::disconnect) :",
+			"interrupted its waiting XA COMMIT"),
+		retry,
 		javaClient("attached-rollback", attached, "failure.isRollback()", "false", "not rolled"),
 		javaClient("attached-late", xa, "isLate || ", "", "reused after a late commit"),
 		javaPooled("attached-paused", xa, "MysqlSql.IDLE_MARGIN_SECONDS", "600", "stays locked"),
