@@ -1,25 +1,36 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // A MariaDB branch loses its metadata locks when it leaves its session. So a prepared branch stays
-// attached to its connection during one call of the coordinator, whose response decides:
+// attached to its connection while the client asks the coordinator, whose response decides:
 //
-//	the branch is released       commit it
-//	the outcome is RolledBack    roll it back
-//	anything else                close the connection; the coordinator finishes the branch
+//	the branch is released                      commit it
+//	the outcome is RolledBack                   roll it back
+//	no response, no outcome, transient refusal  ask again, until the time limit
+//	anything else                               close the connection
+//
+// The coordinator finishes a branch whose connection is closed.
 //
 // The outcome Committed is no permission: the COMMIT record may not be durable yet, and readers may
 // delay phase two.
+//
+// One goroutine owns the attached branches of a transaction, because they must outlast the caller's
+// context. It ends when the time limit has passed or the Decider is closed. After a release, it
+// ends when each server has answered XA COMMIT or lost its connection.
 
 // attachingBranch is implemented by branches whose Prepare may keep the connection.
 type attachingBranch interface {
@@ -32,8 +43,10 @@ type attachment struct {
 	xa.Attached
 	branchNo txn.BranchNo
 	resource string
-	// hasEnded is true once the connection is released. hasCommitted is true after XA COMMIT.
-	hasEnded, hasCommitted bool
+	// hasEnded is true once the connection is released.
+	hasEnded bool
+	// hasCommitted is true after XA COMMIT. Only this field may be read by another goroutine.
+	hasCommitted atomic.Bool
 }
 
 type attachments []*attachment
@@ -66,7 +79,8 @@ func (a *attachment) detach() {
 	}
 }
 
-// finish applies the coordinator's response, even if ctx has ended.
+// finish applies the coordinator's response, even if ctx has ended. It has no time limit: XA COMMIT
+// may wait for a backup, and an interruption would detach the branch.
 func (a *attachment) finish(ctx context.Context, r txn.Result) {
 	isReleased := slices.ContainsFunc(r.Branches, func(b txn.BranchStatus) bool {
 		return b.Branch == a.branchNo && b.Released
@@ -75,10 +89,9 @@ func (a *attachment) finish(ctx context.Context, r txn.Result) {
 		a.detach()
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
-	defer cancel()
-	err := a.Finish(ctx, isReleased)
-	a.hasEnded, a.hasCommitted = true, isReleased && err == nil
+	err := a.Finish(context.WithoutCancel(ctx), isReleased)
+	a.hasEnded = true
+	a.hasCommitted.Store(isReleased && err == nil)
 	if err != nil {
 		slog.Default().WarnContext(ctx, "gavel: cannot finish an attached branch; "+
 			"the coordinator finishes it", "transaction", r.ID.String(), "resource", a.resource,
@@ -91,7 +104,7 @@ func (all attachments) markCommitted(r txn.Result) txn.Result {
 	r.Branches = slices.Clone(r.Branches)
 	for i, b := range r.Branches {
 		if b.Pending() && slices.ContainsFunc(all, func(a *attachment) bool {
-			return a.branchNo == b.Branch && a.hasCommitted
+			return a.branchNo == b.Branch && a.hasCommitted.Load()
 		}) {
 			r.Branches[i].State, r.Branches[i].Released = txn.BranchCommitted, false
 		}
@@ -102,7 +115,38 @@ func (all attachments) markCommitted(r txn.Result) txn.Result {
 	return r
 }
 
-// sendVotes is like commitUntilKnown, and also ends the attached branches.
+// askForRelease repeats a request with attached branches until the outcome is final. It returns an
+// error after a final refusal, or when ctx ends.
+func (c *Client) askForRelease(
+	ctx context.Context, ask func() (txn.Result, error),
+) (txn.Result, error) {
+	for try := 0; ; try++ {
+		result, err := ask()
+		if err == nil && isFinal(result.Outcome) || isLastReply(err) {
+			return result, err
+		}
+		if err := c.waitToRetry(ctx, ctx, try, result, err); err != nil {
+			return txn.Result{}, err
+		}
+	}
+}
+
+// errNoAttach is the reply of an older coordinator, which ignores the attached branches of a Begin.
+var errNoAttach = errors.New("client: the coordinator does not support attached branches")
+
+// isLastReply reports whether a repeated request would get the same error.
+func isLastReply(err error) bool {
+	return isFinalRefusal(err) || errors.Is(err, retryable.ErrClosed) || errors.Is(err, errNoAttach)
+}
+
+// decision is the result of askForRelease.
+type decision struct {
+	result txn.Result
+	err    error
+}
+
+// sendVotes is like commitUntilKnown, and also ends the attached branches. If ctx ends or a branch
+// is slow, sendVotes returns first.
 func (t *transaction) sendVotes(
 	ctx, callCtx context.Context, r txn.CommitRequest,
 ) (txn.Result, error) {
@@ -110,29 +154,64 @@ func (t *transaction) sendVotes(
 	if len(all) == 0 {
 		return t.client.commitUntilKnown(ctx, callCtx, r)
 	}
-	defer all.detach()
-	first := r
-	for _, a := range all {
-		first.Attached = append(first.Attached, a.branchNo)
-	}
-	if r.Ack == txn.AckApplied {
-		// An older standby ignores Attached, and would wait for branches that it cannot finish.
-		first.Ack, first.Plan = txn.AckDecided, txn.PlanClassic
-	}
-	waitCtx, cancel := withBranchWait(ctx, callCtx)
+	decided, finished := make(chan decision, 1), make(chan struct{})
+	go func() {
+		defer close(finished)
+		t.commitAttached(callCtx, r, all, decided)
+	}()
+	waitCtx, cancel := withBranchWait(ctx, context.WithoutCancel(ctx))
 	defer cancel()
-	result, err := t.client.decider.Commit(waitCtx, first)
-	if err != nil || !isFinal(result.Outcome) {
-		all.detach()
+	var d decision
+	select {
+	case d = <-decided:
+	case <-waitCtx.Done():
+		r.Ack, r.Plan = txn.AckDecided, txn.PlanClassic
 		return t.client.commitUntilKnown(ctx, callCtx, r)
 	}
-	runParallel(all, func(a *attachment) { a.finish(ctx, result) })
-	result = t.client.awaitApplied(ctx, r.Ack, r.Wait, all.markCommitted(result))
+	if isFinalRefusal(d.err) {
+		return t.client.commitUntilKnown(ctx, callCtx, r)
+	}
+	if d.err != nil {
+		return txn.Result{}, d.err
+	}
+	select {
+	case <-finished:
+	case <-time.After(gracePeriod):
+	}
+	result := t.client.awaitApplied(ctx, r.Ack, r.Wait, all.markCommitted(d.result))
 	return all.markCommitted(result), nil
 }
 
-// finishInBackground ends the attached branches of a part, which responds before the decision. The
-// goroutine ends with the transaction, or when the Decider is closed.
+// commitAttached sends the votes until the deadline of callCtx, and ignores its cancellation. It
+// reports the decision once. After an error the branches are detached by then.
+func (t *transaction) commitAttached(
+	callCtx context.Context, r txn.CommitRequest, all attachments, decided chan<- decision,
+) {
+	deadline, _ := callCtx.Deadline()
+	ctx, cancel := context.WithDeadlineCause(context.WithoutCancel(callCtx), deadline,
+		&outcomeTimeoutError{t.settings.outcomeTimeout()})
+	defer cancel()
+	for _, a := range all {
+		r.Attached = append(r.Attached, a.branchNo)
+	}
+	if r.Ack == txn.AckApplied {
+		// An older standby ignores Attached, and would wait for branches that it cannot finish.
+		r.Ack, r.Plan = txn.AckDecided, txn.PlanClassic
+	}
+	result, err := t.client.askForRelease(ctx, func() (txn.Result, error) {
+		return t.client.decider.Commit(ctx, r)
+	})
+	if err != nil {
+		all.detach()
+	}
+	decided <- decision{result, err}
+	if err == nil {
+		runParallel(all, func(a *attachment) { a.finish(ctx, result) })
+	}
+}
+
+// finishInBackground ends the attached branches of a part, which responds before the decision. Its
+// time limit is the transaction's deadline.
 func (t *transaction) finishInBackground(ctx context.Context, all attachments) {
 	if len(all) > 0 {
 		go t.awaitPhaseTwo(context.WithoutCancel(ctx), all)
@@ -154,9 +233,13 @@ func (t *transaction) awaitPhaseTwo(ctx context.Context, all attachments) {
 	call.Go(func() {
 		defer unpark()
 		// After an error the branches are detached, and the caller's Commit reports any fault.
-		if begun, err := t.client.decider.Begin(callCtx, r); err == nil && begun.Existing != nil {
-			result = *begun.Existing
-		}
+		result, _ = t.client.askForRelease(callCtx, func() (txn.Result, error) {
+			begun, err := t.client.decider.Begin(callCtx, r)
+			if err != nil || begun.Existing == nil {
+				return txn.Result{}, cmp.Or(err, errNoAttach)
+			}
+			return *begun.Existing, nil
+		})
 	})
 	runParallel(all, func(a *attachment) {
 		if a.Park(parkCtx) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/base/retryable"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -15,6 +16,14 @@ func TestCallsWithAttachedBranchesAreSentOnce(t *testing.T) {
 		_, partErr := c.Begin(t.Context(), txn.BeginRequest{ID: testID(), Attached: attached})
 		if !errors.Is(err, txn.ErrUnknown) || partErr == nil || s.calls != 2 {
 			t.Errorf("after %d calls: %v, and %v", s.calls, err, partErr)
+		}
+		if err := c.Close(); err != nil {
+			t.Fatal(err)
+		}
+		_, err = c.Commit(t.Context(), txn.CommitRequest{ID: testID(), Attached: attached})
+		_, partErr = c.Begin(t.Context(), txn.BeginRequest{ID: testID(), Attached: attached})
+		if !errors.Is(err, retryable.ErrClosed) || !errors.Is(partErr, retryable.ErrClosed) {
+			t.Errorf("after Close: %v, and %v", err, partErr)
 		}
 	})
 }

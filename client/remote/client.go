@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -34,6 +35,7 @@ const maxResponseSize = 16 << 20
 // it after use.
 type Client struct {
 	closeOnce    func() error
+	isClosed     atomic.Bool
 	dispatcher   *dispatcher
 	admin        gavelv1.AdminServiceClient
 	locks        gavelv1.LockServiceClient
@@ -110,6 +112,7 @@ func newClient(
 	c.reporter = newReporter(c.dispatcher.service)
 	c.keepAlive = newKeepAlive(c.dispatcher.service)
 	c.closeOnce = sync.OnceValue(func() error {
+		c.isClosed.Store(true)
 		c.reporter.close()
 		c.keepAlive.close()
 		c.dispatcher.close()
@@ -134,7 +137,7 @@ func (c *Client) Close() error {
 func (c *Client) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	retry := c.retry
 	if len(r.Attached) > 0 {
-		retry = callOnce // The call waits for the decision, and an error must free the connections.
+		retry = c.callOnce // The call waits for the decision, so the caller sets its limit.
 	}
 	var begun txn.Begun
 	err := retry(ctx, func(ctx context.Context) (err error) {
@@ -480,11 +483,19 @@ func (c *Client) retry(ctx context.Context, call func(context.Context) error) er
 	return c.retryFor(ctx, c.retryTimeout, call)
 }
 
-func callOnce(ctx context.Context, call func(context.Context) error) error {
+func (c *Client) callOnce(ctx context.Context, call func(context.Context) error) error {
 	if err := call(ctx); err != nil {
-		return wire.TransactionError(err)
+		return c.markIfClosed(wire.TransactionError(err))
 	}
 	return nil
+}
+
+// markIfClosed lets the owner of attached branches stop its retries after Close.
+func (c *Client) markIfClosed(err error) error {
+	if c.isClosed.Load() {
+		return fmt.Errorf("%w: %w", retryable.ErrClosed, err)
+	}
+	return err
 }
 
 func (c *Client) retryFor(

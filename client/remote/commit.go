@@ -80,8 +80,8 @@ func (c *Client) commitWithRetry(ctx context.Context, r txn.CommitRequest) (txn.
 		case !refused && doubt == nil:
 			doubt = fmt.Errorf("an earlier attempt was not answered: %w", err)
 		}
-		if len(r.Attached) > 0 { // The caller must free its connections before a retry.
-			return txn.Result{}, fmt.Errorf("%w: %w", txn.ErrUnknown, err)
+		if len(r.Attached) > 0 { // The caller decides how long it keeps its connections.
+			return txn.Result{}, fmt.Errorf("%w: %w", txn.ErrUnknown, c.markIfClosed(err))
 		}
 		if cause := backoff.wait(ctx); cause != nil {
 			return txn.Result{}, fmt.Errorf("%w: %w: %w", txn.ErrUnknown, cause, err)

@@ -108,7 +108,14 @@ func TestClientDetachesWithoutRelease(t *testing.T) {
 				return s.Commit(ctx, r)
 			}
 		},
-		"lost reply": func(s *spiedShop) { s.FailNext(gaveltest.Answer, "stock") },
+		"final refusal": func(s *spiedShop) {
+			s.decider.commit = func(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+				if len(r.Attached) > 0 {
+					return txn.Result{}, txn.Refusef(txn.ReasonInvalid, "attached", "unknown field")
+				}
+				return s.Commit(ctx, r)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSpiedShop(t, maria)

@@ -54,7 +54,7 @@ func allMutants() []mutant {
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,
-		adoptionMutants)
+		adoptionMutants, sessionMutants)
 }
 
 // allEdits puts every mutant into the source.

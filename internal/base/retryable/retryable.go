@@ -12,6 +12,9 @@ import (
 // ErrUnreachable is client/remote.ErrUnreachable. Package client cannot import that package.
 var ErrUnreachable = errors.New("client/remote: the coordinator does not answer")
 
+// ErrClosed marks the error of a call on a closed connection to the coordinator. A retry is futile.
+var ErrClosed = errors.New("client/remote: the client is closed")
+
 // IsCause reports whether the cause of a rollback is transient, whatever its SQLSTATE is.
 func IsCause(c txn.Cause) bool {
 	switch c {
