@@ -1,6 +1,7 @@
 package pgxtx
 
 import (
+	"iter"
 	"maps"
 	"regexp"
 	"slices"
@@ -67,11 +68,11 @@ func findEffects(functions []function, isSettable map[string]bool) *functionEffe
 		implicit: map[effects]string{}}
 	callers := map[string][]function{}
 	for _, f := range functions {
-		for _, word := range slices.Compact(slices.Sorted(slices.Values(splitWords(f.Source)))) {
+		for _, word := range slices.Compact(slices.Sorted(splitWords(f.Source))) {
 			callers[word] = append(callers[word], f)
 		}
 	}
-	for _, word := range splitWords("xmin " + xidFunctions) {
+	for word := range splitWords("xmin " + xidFunctions) {
 		x.propagateToCallers(function{Name: word}, readsXID, callers)
 	}
 	for _, f := range functions {
@@ -79,7 +80,7 @@ func findEffects(functions []function, isSettable map[string]bool) *functionEffe
 		x.propagateToCallers(f, x.searchSource(source, isSettable), callers)
 		x.catchesCancel = x.catchesCancel || f.Language != "sql" && f.Language != "plpgsql"
 	}
-	for _, word := range splitWords("query_canceled operator_intervention 57014 57000") {
+	for word := range splitWords("query_canceled operator_intervention 57014 57000") {
 		x.catchesCancel = x.catchesCancel || callers[word] != nil
 	}
 	x.opensCursor = callers["cursor"] != nil || callers["open"] != nil
@@ -96,7 +97,7 @@ func (x *functionEffects) propagateToCallers(f function, e effects, callers map[
 			x.implicit[one] = f.Name
 		}
 	}
-	for _, word := range splitWords(f.Name) {
+	for word := range splitWords(f.Name) {
 		if x.byWord[word]&e == e {
 			continue
 		}
@@ -145,7 +146,7 @@ func (x *functionEffects) ofStatement(sql string) effects {
 	if isKnown {
 		return e
 	}
-	for _, word := range splitWords(sql) {
+	for word := range splitWords(sql) {
 		e |= x.byWord[word]
 	}
 	if len(x.byText) < maxPreparedTexts {
@@ -154,8 +155,8 @@ func (x *functionEffects) ofStatement(sql string) effects {
 	return e
 }
 
-func splitWords(sql string) []string {
-	return strings.FieldsFunc(strings.ToLower(sql), func(r rune) bool {
+func splitWords(sql string) iter.Seq[string] {
+	return strings.FieldsFuncSeq(strings.ToLower(sql), func(r rune) bool {
 		return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
 	})
 }

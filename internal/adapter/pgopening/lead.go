@@ -109,7 +109,8 @@ func cutStatement(text string) (tokens []string, rest string) {
 		default:
 			word, rest = rest[:1], skipToken(rest)
 		}
-		if len(tokens) < 2 || !takesSnapshot(tokens[0]) {
+		// A literal with many doubled quotes is as many tokens.
+		if n := len(tokens); n < 2 || !takesSnapshot(tokens[0]) && word != tokens[n-1] {
 			tokens = append(tokens, word)
 		}
 		text = rest
