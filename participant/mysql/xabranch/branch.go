@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
@@ -82,7 +83,13 @@ func (b *Branch) FailIfEnded(ctx context.Context, err error) {
 		if Number(probeErr) == numInTransaction {
 			return
 		}
-		b.hasPendingLevel, err = true, errors.Join(err, probeErr)
+		b.hasPendingLevel = true
+		if Broken(probeErr) && !Broken(err) {
+			// The application may have handled err, and would take it for the new cause.
+			err = fmt.Errorf("%w, after a statement had failed with: %v", probeErr, err)
+		} else {
+			err = errors.Join(err, probeErr)
+		}
 	}
 	b.failed = err
 }
@@ -267,7 +274,11 @@ func (b *Branch) discardAndVoteNo(err error) Verdict {
 
 // insertRow writes the branch's row, and returns its number.
 func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
-	r, err := b.conn.ExecContext(ctx, b.fillSQL(branchsql.InsertRow))
+	var r sql.Result
+	err := rowwatch.Run(ctx, func(ctx context.Context) (err error) {
+		r, err = b.conn.ExecContext(ctx, b.fillSQL(branchsql.InsertRow))
+		return err
+	})
 	if err != nil {
 		return 0, setupError(err)
 	}
