@@ -16,6 +16,9 @@ import (
 // finish ends the transaction after its function has returned.
 func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 	entries, failure := t.markEnded()
+	if ctxErr != nil && ctx.Err() == nil {
+		markCancelled(entries)
+	}
 	cause := failure
 	switch {
 	case fnErr != nil:
@@ -37,6 +40,16 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 		return t.abort(ctx, entries, a)
 	}
 	return t.commit(ctx, entries)
+}
+
+// markCancelled notifies the branches that gavel has cancelled the function's context, so its
+// deferred statements may not have cleaned their sessions up.
+func markCancelled(entries []*branchEntry) {
+	for _, e := range entries {
+		if b, ok := e.branch.(interface{ MarkCancelled() }); ok {
+			b.MarkCancelled()
+		}
+	}
 }
 
 // abort rolls back and returns a. The rollback is certain: no PREPARE, Commit or marker was sent.

@@ -107,6 +107,9 @@ func (t *transaction) finishPart(
 	ctx context.Context, ctxErr, fnErr error,
 ) ([]txn.BranchVote, error) {
 	entries, failure := t.markEnded()
+	if ctxErr != nil { // The request's context may carry the transaction's deadline too.
+		markCancelled(entries)
+	}
 	cause := failure
 	switch {
 	case fnErr != nil:

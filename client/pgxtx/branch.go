@@ -77,7 +77,7 @@ func (b *branch) closeConn(ctx context.Context) { _ = b.conn.Conn().Close(ctx) }
 
 // acquireAfterBarrier is acquireConn for a statement that may read.
 func (b *branch) acquireAfterBarrier(ctx context.Context, texts ...string) error {
-	if err := b.Barrier.Await(ctx); err != nil {
+	if err := b.AwaitBarrier(ctx, texts...); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(texts, isQueueable) {
@@ -135,7 +135,8 @@ func (s session) Release(usable bool) {
 	s.Watch.Stop()
 	if !usable {
 		s.Cut()
-	} else if s.b.deallocated {
+	}
+	if !usable || s.b.deallocated { // The pool would keep an idle connection whose socket is cut.
 		s.b.closeConn(context.Background())
 	}
 	s.b.conn.Release()

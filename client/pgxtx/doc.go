@@ -32,6 +32,8 @@
 //	panic                every branch is rolled back, and the panic continues
 //	the context ends     the running statement is cancelled, its connection closed, and all
 //	                     branches are rolled back
+//	a refused statement  may have been the function's cleanup, such as pg_advisory_unlock, so the
+//	                     connection is closed at the end of the branch
 //	savepoints           tx, err := db.Tx(ctx), then tx.Begin(ctx): its Rollback undoes everything
 //	                     since, errors included, and its Commit keeps it
 //	InTx within InTx     the inner function works on the outer one's branches

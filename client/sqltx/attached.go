@@ -32,7 +32,7 @@ func (a attachedBranch) Detach() { a.release(false) }
 
 func (a attachedBranch) release(hasFinished bool) {
 	a.s.isAttached, a.s.isReusable = false, hasFinished && !a.s.isChanged
-	a.b.Session.Release(true)
+	a.b.ReleaseSession(true)
 }
 
 // Park implements xa.Attached.

@@ -112,13 +112,13 @@ const rowsReadTimeout = time.Second
 func (b *branch) runStatement(
 	ctx context.Context, text string, rows bool, send func() error,
 ) error {
-	return b.runInTurn(ctx, func() error { return b.sendStatement(ctx, text, rows, send) })
+	return b.runInTurn(ctx, text, func() error { return b.sendStatement(ctx, text, rows, send) })
 }
 
 func (b *branch) sendStatement(
 	ctx context.Context, text string, rows bool, send func() error,
 ) (err error) {
-	if err := b.Barrier.Await(ctx); err != nil {
+	if err := b.AwaitBarrier(ctx, text); err != nil {
 		return err
 	}
 	if err := b.Enter(b.db.dialect.controlKeyword, text); err != nil {
@@ -142,8 +142,10 @@ func (b *branch) sendStatement(
 // sendIfAdmitted calls send unless the session refuses. The caller holds the connection.
 func (b *branch) sendIfAdmitted(ctx context.Context, text string, send func() error) (err error) {
 	b.Use(func() {
-		if err = b.session.admitStatement(ctx, text); err == nil {
-			err = b.session.watchStatement(send)
+		if err = b.session.admitStatement(ctx, text); err != nil {
+			b.MarkRefused(text)
+		} else if err = b.session.watchStatement(send); isRefusedByXA(err) {
+			b.MarkRefused(text)
 		}
 	})
 	return err

@@ -38,6 +38,8 @@
 //	panic                every branch is rolled back, and the panic continues
 //	the context ends     the running statement is cancelled, its connection closed, and all
 //	                     branches are rolled back
+//	a refused statement  may have been the function's cleanup, so the connection is closed at the
+//	                     end of the branch. With Open, so is each connection after a timeout
 //	rows are open        the connection is busy: another statement is not sent, and fails with
 //	                     ErrBusy, and so does the transaction. Rows that are not read to their end
 //	                     when the function returns are closed, and the transaction rolls back.
@@ -66,8 +68,9 @@
 //	CREATE, LOCK TABLES  and other statements that commit are refused by the server. Temporary
 //	                     tables are allowed
 //	USE                  of another database: the branch is not prepared
-//	the connection       keeps a prepared branch until the decision, also in a called process. It
-//	                     is closed after an error, a slow decision, or if its pool is blocked
+//	the connection       keeps a prepared branch until the decision, also in a called process. A
+//	                     slow XA COMMIT continues after InTx has returned. The connection is closed
+//	                     after a late commit, if no decision arrives, or if its pool is blocked
 //	an idle branch       is disconnected after the transaction's timeout plus up to two seconds
 //	the context ends     the server may continue the running statement, and keeps its locks until
 //	                     that ends; max_statement_time bounds it

@@ -15,3 +15,14 @@ func EndSession(ctx context.Context, db *DB, b *xabranch.Branch, number uint64) 
 
 // Spare lends a connection although the pool is full.
 var Spare = (*DB).spareConnLender
+
+// ScanText runs all scanners of this package.
+func ScanText(text string) {
+	MariaDB.controlKeyword(text)
+	PostgreSQL.controlKeyword(text)
+	isReadStatement(text)
+	readsDiagnostics(text)
+	mayCallProcedure(text)
+	parseSavepointName(text)
+	xabranch.Classify(text)
+}

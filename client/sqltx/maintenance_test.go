@@ -219,3 +219,37 @@ func TestCommitsWaitForBackupInTheBackground(t *testing.T) {
 	s.wantValue(m.Count, 1)
 	s.want(70, 70)
 }
+
+// The insert of the branch's row waits for a dump's lock. The dump waits for an UPDATE of another
+// program, which waits for the branch.
+func TestBranchGivesWayToPendingBackupLock(t *testing.T) {
+	for name, connections := range map[string]int{"spare connection": 0, "full pool": 1} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t)
+			s.goods.SetMaxOpenConns(connections)
+			admin := s.openAdmin()
+			var others sync.WaitGroup
+			start := func(text, condition string) {
+				others.Go(func() {
+					conn, err := admin.Conn(t.Context())
+					if s.check(err); err == nil {
+						defer xabranch.Discard(conn)
+						s.check(execOn(conn)(t.Context(), text))
+					}
+				})
+				testmain.Await(t, text, func() bool { return s.countSessions(admin, condition) > 0 })
+			}
+			err := s.client.InTx(t.Context(), func(ctx context.Context) error {
+				s.check(s.buy(ctx))
+				start(takeOne, "info LIKE 'UPDATE goods%'")
+				start("FLUSH TABLES WITH READ LOCK", "info LIKE 'FLUSH%' AND state LIKE 'Waiting%'")
+				return nil
+			}, client.Timeout(20*time.Second))
+			others.Wait()
+			if a := wantAborted(t, err); !a.Retryable || a.SQLState != "40P01" {
+				t.Errorf("want a deadlock: %v", err)
+			}
+			s.want(100, 99)
+		})
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -147,6 +148,9 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 		}
 		return nil
 	}
+	if readsDiagnostics(text) {
+		return nil // The check would replace the diagnostics, and the statement changes nothing.
+	}
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
@@ -159,8 +163,29 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	return s.watchProcedures(ctx, text)
 }
 
-func (s *mariaSession) watchStatement(f func() error) (err error) {
-	s.seat.Run(s.ctx, func() { err = f() })
+// readsDiagnostics reports whether text is a single SHOW WARNINGS, SHOW ERRORS or SHOW COUNT(*).
+func readsDiagnostics(text string) bool {
+	first, rest := pgbranch.FirstWord(text)
+	if first != "SHOW" || pgbranch.Several(text) {
+		return false
+	}
+	second, _ := pgbranch.FirstWord(rest)
+	return second == "WARNINGS" || second == "ERRORS" || second == "COUNT"
+}
+
+func (s *mariaSession) watchStatement(f func() error) error { return s.watch(false, f) }
+
+// watchRowInsert implements rowwatch.Func.
+func (s *mariaSession) watchRowInsert(
+	ctx context.Context, insert func(context.Context) error,
+) error {
+	ctx, end := s.proxy.withStop(ctx)
+	defer end()
+	return s.watch(true, func() error { return insert(ctx) })
+}
+
+func (s *mariaSession) watch(isEnding bool, f func() error) (err error) {
+	s.seat.Run(s.ctx, isEnding, func() { err = f() })
 	s.needsKill = s.needsKill || err != nil && !s.proxy.isAlive()
 	return err
 }
@@ -173,8 +198,11 @@ func (s *mariaSession) Advise(r client.Review) client.Review {
 	return r
 }
 
-// errnoLockWaitTimeout is the server's error number for a lock wait timeout.
-const errnoLockWaitTimeout = 1205
+// The server's error numbers for a lock wait timeout, and for a statement that XA does not allow.
+const errnoLockWaitTimeout, errnoWrongXAState = 1205, 1399
+
+// isRefusedByXA reports whether the statement would have run in an ordinary transaction.
+func isRefusedByXA(err error) bool { return xabranch.Number(err) == errnoWrongXAState }
 
 // lockWaitAdvice returns a hint if a timed-out statement may have waited for another branch of the
 // same transaction. A longer timeout cannot help in that case. The hint is a guess, because listing
@@ -234,6 +262,7 @@ func (s *mariaSession) prepare(
 	ctx context.Context, _ txn.Name, _ txn.Owner, expect txn.Identity,
 ) client.Ending {
 	_ = s.judgeBeforeEnd(ctx) // Prepare votes No after a failure.
+	ctx = rowwatch.NewContext(ctx, s.watchRowInsert)
 	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental,
 		KeepConnection: true})
 	s.isAttached = s.xa.IsAttached() && s.grant.MayStayAttached

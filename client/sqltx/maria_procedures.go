@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
+	"strings"
+	"unicode"
 
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
@@ -13,17 +14,24 @@ import (
 // hide that error, and skip the procedure's work. The session counts the refused statements too, so
 // a branch compares the counters before its first CALL and at its end.
 
-var (
-	// mayCallProcedure also matches within literals, which only costs two queries.
-	mayCallProcedure = regexp.MustCompile(`(?i)\b(BEGIN|CALL|EXECUTE)\b`)
+var errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACTION, COMMIT, " +
+	"ROLLBACK or DDL, so its work may be incomplete; remove these statements from it")
 
-	errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACTION, COMMIT, " +
-		"ROLLBACK or DDL, so its work may be incomplete; remove these statements from it")
-)
+// mayCallProcedure also matches within literals, which only costs two queries.
+func mayCallProcedure(text string) bool {
+	isBoundary := func(r rune) bool { return r != '_' && !unicode.IsLetter(r) }
+	for word := range strings.FieldsFuncSeq(text, isBoundary) {
+		if strings.EqualFold(word, "BEGIN") || strings.EqualFold(word, "CALL") ||
+			strings.EqualFold(word, "EXECUTE") {
+			return true
+		}
+	}
+	return false
+}
 
 func (s *mariaSession) watchProcedures(ctx context.Context, text string) (err error) {
 	if mayEnd, _ := xabranch.Classify(text); mayEnd && s.boundaries == "" &&
-		mayCallProcedure.MatchString(text) {
+		mayCallProcedure(text) {
 		s.boundaries, err = s.readBoundaries(ctx)
 	}
 	return err

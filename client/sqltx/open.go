@@ -38,16 +38,27 @@ import (
 // has the option [AllowAutocommit]. This includes methods that take no context, such as Exec. Their
 // error names the method to use instead.
 //
-// Close the result after use; db's pool stays open. Set limits such as SetMaxOpenConns on db's
-// pool, because the result has no database connections of its own.
-func Open(db *DB) *sql.DB { return sql.OpenDB(txConnector{db}) }
+// Close the result after use; db's pool stays open. The result has no database connections of its
+// own. Call its SetMaxOpenConns before concurrent use: the next statement moves that limit to db's
+// pool, unless the pool has a lower limit. Use the pool for Stats and the other settings.
+func Open(db *DB) *sql.DB {
+	limit := &limitMover{pool: db.pool}
+	limit.opened = sql.OpenDB(txConnector{db, limit})
+	return limit.opened
+}
 
 // txConnector is the driver.Connector for [Open].
-type txConnector struct{ db *DB }
+type txConnector struct {
+	db    *DB
+	limit *limitMover
+}
 
 // Connect implements driver.Connector. It ignores the context, which may belong to the pool or to a
 // caller that has stopped waiting.
-func (d txConnector) Connect(context.Context) (driver.Conn, error) { return &conn{db: d.db}, nil }
+func (d txConnector) Connect(context.Context) (driver.Conn, error) {
+	d.limit.move()
+	return &conn{db: d.db}, nil
+}
 
 // Driver implements driver.Connector. It returns the underlying pool's driver, because libraries
 // derive the kind of database from it.
@@ -97,6 +108,7 @@ func (c *conn) runnerFor(ctx context.Context, method, query string) (runner, err
 	b, err := c.db.joinBranch(ctx, query)
 	switch {
 	case err == nil:
+		b.MarkIndirect()
 		return b, nil
 	case !errors.Is(err, client.ErrNoTransaction):
 		return nil, err

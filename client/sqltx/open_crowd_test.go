@@ -219,3 +219,39 @@ func TestWaiterForAConnectionIsCancelled(t *testing.T) {
 		o.want(101)
 	})
 }
+
+// TestLimitOfOpenedDBOnlyQueuesCallers: all callers wait for one row, whose holder needs a second
+// statement.
+func TestLimitOfOpenedDBOnlyQueuesCallers(t *testing.T) {
+	eachOpened(t, func(t *testing.T, o *opened) {
+		const callers, limit = 12, 2
+		o.SetMaxOpenConns(limit)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		var all sync.WaitGroup
+		for range callers {
+			all.Go(func() {
+				o.ok(o.client.InTx(ctx, func(ctx context.Context) error {
+					o.plus(ctx, o, 1)
+					o.plus(ctx, o, 1)
+					return nil
+				}))
+			})
+		}
+		all.Wait()
+		o.want(100 + 2*callers)
+		if got := o.below.Stats().MaxOpenConnections; got != limit {
+			t.Fatalf("the pool has the limit %d, want %d", got, limit)
+		}
+		for _, r := range []struct{ onPool, onOpened, want int }{
+			{limit, 9, 9}, {4, 9, 4}, {4, 3, 3}, {3, 5, 4},
+		} {
+			o.below.SetMaxOpenConns(r.onPool)
+			o.SetMaxOpenConns(r.onOpened)
+			o.ok(o.Ping())
+			if got := o.below.Stats().MaxOpenConnections; got != r.want {
+				t.Errorf("%+v: the pool has the limit %d", r, got)
+			}
+		}
+	})
+}

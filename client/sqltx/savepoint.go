@@ -107,13 +107,16 @@ func (b *branch) checkTxOptions(o driver.TxOptions) error {
 	return nil
 }
 
+// savepointText stands for the SQL of BeginTx, Commit and Rollback.
+const savepointText = "SAVEPOINT"
+
 // runSavepointCommand holds the connection while f creates or ends a savepoint.
 func (b *branch) runSavepointCommand(ctx context.Context, f func() error) error {
-	return b.runInTurn(ctx, func() (err error) {
+	return b.runInTurn(ctx, savepointText, func() (err error) {
 		if err := b.Enter(b.db.dialect.controlKeyword); err != nil {
 			return err
 		}
-		err = b.sendIfAdmitted(ctx, "", f)
+		err = b.sendIfAdmitted(ctx, savepointText, f)
 		b.RecordStatement(err, false)
 		b.Leave()
 		return err

@@ -87,10 +87,10 @@ func (d Dialect) rollBackTo(savepoint string) string {
 	return text
 }
 
-// pingSQL is a statement that takes no snapshot.
+// pingSQL is a statement that takes no snapshot, and does not change FOUND_ROWS().
 func (d Dialect) pingSQL() string {
 	if d == PostgreSQL {
 		return "SHOW server_version"
 	}
-	return "SELECT 1"
+	return "DO 1"
 }

@@ -11,7 +11,7 @@ var errSharedTx = errors.New("sqltx: the Rollback of a Tx may have undone statem
 
 // runInTurn calls f after the running statement of another goroutine has returned, as sql.Tx does.
 // If ctx ends first, the branch can only roll back.
-func (b *branch) runInTurn(ctx context.Context, f func() error) error {
+func (b *branch) runInTurn(ctx context.Context, text string, f func() error) error {
 	select {
 	case b.turn <- struct{}{}:
 	default:
@@ -21,6 +21,7 @@ func (b *branch) runInTurn(ctx context.Context, f func() error) error {
 		case <-ctx.Done():
 			err := fmt.Errorf("%w: %w", ErrBusy, ctx.Err())
 			b.Abandon(err, false)
+			b.MarkRefused(text)
 			return err
 		}
 	}

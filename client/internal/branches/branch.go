@@ -62,6 +62,9 @@ type Branch struct {
 		// hasContinued: the application has sent a statement after lastErr, other than the end of a
 		// savepoint.
 		hasContinued bool
+		// wasRefused: gavel has not run a statement. mayHaveDropped: a statement may have failed
+		// because its context had ended. See refusal.go.
+		wasRefused, mayHaveDropped bool
 	}
 }
 
@@ -86,6 +89,14 @@ const sqlStateInFailedTx = "25P02"
 func (b *Branch) Enter(controls func(sql string) string, texts ...string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	err := b.enterLocked(controls, texts)
+	if err != nil {
+		b.markRefusedLocked(texts)
+	}
+	return err
+}
+
+func (b *Branch) enterLocked(controls func(sql string) string, texts []string) error {
 	switch f := b.mu.failure; {
 	case b.mu.closed:
 		return client.ErrFinished
@@ -188,6 +199,7 @@ func (b *Branch) RecordStatement(err error, wrote bool) {
 	}
 	fromServer := b.Session.Note(err)
 	b.mu.wrote = b.mu.wrote || wrote
+	b.mu.mayHaveDropped = b.mu.mayHaveDropped || err != nil && !fromServer
 	if err != nil && (b.mu.lastErr == nil || sqlState(err) != sqlStateInFailedTx) {
 		b.mu.lastErr = err
 	}
@@ -411,7 +423,7 @@ func (b *Branch) End(ctx context.Context, end func() client.Ending) client.Endin
 		return b.explainError(err)
 	}
 	e := end()
-	b.Session.Release(true)
+	b.ReleaseSession(true)
 	return e
 }
 
@@ -445,5 +457,5 @@ func (b *Branch) rollBack(ctx context.Context) {
 	if usable {
 		b.Session.RollBack(ctx)
 	}
-	b.Session.Release(usable)
+	b.ReleaseSession(usable)
 }

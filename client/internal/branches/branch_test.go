@@ -71,7 +71,7 @@ func TestFinish(t *testing.T) {
 				t.Errorf("Enter: %v", err)
 			}
 			b.Leave()
-		}, State{Transaction: Running}, ErrBusy, "roll back, release"},
+		}, State{Transaction: Running}, ErrBusy, "roll back, close, release"},
 		"open rows": {(*Branch).Pause, State{Transaction: Running}, errOpenRows, "close, release"},
 		"a panic": {func(b *Branch) {
 			defer func() { _ = recover() }()

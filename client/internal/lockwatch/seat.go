@@ -30,10 +30,11 @@ const firstRetryDelay = time.Second
 
 // Run runs a statement in the transaction of ctx, and reports it to the coordinator if it is slow.
 // The statement is cancelled if the transaction is chosen as a deadlock victim.
-func (s *Seat) Run(ctx context.Context, statement func()) {
+// isEnding is true for a statement of gavel that precedes PREPARE.
+func (s *Seat) Run(ctx context.Context, isEnding bool, statement func()) {
 	pause.With(ctx, firstPollDelay, func(ctx context.Context) {
 		for delay := firstRetryDelay; ; delay *= 2 {
-			wait := txn.LockWait{Resource: s.Resource,
+			wait := txn.LockWait{Resource: s.Resource, Ending: isEnding,
 				Sessions: tagAndListSessions(ctx, client.PeersFrom(ctx))}
 			if client.GiveWay(ctx, wait) {
 				s.Cancel(ctx)
