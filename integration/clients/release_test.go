@@ -6,12 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -19,17 +22,32 @@ import (
 // against the coordinator of this tree.
 func TestReleasedClients(t *testing.T) {
 	t.Parallel()
-	tree := releases.Previous().Extract(t)
-	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
-	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
-		"-tags=soak", "./integration/clients",
-		"-run", "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
-	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
-	output := testproc.MustRun(t, cmd)
+	output := runReleasedTests(t, "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
 		t.Errorf("%d libraries have run, want %d:\n%s", n, len(libraries), output)
 	}
+}
+
+// TestReleasedClientsAtMySQL does the same with the release's sample of the contract at MySQL and
+// MariaDB.
+func TestReleasedClientsAtMySQL(t *testing.T) {
+	t.Parallel()
+	output := runReleasedTests(t, "^TestSampledMySQL$")
+	if !strings.Contains(output, "--- PASS: TestSampledMySQL/commits/") {
+		t.Errorf("no library has run:\n%s", output)
+	}
+}
+
+// runReleasedTests runs tests of this package in the previous release's tree, with the coordinator
+// of this tree, and returns their output.
+func runReleasedTests(t *testing.T, pattern string) string {
+	tree := releases.Previous().Extract(t)
+	shareLibraries(t, tree)
+	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
+		"-tags=soak", "./integration/clients", "-run", pattern)
+	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
+	return testproc.MustRun(t, cmd)
 }
 
 // shareLibraries lets another tree use what is installed in build/_clients. Each language installs
@@ -57,6 +75,22 @@ func TestReleasedSpringChecks(t *testing.T) {
 		if s.hasDatabaseTests() {
 			s.runJavaChecks(t, "SpringChecks")
 		}
+	})
+}
+
+// TestReleasedNativeChecks is the slow part of TestReleasedPrograms at MySQL and MariaDB.
+func TestReleasedNativeChecks(t *testing.T) {
+	t.Parallel()
+	forEachMySQLSample(t, func(t *testing.T, s sample) {
+		dir, isNew := s.extractProgram(t, "clients/java/driver/nativechecks")
+		if !isNew {
+			return
+		}
+		path := languages.JavaClient(t, root)
+		path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main", dir))
+		s.expectTests(t, "NativeChecks", junitOutput,
+			slices.Concat([]string{"DEAD_URL=http://" + testmain.RefusingAddr(t)},
+				languages.JVM(path...), junit(".NativeChecks"))...)
 	})
 }
 

@@ -59,6 +59,13 @@ func TestReleasedPrograms(t *testing.T) {
 		t.Run("typescript", s.checkTypeScript)
 		t.Run("java", s.checkJava)
 	})
+	t.Run("mysql", func(t *testing.T) {
+		forEachMySQLSample(t, func(t *testing.T, s sample) {
+			t.Run("python", s.checkPythonAtMySQL)
+			t.Run("typescript", s.checkTypeScriptAtMySQL)
+			t.Run("java", s.checkJavaAtMySQL)
+		})
+	})
 }
 
 // sample runs the programs of one release.
@@ -107,6 +114,12 @@ type testOutput struct {
 	// failed captures the name of a failed test.
 	failed string
 }
+
+var (
+	unittestOutput = testOutput{ran: `^Ran [1-9]`, failed: `^(?:FAIL|ERROR): (\w+)`}
+	tapOutput      = testOutput{ran: `^# pass [1-9]`, failed: `^not ok \d+ - (.*)`}
+	junitOutput    = testOutput{ran: junitPassed, failed: `(\w+)` + junitFailed}
+)
 
 // expectTests runs a command of env, and wants exactly the exempt tests to fail.
 func (s sample) expectTests(t *testing.T, language string, lines testOutput, command ...string) {
@@ -171,7 +184,7 @@ func (s sample) checkPython(t *testing.T) {
 			"-e", `s/get("__package__") == "gavel"/get("__name__", "").startswith("gavel")/`,
 			filepath.Join(dir, tests, "test_blocking.py"))
 	}
-	s.expectTests(t, "python", testOutput{ran: `^Ran [1-9]`, failed: `^(?:FAIL|ERROR): (\w+)`},
+	s.expectTests(t, "python", unittestOutput,
 		path, python, "-m", "unittest", "discover", "--start-directory", filepath.Join(dir, tests))
 }
 
@@ -189,8 +202,7 @@ func (s sample) checkTypeScript(t *testing.T) {
 	}
 	if dir, isNew := s.extractProgram(t, files...); isNew {
 		linkCurrentNodeModules(t, dir)
-		s.expectTests(t, "typescript",
-			testOutput{ran: `^# pass [1-9]`, failed: `^not ok \d+ - (.*)`},
+		s.expectTests(t, "typescript", tapOutput,
 			"node", "--test-reporter=tap", "--test-name-pattern="+names, filepath.Join(dir, tests))
 	}
 }
@@ -255,7 +267,7 @@ func (s sample) runJavaChecks(t *testing.T, class string) {
 		return
 	}
 	checks, path, schema := filepath.Join(dir, source), currentStarter(t), newName()
-	launcher, lines := junit(class), testOutput{ran: junitPassed, failed: `(\w+)` + junitFailed}
+	launcher, lines := junit(class), junitOutput
 	if s.release.Version == "0.3.0" || s.release.Version == "0.4.0" {
 		// Their checks have their own runner.
 		launcher = []string{"checks.Launcher", class}
