@@ -86,7 +86,8 @@ func DecodeDeadlock(m *gavelv1.AwaitDeadlockResponse) (*txn.Deadlock, error) {
 		}
 		d.Waits = append(d.Waits, w)
 	}
-	if len(d.Waits) < 2 {
+	// A branch that is being prepared can be alone in a cycle with a backup's lock.
+	if len(d.Waits) == 0 || len(d.Waits) == 1 && !d.Waits[0].Ending {
 		return nil, fmt.Errorf("a deadlock of %d transactions", len(d.Waits))
 	}
 	return d, nil
