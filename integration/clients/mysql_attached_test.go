@@ -28,7 +28,7 @@ func attachedBehaviours() []behaviour {
 		row("attached-in-doubt", mysqlDrivers, attachedInDoubt),
 		row("attached-takeover", mysqlDrivers, attachedTakeover),
 		row("attached-migration", mysqlDrivers, inEachStage(attachedMigration)),
-		row("attached-backup", mysqlDrivers, inEachStage(attachedBackup)),
+		row("attached-backup", mysqlDrivers, duringCopy(attachedBackup)),
 		{name: "attached-concurrent", only: mysqlDrivers, check: attachedConcurrent},
 		row("attached-old-begin", mysqlDrivers, attachedOldBegin),
 		row("attached-rollback", mysqlSessions, attachedRollback),

@@ -27,8 +27,18 @@ type migration struct {
 // inEachStage runs a check while the table is being copied, and while the ALTER waits for the
 // branch's metadata lock. The row that the check commits must survive.
 func inEachStage(check func(*trial, *migration)) func(*trial, string) {
+	return inStages(check, true, false)
+}
+
+// duringCopy omits the second stage. A backup cannot block commits in that stage, because
+// BACKUP STAGE waits for the ALTER.
+func duringCopy(check func(*trial, *migration)) func(*trial, string) {
+	return inStages(check, true)
+}
+
+func inStages(check func(*trial, *migration), areCopying ...bool) func(*trial, string) {
 	return func(c *trial, bank string) {
-		for _, isCopying := range []bool{true, false} {
+		for _, isCopying := range areCopying {
 			c.openAccount()
 			ctx := c.t.Context()
 			created, err := testdb.NewMigration(ctx, c.mysql[bank].AdminSQL, newName(), isCopying)
