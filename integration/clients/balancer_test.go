@@ -3,11 +3,14 @@
 package clients
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -167,6 +170,28 @@ func resumeAsStandby(c *trial, p *testproc.Process) {
 		return hasStatus("/ownerz", http.StatusServiceUnavailable) &&
 			hasStatus("/readyz", http.StatusOK)
 	}))
+}
+
+// useStandbyFirst gives a new client one address, like an HTTP proxy without health checks. The
+// first three attempts of each request of the methods reach the standby.
+func (c *trial) useStandbyFirst(methods ...string) {
+	var attempts sync.Map
+	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			panic(http.ErrAbortHandler) // The client has left.
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		count, _ := attempts.LoadOrStore(r.URL.Path+string(body), new(atomic.Int32))
+		switch {
+		case !slices.Contains(methods, path.Base(r.URL.Path)) || count.(*atomic.Int32).Add(1) > 3:
+			c.serveGateway(out, r)
+		case c.owns(r, 0):
+			c.front.serve(out, r, c.world, 1)
+		default:
+			c.front.serve(out, r, c.world, 0)
+		}
+	})
 }
 
 // callGateway is an HTTPS proxy that counts attempts of ExecuteTransaction, and KeepAlive calls.

@@ -96,6 +96,7 @@ func nextBegin(c *trial) {
 	c.front.allowsPrefetch.Store(true)
 	defer c.front.allowsPrefetch.Store(false)
 	unusedPrefetch(c)
+	returnBehindProxy(c)
 	endedPrefetch(c)
 	slowCommit(c)
 	if c.stopIntercepting(); c.failure() != nil {
@@ -126,10 +127,7 @@ func unusedPrefetch(c *trial) {
 			c.errorf("a transaction was prefetched with another timeout")
 		}
 	})
-	isSettled := func() bool { return len(p.used)+len(p.returned) >= len(p.offered) }
-	if !testmain.Poll(c.limit, func() bool { return p.check(isSettled) }) {
-		c.errorf("the client has not returned its unused transaction")
-	}
+	c.awaitReturns(p, "its unused transaction")
 	c.expectMove("the transaction after a pause")
 	for _, finished := range []bool{false, true} {
 		var page struct {
@@ -143,6 +141,28 @@ func unusedPrefetch(c *trial) {
 			}
 		}
 	}
+}
+
+// awaitReturns waits until the client has used or returned each prefetched transaction.
+func (c *trial) awaitReturns(p *prefetches, what string) {
+	isSettled := func() bool { return len(p.used)+len(p.returned) >= len(p.offered) }
+	if !testmain.Poll(c.limit, func() bool { return p.check(isSettled) }) {
+		c.errorf("the client has not returned %s", what)
+	}
+}
+
+// returnBehindProxy: a client repeats a return that a standby has refused. A stopping owner would
+// otherwise wait for the transaction, because it cannot tell an unused one from a running one.
+func returnBehindProxy(c *trial) {
+	c.useStandbyFirst("RollbackTransaction")
+	p := c.recordPrefetches(func(string) {})
+	if !testmain.Poll(c.limit, func() bool {
+		c.expectBurst("a busy client behind a proxy", transaction(c.debit, c.credit))
+		return c.failure() != nil || p.check(func() bool { return len(p.offered) > len(p.used) })
+	}) {
+		c.errorf("the client has left no prefetched transaction")
+	}
+	c.awaitReturns(p, "the transaction whose first return reached a standby")
 }
 
 // slowCommit: a client with slow commits does not request transactions that would arrive expired.

@@ -21,6 +21,9 @@ _ENDING_METHODS = ("CommitTransaction", "RollbackTransaction")
 _LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
 # The first and the longest pause between two attempts, in seconds.
 _PAUSE, _MAX_PAUSE = 0.02, 1.0
+# How often a call that ends a transaction asks standbys after its time is over. A proxy may choose another coordinator
+# for each request, and a stopping owner waits for a transaction that has not ended.
+_MAX_LATE_ENDINGS = 32
 
 
 class Timeouts(NamedTuple):
@@ -71,6 +74,7 @@ class Coordinators:
         begun, pause, is_uncertain, late_attempts = time.monotonic(), _PAUSE, False, 0
         id = request.get("transactionId", "")
         ended_id, can_abandon = id if method in _ENDING_METHODS else "", True
+        max_late_attempts = max(len(self.endpoints), _MAX_LATE_ENDINGS if ended_id else 0)
         while True:
             failovers = self._failovers
             endpoint = self.endpoints[failovers % len(self.endpoints)]
@@ -97,15 +101,17 @@ class Coordinators:
                 # Even if this call has no time left, the next call must not wait for the same silent coordinator.
                 if not failure.is_outage:
                     self._fail_over(failovers)
-                if time.monotonic() + pause > begun + (timeouts.total if is_uncertain else timeouts.start):
+                is_late = time.monotonic() + pause > begun + (timeouts.total if is_uncertain else timeouts.start)
+                if is_late:
                     late_attempts += 1
                     # A process that was paused must not give up after a standby's refusal without trying the others.
-                    if failure.reason != "STANDBY" or late_attempts >= len(self.endpoints):
+                    if failure.reason != "STANDBY" or late_attempts >= max_late_attempts:
                         raise
             finally:
                 self._keep_alive.end_attempt(attempt, ended_id)
             can_abandon &= not attempt.is_abandoned  # A slow proxy could make every attempt look lost.
-            time.sleep(pause * random.uniform(0.5, 1))
+            if not is_late:
+                time.sleep(pause * random.uniform(0.5, 1))
             pause, first_headers = min(pause * 1.6, _MAX_PAUSE), ""
 
     def notify(self, method: str, request: Mapping[str, Any], timeout: float) -> None:

@@ -15,6 +15,10 @@ const dialTimeout = 3000;
 // The first and the longest pause between two attempts.
 const firstPause = 20;
 const maxPause = 1000;
+// How often a call that ends a transaction asks standbys after its time is over. A proxy may choose another coordinator
+// for each request, and a stopping owner waits for a transaction that has not ended.
+const maxLateEndings = 32;
+const endingMethods: readonly Method[] = ["CommitTransaction", "RollbackTransaction"];
 
 /** How long a call may take, in milliseconds. */
 export interface Limits {
@@ -83,11 +87,13 @@ export class Coordinators {
   async call(method: Method, request: object | (() => object), limits: Limits, hints: Hints = {}): Promise<Answer> {
     const begun = performance.now();
     let canAbandon = true;
+    let maxLateCalls = Math.max(this.#addresses.length, endingMethods.includes(method) ? maxLateEndings : 0);
     this.#isClosed = false;
     for (let pause = firstPause, mayHaveEffect = false, lateCalls = 0; ; pause = Math.min(pause * 1.6, maxPause)) {
       const index = this.#current;
       const address = this.#addresses[index] ?? this.#addresses[0];
       const tracked = this.#keepAlive.startAttempt(canAbandon);
+      let isLate: boolean;
       try {
         const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
         if (hints.hasWork) headers["Gavel-Has-Work"] = "1";
@@ -112,15 +118,16 @@ export class Coordinators {
           throw error;
         }
         // A pause of this process or of a coordinator can use up the time before the active coordinator was tried.
-        const isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
+        isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
         const mayBeElsewhere = error.reason === "STANDBY" || error.isTimeout;
-        if (isLate && (!mayBeElsewhere || ++lateCalls >= this.#addresses.length)) throw error;
+        if (error.isTimeout && isLate) maxLateCalls = this.#addresses.length;
+        if (isLate && (!mayBeElsewhere || ++lateCalls >= maxLateCalls)) throw error;
       } finally {
         this.#keepAlive.endAttempt(tracked, method, request);
       }
       // A slow proxy could make every attempt look lost.
       if (tracked.isAbandoned) canAbandon = false;
-      await sleepWithJitter(pause);
+      if (!isLate) await sleepWithJitter(pause);
     }
   }
 

@@ -17,6 +17,12 @@ final class Coordinators {
 
   private static final String NO_ID = "00000001-0001-8001-8000-000100000001";
   private static final long MIN_ATTEMPT_MILLIS = 1000;
+  /**
+   * How often a call that ends a transaction asks standbys after its time is over. A proxy may
+   * choose another coordinator for each request, and a stopping owner waits for a transaction that
+   * has not ended.
+   */
+  private static final int MAX_LATE_ENDINGS = 32;
 
   /** It changes with the token, and after each sign that another coordinator may serve. */
   record Epoch(int failures, String token) {}
@@ -94,7 +100,7 @@ final class Coordinators {
       Duration attempt, Deadline end, boolean isOptional) throws CallFailure, InterruptedException {
     int lateCalls = 0;
     KeepAlive.Attempt tracked = new KeepAlive.Attempt(true);
-    for (Backoff backoff = new Backoff(); ; backoff.pause(), tracked = tracked.next()) {
+    for (Backoff backoff = new Backoff(); ; tracked = tracked.next()) {
       int at = serving.get();
       String lines = headers.get();
       try {
@@ -114,12 +120,23 @@ final class Coordinators {
           throw failure; // A retry would keep the rows locked.
         }
         // A process that was paused must not give up on the word of a standby.
-        if (end.hasPassed()
-            && (!failure.reason().equals("STANDBY") || ++lateCalls >= endpoints.size())) {
+        if (!end.hasPassed()) {
+          backoff.pause();
+        } else if (!canRepeatLate(rpc, failure, ++lateCalls)) {
           throw failure;
         }
       }
     }
+  }
+
+  /** Reports whether a call without time left makes another attempt. */
+  private boolean canRepeatLate(Rpc rpc, CallFailure failure, int lateCalls) {
+    return failure.reason().equals("STANDBY")
+        && lateCalls < Math.max(endpoints.size(), isEnding(rpc) ? MAX_LATE_ENDINGS : 0);
+  }
+
+  private static boolean isEnding(Rpc rpc) {
+    return rpc == Rpc.COMMIT || rpc == Rpc.ROLLBACK;
   }
 
   /** Sends later calls to the next coordinator, unless another thread has done so. */
@@ -174,9 +191,19 @@ final class Coordinators {
     }
   }
 
-  /** Makes one attempt, whose failure does not change the address of other calls. */
+  /** Delivers a request at most once. A failure does not change the address of other calls. */
   void notifyOnce(Rpc rpc, Map<String, ?> request, Duration limit) throws CallFailure {
-    callOnce(serving.get(), rpc, request, limit);
+    int first = serving.get();
+    for (int calls = 0; ; ) {
+      try {
+        callOnce((first + calls) % endpoints.size(), rpc, request, limit);
+        return;
+      } catch (CallFailure failure) {
+        if (!canRepeatLate(rpc, failure, ++calls)) {
+          throw failure;
+        }
+      }
+    }
   }
 
   /** Is like {@link #notifyOnce}, but tries the next address if the call has had no effect. */
@@ -264,8 +291,7 @@ final class Coordinators {
       KeepAlive.Attempt attempt) throws CallFailure, InterruptedException {
     Endpoint endpoint = endpoints.get(at);
     String bearer = readToken();
-    boolean isEnding = rpc == Rpc.COMMIT || rpc == Rpc.ROLLBACK;
-    String endedId = isEnding ? String.valueOf(body.get("transactionId")) : "";
+    String endedId = isEnding(rpc) ? String.valueOf(body.get("transactionId")) : "";
     try {
       String lines = headers + formatAuthorization(bearer) + keepAlive.startAttempt(attempt);
       HttpConnection.Response response =
