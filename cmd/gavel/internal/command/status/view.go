@@ -28,7 +28,7 @@ func (a answer) write(io ui.IO, details bool) {
 		fmt.Fprintf(w, "%-13s %s\n", title, ui.SanitizeLine(text))
 	}
 	fmt.Fprintln(w)
-	line("coordinator", describeProcesses(a.Coordinators))
+	line("coordinator", describeProcesses(a.Coordinators)+a.describeUnlistedStandbys())
 	if a.Role != health.RoleOwner || len(a.Resources) == 0 {
 		return
 	}
@@ -61,6 +61,27 @@ func describeProcesses(all []scrape.Process) string {
 		}
 	}
 	return strings.Join(texts, ", ")
+}
+
+// describeUnlistedStandbys counts the owner's standbys that the command has not asked. A settings
+// file has the address of only one coordinator.
+func (a answer) describeUnlistedStandbys() string {
+	if a.Standbys == nil {
+		return ""
+	}
+	n := *a.Standbys
+	for _, p := range a.Coordinators {
+		if p.Role == health.RoleStandby {
+			n--
+		}
+	}
+	switch {
+	case n == 1:
+		return ", 1 unlisted standby is connected"
+	case n > 1:
+		return fmt.Sprintf(", %d unlisted standbys are connected", n)
+	}
+	return ""
 }
 
 func describeMessages(resources []health.Resource) string {

@@ -94,6 +94,14 @@ func TestSharedLogNamesItsOwner(t *testing.T) {
 			r := clitest.Run(t, "status", "--config", file)
 			return strings.Contains(r.Out, owner.HTTP+" owns the log")
 		})
+		ownersFile := writeSettings(t, data, "grpc: "+owner.GRPC)
+		clitest.Eventually(t, "status counts the standby that the file does not list", func() bool {
+			r := clitest.Run(t, "status", "--config", ownersFile)
+			return strings.Contains(r.Out, "owns the log, 1 unlisted standby is connected")
+		})
+		if r := clitest.Run(t, "status", "--config", file); strings.Contains(r.Out, "unlisted") {
+			t.Errorf("status counts the listed standby twice:\n%s", r.Out)
+		}
 		standby.Stop(t)
 		owner.Stop(t)
 	}
