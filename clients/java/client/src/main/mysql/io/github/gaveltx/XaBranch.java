@@ -233,12 +233,13 @@ final class XaBranch extends MysqlBranch {
       session.query("XA END " + xid);
     } catch (SQLException e) {
       // XA END also fails after a deadlock. XA ROLLBACK then succeeds.
-      if (e.getErrorCode() != MysqlSql.WRONG_XA_STATE && e.getErrorCode() != MysqlSql.UNKNOWN_XID) {
+      if (e.getErrorCode() == MysqlSql.WRONG_XA_STATE || e.getErrorCode() == MysqlSql.UNKNOWN_XID) {
+        unproven = state == State.OPEN && firstError == null;
+      } else if (!MysqlSql.CONFLICTS.contains(e.getErrorCode())) {
         Background.LOG.log(System.Logger.Level.DEBUG, "XA END failed", e);
         disconnect();
         return;
       }
-      unproven = state == State.OPEN && firstError == null;
     }
     session.query("XA ROLLBACK " + xid);
     unproven = false;
