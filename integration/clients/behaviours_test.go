@@ -75,8 +75,8 @@ func basicBehaviours() []behaviour {
 		{name: "lost-answer", check: lostAnswer},
 		{name: "in-doubt", check: staysInDoubt},
 		{name: "failover", check: failover},
-		{name: "aftermath", check: aftermath},
-		{name: "aftermath-slow", check: slowAftermath},
+		{name: "aftermath", check: aftermath, feature: true},
+		{name: "aftermath-slow", check: slowAftermath, feature: true},
 
 		{name: "barrier-waits", check: barrierWaits, unless: hiddenCalls},
 		{name: "barrier-fails", check: barrierFails, unless: hiddenCalls},
