@@ -50,12 +50,13 @@ func NewMigration(
 
 // AwaitCopy starts the ALTER, and returns when it is copying the table or has ended.
 func (m *Migration) AwaitCopy(ctx context.Context) error {
-	return m.awaitState(ctx, "copy to tmp table")
+	return m.awaitState(ctx, "state = 'copy to tmp table'")
 }
 
 // AwaitLock starts the ALTER if necessary, and returns when it waits for a lock or has ended.
 func (m *Migration) AwaitLock(ctx context.Context) error {
-	return m.awaitState(ctx, "Waiting for % lock")
+	// A wait for the InnoDB lock of a detached branch has no state.
+	return m.awaitState(ctx, "(state LIKE 'Waiting for % lock' OR state = '' AND time >= 1)")
 }
 
 // Wait starts the ALTER if necessary, and returns its error.
@@ -65,16 +66,16 @@ func (m *Migration) Wait() error {
 	return m.err
 }
 
-func (m *Migration) awaitState(ctx context.Context, pattern string) error {
+func (m *Migration) awaitState(ctx context.Context, condition string) error {
 	m.start()
 	ctx, cancel := context.WithTimeout(ctx, testmain.Timeout)
 	defer cancel()
 	for {
 		var found bool
 		err := m.admin.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.processlist
-			WHERE info = ? AND state LIKE ?`, m.alter, pattern).Scan(&found)
+			WHERE info = ? AND `+condition, m.alter).Scan(&found)
 		if err != nil {
-			return fmt.Errorf("wait for the migration's state %q: %w", pattern, err)
+			return fmt.Errorf("wait for the migration's %s: %w", condition, err)
 		}
 		if found {
 			return nil
