@@ -22,7 +22,7 @@ func TestJavaSessionsAtMySQL(t *testing.T) {
 	const reconnect = "ReconnectChecks#"
 	for _, m := range []struct{ class, old, new, check string }{
 		{"Failover", "? hasAutoReconnect()", "? false", reconnect + "autoReconnectCommitsNoPart"},
-		{"Failover", "!WITHOUT_MODE.matcher(url).lookingAt() || ", "",
+		{"Guard", `equals("isValid")`, `equals("")`,
 			reconnect + "failoverOfMariaDbCommitsNoPart"},
 		{"MysqlBranch", " || MysqlErrors.isDisconnect(recorded)", "",
 			reconnect + "failoverOfMariaDbCommitsNoPart"},

@@ -1,3 +1,4 @@
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -84,7 +85,7 @@ final class ReconnectChecks {
         work.run(tx.join(bank.resource, pool));
         return null;
       }));
-      assertEquals(2, other.readBalance(account), pool.getJdbcUrl());
+      assertEquals(Step.values().length, other.readBalance(account), pool.getJdbcUrl());
     }
   }
 
@@ -92,35 +93,42 @@ final class ReconnectChecks {
     void run(Work work) throws SQLException;
   }
 
-  /** The program ignores every error. Two transactions lose their session, and two commit. */
+  /** What the program does around the loss of its session. */
+  private enum Step {
+    NOTHING,
+    /** After an error, MySQL's driver tests its session before the next statement. */
+    CATCH_ERROR,
+    /** The drivers throw no exception from isValid. */
+    VALIDATE
+  }
+
+  /** The program ignores every error. After each lost session, the next transaction commits. */
   private static void checkLostSession(Banks bank, HikariDataSource pool, Runner runner)
       throws SQLException {
-    for (boolean validates : List.of(false, true)) {
+    for (Step step : Step.values()) {
       String account = bank.openAccount();
       String credit = Banks.add(account, 10);
+      String context = step + " at " + pool.getJdbcUrl();
       assertThrows(GavelException.class, () -> runner.run(connection -> {
         String session = Banks.readSession(connection);
         Savepoint savepoint = writeAndCatchError(connection, account);
-        if (!validates) {
-          // After an error, MySQL's driver tests its session before the next statement.
+        if (step == Step.CATCH_ERROR) {
           attempt(connection, c -> Banks.run(c, "SELECT missing"));
         }
         bank.killSession(session);
-        if (validates) {
-          attempt(connection, c -> c.isValid(60)); // It hides the loss of the session.
+        if (step == Step.VALIDATE) {
+          attempt(connection, c -> c.isValid(60));
         }
         for (int i = 0; i < 2; i++) {
           if (!attempt(connection, c -> c.createStatement().executeUpdate(credit))) {
             attempt(connection, c -> c.rollback(savepoint));
           }
         }
-        if (!validates) {
-          attempt(connection, c -> Banks.run(c, "COMMIT"));
-        }
-      }), pool.getJdbcUrl());
-      assertEquals(0, bank.readBalance(account), pool.getJdbcUrl());
+        attempt(connection, c -> Banks.run(c, "COMMIT"));
+      }), context);
+      assertEquals(0, bank.readBalance(account), context);
       runner.run(connection -> writeAndCatchError(connection, account));
-      assertEquals(1, bank.readBalance(account), pool.getJdbcUrl());
+      assertEquals(1, bank.readBalance(account), context);
     }
   }
 
@@ -143,11 +151,11 @@ final class ReconnectChecks {
         try (Connection earlier = pool.getConnection()) {
           Banks.run(earlier, Banks.add(account, 100));
         }
-        transact(gavel, bank, pool, connection -> {
+        assertDoesNotThrow(() -> transact(gavel, bank, pool, connection -> {
           Banks.run(connection, Banks.add(account, 1));
           bank.killSession(Banks.readSession(connection));
           Banks.run(connection, Banks.add(account, 10));
-        });
+        }));
         assertEquals(111, bank.readBalance(account));
       }
     }

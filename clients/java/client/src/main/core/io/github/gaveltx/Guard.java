@@ -145,6 +145,9 @@ final class Guard implements InvocationHandler {
       }
       if (result instanceof ResultSet && method.getName().equals("getObject")) {
         branch.count(() -> null); // The driver has fetched the rows of a refcursor.
+      } else if (method.getName().equals("isValid") && Boolean.FALSE.equals(result)) {
+        // The driver hides the error, and may continue in a new session.
+        branch.noteError(new SQLException("the connection was lost", "08003"));
       } else if (method.getName().equals("addBatch") && args != null) {
         batch.add((String) args[0]);
       } else if (method.getName().equals("clearBatch")) {
