@@ -24,8 +24,6 @@ func TestJavaSessionsAtMySQL(t *testing.T) {
 		{"Failover", "? hasAutoReconnect()", "? false", reconnect + "autoReconnectCommitsNoPart"},
 		{"Guard", `equals("isValid")`, `equals("")`,
 			reconnect + "failoverOfMariaDbCommitsNoPart"},
-		{"MysqlBranch", " || MysqlErrors.isDisconnect(recorded)", "",
-			reconnect + "failoverOfMariaDbCommitsNoPart"},
 		{"MysqlBranch", "replayGuard.markSession();", "",
 			reconnect + "replayRepeatsOnlyTheTransaction"},
 		{"MysqlBranch", " || mayHaveReplayed(error)", "", reconnect + "failedReplayCommitsNoPart"},

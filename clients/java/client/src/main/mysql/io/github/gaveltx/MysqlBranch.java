@@ -174,7 +174,7 @@ abstract class MysqlBranch extends Branch {
     }
   }
 
-  /** In a new session, MariaDB's driver would skip a rollback to a savepoint without an error. */
+  /** No savepoint survives a lost session, so the client does not ask the driver's new session. */
   private boolean isFatal(SQLException recorded) {
     return isNative || MysqlErrors.isDisconnect(recorded);
   }
