@@ -206,6 +206,21 @@ type CommitRequest struct {
 	// the branches that are [BranchStatus.Released], and rolls back after OutcomeRolledBack. In all
 	// other cases it closes the connections, and the coordinator finishes the branches.
 	Attached []BranchNo
+	// Delegate, if not zero, is a branch of the caller that is not prepared, and is to decide the
+	// transaction. Votes must not have its vote. The call returns a [Grant] when all other branches
+	// have voted Yes or ReadOnly. Otherwise it returns an outcome, as without this field. Only a
+	// coordinator in the same process supports the field.
+	Delegate BranchNo
+}
+
+// Grant allows a client to commit its delegate's branch together with a marker. The client reports
+// the result in a second [CommitRequest], which has Votes and the delegate's vote. From the moment
+// of the grant, only the marker or a No of the delegate decides the transaction.
+type Grant struct {
+	// Votes has the votes of all other branches. The marker must store them unchanged.
+	Votes []BranchVote
+	// At is the database and the timeline at which the marker must be committed.
+	At Evidence
 }
 
 // Result has the state and outcome of a transaction. A final decision to commit or roll back never
@@ -234,6 +249,8 @@ type Result struct {
 	// Closing names the operator who closed the transaction, and the reason. It is set in
 	// StateClosed.
 	Closing Closing
+	// Grant is set only in the response to a [CommitRequest] with Delegate. Outcome is then unknown.
+	Grant *Grant
 }
 
 // Closing is an operator's statement that the data of a heuristic transaction was repaired.

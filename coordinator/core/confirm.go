@@ -17,7 +17,7 @@ import (
 //
 //	COMMITTED before the branches are committed    the copy would roll them back
 //	ROLLED_BACK after an intent                    the copy would commit them
-//	the branches of the delegate plan              the copy would roll back what a marker commits
+//	a delegate's branches, or its grant            the copy would roll back what a marker commits
 //
 // These replies wait until the transaction's databases have answered or failed a Confirm call that
 // started after the record was durable. A copy fences every reachable database before it finishes
@@ -71,7 +71,7 @@ func (c *Core) refreshResult(rep *protocol.Reply) {
 	if rep.Begun != nil {
 		result = &rep.Begun.Existing
 	}
-	if *result == nil {
+	if *result == nil || (*result).Grant != nil {
 		return
 	}
 	if latest := c.machine.Latest((*result).ID); latest != nil {
@@ -128,12 +128,12 @@ func (c *Core) resourcesToConfirm(rep protocol.Reply) (id txn.ID, resources []st
 		}
 		return b.ID, resources
 	}
-	if r == nil || r.Plan == txn.PlanDelegate || c.confirmed[r.ID] {
+	if r == nil || r.Plan == txn.PlanDelegate && r.Grant == nil || c.confirmed[r.ID] {
 		return id, nil
 	}
 	isUnapplied := r.Outcome == txn.OutcomeCommitted && slices.ContainsFunc(r.Branches,
 		func(b txn.BranchStatus) bool { return b.State == txn.BranchPrepared })
-	if isUnapplied || r.Outcome == txn.OutcomeRolledBack && r.Plan == txn.PlanParallel {
+	if isUnapplied || r.Grant != nil || r.Outcome == txn.OutcomeRolledBack && r.Plan == txn.PlanParallel {
 		for _, b := range r.Branches {
 			resources = append(resources, b.Resource)
 		}

@@ -123,6 +123,17 @@ func TestPausedResourceConfirmsNothing(t *testing.T) {
 	wantOutcome(t, d.request(protocol.Ask{ID: id}), txn.OutcomeCommitted)
 }
 
+func TestGrantNeedsConfirmation(t *testing.T) {
+	answers := map[string]error{"a": errDown, "b": errDown}
+	d := directoryDriver(t, answers)
+	ask := protocol.Commit{Request: txn.CommitRequest{ID: d.begin("a", "b"), Delegate: 1}}
+	wantUnknown(t, d.request(ask))
+	clear(answers)
+	if rep := d.request(ask); rep == nil || rep.Err != nil || rep.Result.Grant == nil {
+		t.Errorf("the confirmed reply is %+v", rep)
+	}
+}
+
 // TestHangingResourceDelaysRepliesOnce: b answers nothing, and a has confirmed.
 func TestHangingResourceDelaysRepliesOnce(t *testing.T) {
 	d := directoryDriver(t, nil)

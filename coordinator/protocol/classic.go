@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -84,7 +85,7 @@ func (m *Machine) validateCommit(t *transaction, r txn.CommitRequest) error {
 		}
 		seen[v.Branch] = true
 	}
-	return validateDelegateVotes(t, r.Votes)
+	return cmp.Or(validateGrantRequest(t, r), validateDelegateVotes(t, r.Votes))
 }
 
 // handleVotes closes the set of branches, requests the missing votes, and decides once all votes
@@ -101,16 +102,19 @@ func (classic) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	if m.closeEnlistment(t); t.voteDeadline == 0 {
 		t.voteDeadline = m.now + m.cfg.VoteTimeout
 	}
+	if r.Delegate != 0 {
+		t.delegateNo, t.usesGrant = r.Delegate, true
+	}
 	m.applyVotes(t, r.Votes)
 	if r.Complete {
 		m.abortOnMissingVotes(t, r.Votes)
 	}
 	m.abortIfUnwritable(t)
 	m.reserveBacklogOrAbort(t)
-	if m.startOnePhase(t) {
+	if !t.usesGrant && m.startOnePhase(t) {
 		return
 	}
-	if r.Ack == txn.AckDecided && r.Plan != txn.PlanClassic {
+	if r.Ack == txn.AckDecided && r.Plan != txn.PlanClassic && !t.usesGrant {
 		m.startParallel(t)
 	}
 	m.sendPrepares(t)
@@ -235,11 +239,11 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 // other branches. That client reports the database's error separately.
 func (m *Machine) abortOnMissingVotes(t *transaction, votes []txn.BranchVote) {
 	for _, b := range t.branches {
-		received := slices.ContainsFunc(votes, func(v txn.BranchVote) bool {
+		isCovered := b.no == t.delegateNo || slices.ContainsFunc(votes, func(v txn.BranchVote) bool {
 			return v.Branch == b.no
 		})
 		switch {
-		case received || !t.isUndecided():
+		case isCovered || !t.isUndecided():
 		case b.part == "":
 			m.abort(t, abortReason{cause: txn.CauseClient,
 				reason: "the client did not prepare its branch at " + m.resources[b.rm-1].Name})
@@ -257,7 +261,7 @@ func (m *Machine) sendPrepares(t *transaction) {
 	}
 	t.retryVotesAt = 0
 	for i := range t.branches {
-		if b := &t.branches[i]; b.state == txn.BranchEnlisted && !b.prepareSent {
+		if b := &t.branches[i]; t.lacksVote(b) && !b.prepareSent {
 			b.prepareSent = true
 			m.sendMessage(ActPrepare, t, b)
 		}
@@ -287,15 +291,16 @@ func (m *Machine) handleVote(e Voted) {
 // durable the transaction is DECIDING, and nothing may roll it back: the record may reach the disk
 // whatever happens to this process.
 func (m *Machine) decideIfAllVoted(t *transaction) {
-	if t.state != txn.StatePreparing {
+	if t.state != txn.StatePreparing || t.plan == txn.PlanDelegate || t.firstUnvotedBranch() != nil {
+		return
+	}
+	if t.usesGrant {
+		m.startGrant(t)
 		return
 	}
 	var prepared []CommitBranch
 	for i := range t.branches {
-		switch b := &t.branches[i]; b.state {
-		case txn.BranchEnlisted:
-			return
-		case txn.BranchPrepared:
+		if b := &t.branches[i]; b.state == txn.BranchPrepared {
 			prepared = append(prepared, b.toRecord())
 		}
 	}

@@ -41,6 +41,8 @@ import (
 // cannot be proven. A server whose failovers are declared lossless always reports timeline 0, so a
 // missing marker there means rollback in every epoch.
 //
+// The delegate can also be named at the commit: see grant.go.
+//
 // Committing the last resource in one phase is an old technique, which the marker makes safe. The
 // marker is the LogOnce of Cornus (Guo et al., PVLDB 16, 2022), in a participating database.
 type delegate struct{}
@@ -53,8 +55,8 @@ type delegate struct{}
 // resource's backlog is full, the classic plan is used and retries the reservation at Commit.
 func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	r := m.byName[name]
-	if r == nil || m.cfg.Classic || !m.logHasRoom || len(t.branches) < 2 || !r.canDelegate ||
-		r.isUnavailable() || !t.hasBranch(r.RM, "") || m.findFullResource(t.branches) != nil {
+	if r == nil || !m.canUseDelegate(r) || len(t.branches) < 2 || !t.hasBranch(r.RM, "") ||
+		m.findFullResource(t.branches) != nil {
 		return
 	}
 	t.plan = txn.PlanDelegate
@@ -65,6 +67,10 @@ func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	}
 	m.resources.reserveBacklog(t)
 	m.appendDelegate(t)
+}
+
+func (m *Machine) canUseDelegate(r *resource) bool {
+	return !m.cfg.Classic && m.logHasRoom && r.canDelegate && !r.isUnavailable()
 }
 
 // appendDelegate appends a DELEGATE record with all current branches, the delegate's first.
@@ -137,9 +143,14 @@ func (delegate) onDurable(m *Machine, t *transaction, r Record) {
 	}
 }
 
-// onDelegateDurable answers the callers of Begin whose branches are all in the log now.
+// onDelegateDurable answers the callers of Begin whose branches are all in the log now, or
+// sends the grant.
 func (m *Machine) onDelegateDurable(t *transaction) {
 	if t.pendingRecords--; t.pendingRecords > 0 {
+		return
+	}
+	if t.usesGrant {
+		m.allowGrant(t)
 		return
 	}
 	waiting := t.beginWaiters
@@ -180,6 +191,8 @@ func validateDelegateVotes(t *transaction, votes []txn.BranchVote) error {
 		case isDelegate && (v.Vote == txn.VoteYes || v.Vote == txn.VoteReadOnly):
 			return invalidFieldError("votes", "branch %d decides, and must not vote %s", v.Branch,
 				v.Vote)
+		case v.Vote == txn.VoteCommitted && !t.clientNotified:
+			return invalidFieldError("votes", "branch %d must not commit before its grant", v.Branch)
 		case v.Vote == txn.VoteCommitted:
 			committed = true
 		case v.Vote == txn.VoteNo && !isDelegate:
@@ -198,7 +211,7 @@ func validateDelegateVotes(t *transaction, votes []txn.BranchVote) error {
 // delegate is enough to abort, because no marker will ever exist. In all other cases the resource
 // is asked for the marker, which is authoritative.
 func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
-	if r.Intent {
+	if r.Intent || r.Delegate != 0 { // A repeated request for the grant only waits.
 		return
 	}
 	m.closeEnlistment(t)

@@ -271,6 +271,11 @@ func (h *history) commitRequest(d *datadriven.TestData) txn.CommitRequest {
 	if h.arg(d, "ack") == "decided" {
 		r.Ack = txn.AckDecided
 	}
+	if d.HasArg("delegate") {
+		var no int
+		d.ScanArgs(h.t, "delegate", &no)
+		r.Delegate = txn.BranchNo(no)
+	}
 	return r
 }
 
@@ -547,6 +552,12 @@ func describeReply(r Reply) string {
 			if a.Contradicts != "" {
 				s += "; CONTRADICTS: " + a.Contradicts
 			}
+		}
+		return s
+	case r.Result != nil && r.Result.Grant != nil:
+		s := "granted"
+		for _, v := range r.Result.Grant.Votes {
+			s += fmt.Sprintf(", %d %s xid %d", v.Branch, v.Vote, v.Evidence.XID)
 		}
 		return s
 	case r.Result != nil:

@@ -5,8 +5,8 @@ import "github.com/gavel-tx/gavel/txn"
 // plan is a commit strategy; its methods are the steps in which the strategies differ. Each plan
 // has a file with a diagram and rules, and reuses the steps of the classic plan where it can.
 //
-// Begin can select the delegate plan, and Commit the one-phase or the parallel plan. The default is
-// the classic plan. A new plan needs a file, a case in planOf, and a call that selects it.
+// Begin can select the delegate plan, and Commit can select any plan. The default is the classic
+// plan. A new plan needs a file, a case in planOf, and a call that selects it.
 type plan interface {
 	// enlist adds the branches of a Begin that names the transaction, or refuses them.
 	enlist(m *Machine, t *transaction, r txn.BeginRequest) error

@@ -22,7 +22,7 @@ func (e Stranded) step(m *Machine) {
 		return
 	}
 	// Only a delegate's resource can abort its transaction, but the client may still commit there.
-	if d := t.branch(t.delegateNo); d != nil && d.rm == r.RM {
+	if d := t.branch(t.delegateNo); d != nil && d.rm == r.RM && t.plan == txn.PlanDelegate {
 		return
 	}
 	lacksVote := func(b branch) bool { return b.rm == r.RM && b.state == txn.BranchEnlisted }

@@ -54,6 +54,8 @@ type transaction struct {
 	beginWaiters   []ReqID
 	pendingRecords int
 	clientNotified bool
+	// usesGrant: a Commit has named the delegate, so the client is notified by a grant.
+	usesGrant bool
 
 	// kept means that KEPT was appended. closing means that an OPERATOR record was appended but is
 	// not durable yet; closeWaiters wait for that record.
@@ -166,8 +168,13 @@ func (t *transaction) branch(no txn.BranchNo) *branch {
 }
 
 func (t *transaction) firstUnvotedBranch() *branch {
-	i := slices.IndexFunc(t.branches, func(b branch) bool { return b.state == txn.BranchEnlisted })
+	i := slices.IndexFunc(t.branches, func(b branch) bool { return t.lacksVote(&b) })
 	return t.branch(txn.BranchNo(i + 1))
+}
+
+// lacksVote reports whether the decision waits for the vote of b. A delegate is never prepared.
+func (t *transaction) lacksVote(b *branch) bool {
+	return b.state == txn.BranchEnlisted && b.no != t.delegateNo
 }
 
 // writerMask has bit n-1 set if branch n is not read-only.

@@ -20,6 +20,8 @@ type waiter struct {
 	rollback bool
 	// awaitsRelease marks a caller with attached branches. isPart means that it has sent a Begin.
 	awaitsRelease, isPart bool
+	// awaitsGrant marks a caller that has named a delegate.
+	awaitsGrant bool
 }
 
 // awaitsProof reports whether the caller waits until the resources have proven all commits.
@@ -39,6 +41,7 @@ func (m *Machine) addCommitWaiter(t *transaction, e Commit) {
 		t.markAttached(r.Attached)
 		w = newAttachedWaiter(w.req, w.timeout)
 	}
+	w.awaitsGrant = r.Delegate != 0
 	if w.awaitsProof() {
 		m.expediteDeferred(t)
 	}
@@ -81,7 +84,11 @@ func (c Config) checkWaiterLimit(id txn.ID, n int) error {
 // replyToWaiters replies to the waiters that are satisfied or timed out, and keeps the others.
 func (m *Machine) replyToWaiters(t *transaction) {
 	deciding := t.state == txn.StateDeciding && !t.awaitsResourceDecision()
-	if t.isUndecided() || deciding && !t.implicitlyCommitted {
+	if t.isUndecided() {
+		m.sendGrants(t)
+		return
+	}
+	if deciding && !t.implicitlyCommitted {
 		return
 	}
 	keep := t.waiters[:0]

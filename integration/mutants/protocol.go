@@ -119,14 +119,12 @@ var protocolMutants = []mutant{{
 	tests: []test{world("S2", "two transactions of one key", "unknown append")},
 }, {
 	name: "COMMIT_ON_MISSING_VOTE", fault: "takes a branch without a vote for one that only read",
-	edits: []edit{{"coordinator/protocol/classic.go",
-		`return
-		case txn.BranchPrepared:`,
-		`if !mutant.On() {
-				return
-			}
-		case txn.BranchPrepared:`}},
-	tests: []test{world("S3", "votes of the client, crash and loss", "commit validity")},
+	edits: []edit{{"coordinator/protocol/classic.go", `|| t.firstUnvotedBranch() != nil {`,
+		`|| t.firstUnvotedBranch() != nil && !mutant.On() {`}},
+	tests: []test{
+		world("S3", "votes of the client, crash and loss", "commit validity"),
+		world("S3", "grant, the coordinator collects a vote", "commit validity"),
+	},
 }, {
 	name: "VOTE_IDENTITY_UNCHECKED", fault: "takes a Yes from another database",
 	edits: []edit{{"coordinator/protocol/classic.go", `case v.Evidence.Identity != r.Identity:`,
@@ -212,6 +210,7 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 		`if d.state == txn.BranchRolledBack || mutant.On() || `}},
 	tests: []test{
 		world("S2", "delegate, a refusal and a rollback", "client truth"),
+		world("S2", "grant, a late marker", "client truth"),
 		rule("S1", "only the marker calls off", "atomicity"),
 	},
 }, {
@@ -422,8 +421,8 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 }, {
 	name:  "UNHEARD_COMMITS",
 	fault: "leaves it to the coordinator to look for a vote that its client never got",
-	edits: []edit{{"coordinator/protocol/classic.go", `case received || !t.isUndecided():`,
-		`case received || !t.isUndecided() || mutant.On():`}},
+	edits: []edit{{"coordinator/protocol/classic.go", `case isCovered || !t.isUndecided():`,
+		`case isCovered || !t.isUndecided() || mutant.On():`}},
 	tests: []test{
 		world("S14", "parts, a call made twice", "commit validity"),
 		rule("S14", "what a call did commits once", "exactly once"),

@@ -22,6 +22,8 @@ type client struct {
 	answered uint64
 	// announced: it has said that it is preparing.
 	announced bool
+	// hasAskedForGrant and hasGrant are for a client that names its delegate at the commit.
+	hasAskedForGrant, hasGrant bool
 	// looked: it has asked the tables for its key, and found what they said.
 	looked bool
 	found  protocol.Looked
@@ -48,6 +50,9 @@ func (w *world) ask(i int, req protocol.ReqID, e protocol.Event) {
 func (w *world) begin(i int) {
 	spec := w.sc.Transactions[i]
 	w.clients[i].begun = true
+	if spec.AsksForGrant {
+		spec.Delegate = ""
+	}
 	req := w.newReq()
 	w.ask(i, req, protocol.Begin{Req: req, Looked: w.clients[i].found,
 		Request: txn.BeginRequest{Resources: spec.Resources, Key: spec.Key,
@@ -96,6 +101,10 @@ func (w *world) enlisted(e *entry, run int, x txn.Enlisted) {
 		told:   w.told(at),
 		reader: slices.Contains(w.sc.Transactions[e.client].Readers, x.Resource)})
 	w.resources[at].open(x.Name)
+	if spec := w.sc.Transactions[e.client]; spec.AsksForGrant && run == 0 &&
+		spec.Delegate == x.Resource {
+		e.delegate = x.Branch
+	}
 }
 
 // heard is the answer to a Begin of a transaction whose decision is left to a branch.
@@ -332,6 +341,8 @@ func (w *world) replied(rep protocol.Reply) {
 		w.begunReply(r.client, run, rep.Begun)
 	case rep.Resolution != nil:
 		w.resolution(r, rep.Resolution)
+	case rep.Result != nil && rep.Result.Grant != nil:
+		w.takeGrant(r.client, rep.Result.Grant)
 	case rep.Result != nil:
 		w.checkResult(rep.Result)
 	}

@@ -99,7 +99,10 @@ func terse(ts []Transaction) []Transaction {
 // leave notes who decides, in the moment in which that is handed to the log: a client hears of the
 // transaction later, or never.
 func (w *world) leave(r protocol.DelegateRecord) {
-	if w.entry(r.ID) != nil {
+	if e := w.entry(r.ID); e != nil {
+		if w.sc.Transactions[e.client].AsksForGrant {
+			w.checkGrantRecord(e, r)
+		}
 		return
 	}
 	at := slices.IndexFunc(w.requests, func(q request) bool {
@@ -141,7 +144,10 @@ func (w *world) deciderChoices(all []choice, i int) []choice {
 	if e.delegate == 0 || c.voted(e.delegate) {
 		return all
 	}
-	ready := len(w.unvoted(i)) == 0
+	if w.sc.Transactions[i].AsksForGrant && !c.hasGrant {
+		return w.grantChoices(all, i)
+	}
+	ready := len(w.unvoted(i)) == 0 || c.hasGrant
 	for _, v := range c.votes {
 		ready = ready && (v.Vote == txn.VoteYes || v.Vote == txn.VoteReadOnly)
 	}
@@ -159,6 +165,8 @@ func (w *world) deciderChoices(all []choice, i int) []choice {
 // takeDecision does one of these steps.
 func (w *world) takeDecision(i int, k kind) {
 	switch k {
+	case doAskForGrant:
+		w.askForGrant(i)
 	case doDecide:
 		w.decide(i)
 	case doDecideGiveUp:

@@ -174,7 +174,7 @@ func TestEveryStepIsBounded(t *testing.T) {
 			doPrepareGiveUp, doList, doSweep, doRegister, doOutage, doReturn, doDecide, doRun,
 			doRunAgain, doHome, doLook, doMove, doMoveOn, doMoveFails, doForget, doRight, doOrder,
 			doObey, doStartRead, doSnapshot, doCheckRead, doListAll, doLockCall, doBarrier,
-			doObserve, doFindMarkers, doDeliverMarkers, doAwaitRelease, doFlaw},
+			doObserve, doFindMarkers, doDeliverMarkers, doAwaitRelease, doAskForGrant, doFlaw},
 			k)
 		if spoils == harmless {
 			t.Errorf("step %d: may spoil a commit: %v", k, spoils)

@@ -168,6 +168,8 @@ func (w *world) recordHeldWork() {
 		switch e := &w.entries[i]; {
 		case e.unheard && !e.aborted:
 			w.sights.add("hold delays a Begin")
+		case e.asking && w.sc.Transactions[e.client].AsksForGrant && !w.clients[e.client].hasGrant:
+			w.sights.add(sightHeldGrant)
 		case e.committed && e.isPrepared(e.listed):
 			w.sights.add("hold delays a commit")
 		}

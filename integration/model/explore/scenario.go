@@ -99,6 +99,8 @@ type Transaction struct {
 	// Delegate is the one of Resources to which the decision is to be left, or empty. Its branch
 	// must be among ByClient.
 	Delegate string
+	// AsksForGrant says that the client names its Delegate at the commit, and not at Begin.
+	AsksForGrant bool
 	// Terse says that it tells the coordinator of the delegate's vote alone.
 	Terse bool
 	Ack   txn.AckLevel

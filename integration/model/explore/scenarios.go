@@ -28,7 +28,7 @@ func Scenarios(d Depth) []Scenario {
 		all = append(append(append(all, resolving()...), auditing()...), lost()...)
 		all = slices.Concat(all, strictReads(), troubledReads(), sessionLocks(), transactionLocks())
 		all = slices.Concat(all, troubledBarriers(), failoverBarriers(), abandoned())
-		all = append(all, attachedScenarios()...)
+		all = slices.Concat(all, attachedScenarios(), grantScenarios())
 	}
 	if d >= Deep {
 		all = append(append(all, deeper()...), parallelDeeper()...)

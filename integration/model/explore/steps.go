@@ -48,6 +48,7 @@ const (
 	doHumanRollback
 	doOutage
 	doReturn
+	doAskForGrant
 	doDecide
 	doDecideNo
 	doDecideGiveUp
@@ -332,7 +333,7 @@ func (w *world) take(c choice) {
 		w.takePerson(a, b, c.kind)
 	case doOutage, doReturn:
 		w.reached(a, c.kind == doReturn)
-	case doDecide, doDecideNo, doCallOff, doDecideGiveUp:
+	case doAskForGrant, doDecide, doDecideNo, doCallOff, doDecideGiveUp:
 		w.takeDecision(a, c.kind)
 	case doRun, doRunAgain, doHome, doLost:
 		w.takeCall(a, b, c.kind)

@@ -157,6 +157,9 @@ func describeEvent(w *world, e protocol.Event) string {
 		if e.Request.Complete {
 			complete = " complete"
 		}
+		if e.Request.Delegate != 0 {
+			complete += fmt.Sprintf(" delegate=%d", e.Request.Delegate)
+		}
 		return fmt.Sprintf("commit seq=%d%s%s%s", e.Request.ID.Seq(), ackWord(e.Request.Ack),
 			complete, voteLines(e.Request.Votes))
 	case protocol.Rollback:

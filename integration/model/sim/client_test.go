@@ -38,7 +38,9 @@ type work struct {
 	// to which that was done, or zero.
 	leaves   bool
 	delegate txn.BranchNo
-	tries    int
+	// namedDelegate is the branch for which it asks for a grant at the commit, or zero.
+	namedDelegate txn.BranchNo
+	tries         int
 	// calls are those of other processes. part is the name of what such a process has of the
 	// transaction, for the call that is its cause; both are empty for the client's own work.
 	calls []*call
@@ -253,8 +255,11 @@ func (k *work) end() {
 	if k.delegate != 0 && w.opt.flaw == decidesFirst {
 		k.decide()
 	}
+	if k.leaves && w.opt.grants {
+		k.namedDelegate = k.branches[w.rng.IntN(len(k.branches))].name.Branch
+	}
 	for _, b := range k.branches {
-		if b.name.Branch != k.delegate {
+		if b.name.Branch != k.delegate && b.name.Branch != k.namedDelegate {
 			k.prepare(b)
 		}
 	}
@@ -283,6 +288,9 @@ func (k *work) conclude() {
 		return
 	case k.delegate != 0:
 		k.decide()
+		return
+	case k.namedDelegate != 0:
+		k.askForGrant()
 		return
 	}
 	if k.announces && w.some(w.opt.abort) {
@@ -453,7 +461,7 @@ func (k *work) askCommit(done func(protocol.Reply, bool)) {
 
 func (k *work) commitRequest() txn.CommitRequest {
 	r := txn.CommitRequest{ID: k.id, Votes: slices.Clone(k.votes), Ack: k.ack, Plan: k.plan}
-	if len(k.calls) > 0 {
+	if len(k.calls) > 0 && !k.hasGrant() {
 		r.Votes, r.Complete = k.allVotes(), k.c.w.opt.flaw != saysLess
 	}
 	return r

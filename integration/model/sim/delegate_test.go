@@ -101,7 +101,7 @@ func (d *database) serves(b *branch) bool {
 // leave asks for leaving the decision to one of the first resources. With one alone there is
 // nothing to leave.
 func (k *work) leave(r *txn.BeginRequest) {
-	if k.leaves {
+	if k.leaves && !k.c.w.opt.grants {
 		r.Resources = k.names[:max(len(r.Resources), min(2, len(k.names)))]
 		r.Delegate = r.Resources[k.c.w.rng.IntN(len(r.Resources))]
 	}
@@ -110,6 +110,9 @@ func (k *work) leave(r *txn.BeginRequest) {
 // others are the votes of all branches but the delegate's that a marker can hold. It is complete if
 // each of them is ready, and where it was registered.
 func (k *work) others() (votes []txn.BranchVote, complete bool) {
+	if k.hasGrant() {
+		return k.votes, true
+	}
 	for _, v := range k.votes {
 		at := k.branches[v.Branch-1].at
 		there := v.Evidence.Identity == at.Identity && v.Evidence.Timeline >= at.Timeline
@@ -194,6 +197,8 @@ func (b *ledger) leaving(l *life, r protocol.DelegateRecord) {
 	case e == nil:
 		e = &entry{id: r.ID, life: l, unheard: true, delegate: r.Branches[0].Branch}
 		b.add(e, l.w.opt.machine.WithDefaults().DefaultTimeout)
+	case b.w.opt.grants && e.life == l && e.delegate == 0:
+		e.delegate = r.Branches[0].Branch
 	case e.life != l || e.delegate != r.Branches[0].Branch:
 		b.w.fail(exactlyOnce, "%d is left to a branch, and was begun before", r.ID.Seq())
 		return

@@ -194,6 +194,9 @@ func (l *life) replied(rep protocol.Reply) {
 		w.garble(rep.Result)
 		w.say("told %s: %d", rep.Result.Outcome.String(), uint64(rep.Result.ID.Seq()))
 		w.checkResult(rep.Result)
+		if rep.Result.Grant != nil {
+			w.checkGrant(w.ledger.entry(rep.Result.ID), rep.Result.Grant)
+		}
 	}
 	w.travel(front, back, func() { r.finish(rep, true) })
 }

@@ -50,6 +50,8 @@ type options struct {
 	confirms bool
 	// attaches: clients finish the branches that they have prepared.
 	attaches bool
+	// grants: clients name their delegates at the commit, and not at Begin.
+	grants bool
 
 	machine       protocol.Config
 	workers       int
@@ -138,6 +140,7 @@ func draw(seed uint64, full bool, f flaw) options {
 	o.reads = (f == noFlaw || f == readsUnchecked) && s.some(500)
 	o.confirms = full && f == noFlaw && seed%4 == 1
 	o.attaches = f == noFlaw && seed%5 == 2
+	o.grants = f == noFlaw && !o.calm && (seed%7 == 1 || seed%7 == 3)
 	return o
 }
 

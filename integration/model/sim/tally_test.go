@@ -34,6 +34,9 @@ const (
 	clientCommit
 	clientRollback
 
+	// Of commits that were granted to a delegate.
+	granted
+
 	// Of the network.
 	lost
 	duplicated
@@ -127,7 +130,7 @@ func (k kind) String() string {
 		"rotten snapshots made up for", "snapshots",
 		"tables of keys made", "tables of keys removed", "keys looked for again",
 		"answers without a confirmation",
-		"commits by clients", "rollbacks by clients",
+		"commits by clients", "rollbacks by clients", "grants",
 		"lost", "duplicated", "delayed", "reordered", "partitions", "timeouts",
 		"database crashes", "cut batches", "failovers with loss", "failovers without loss",
 		"restores", "old primaries", "strangers", "prepared astray", "human commits",
