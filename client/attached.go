@@ -155,10 +155,10 @@ func (t *transaction) sendVotes(
 		return t.client.commitUntilKnown(ctx, callCtx, r)
 	}
 	decided, finished := make(chan decision, 1), make(chan struct{})
-	go func() {
+	go func(r txn.CommitRequest) { // The caller may change its copy of r.
 		defer close(finished)
 		t.commitAttached(callCtx, r, all, decided)
-	}()
+	}(r)
 	waitCtx, cancel := withBranchWait(ctx, context.WithoutCancel(ctx))
 	defer cancel()
 	var d decision

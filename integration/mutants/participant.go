@@ -140,8 +140,8 @@ func checkText() string {
 	tests: []test{{"S4", "mysql.TestBlockers", "a session of another transaction"}},
 }, {
 	name: "BACKUP_IS_OUTAGE", fault: "fails a listing whose write waits for a backup's lock",
-	edits: []edit{{"participant/mysql/resource.go", `!= numLockTimeout:`,
-		`!= numLockTimeout || mutant.On():`}},
+	edits: []edit{{"participant/mysql/resource.go", `== numLockTimeout {`,
+		`== numLockTimeout && !mutant.On() {`}},
 	tests: []test{{"S4", "TestListingSucceedsBehindABackupLock", "Error 1205"}},
 }, {
 	name: "GRANTED_LOCK_IS_CYCLE", fault: "rolls back a branch that only waits for a backup",

@@ -38,8 +38,8 @@ var releaseMutants = []mutant{{
 	tests: []test{{"S5", "TestIdleClientIsNotKilledWhileATableIsCopied", "want UNKNOWN"}},
 }, {
 	name: "KILLED_DURING_COMMIT", fault: "kills a session whose XA COMMIT waits for a backup",
-	edits: []edit{{"participant/mysql/detach.go", `case !isIdle:`,
-		`case !isIdle && !mutant.On():`}},
+	edits: []edit{{"participant/mysql/detach.go", `&& !isIdle.Bool:`,
+		`&& !isIdle.Bool && !mutant.On():`}},
 	tests: []test{{"S5", "TestClientIsNotKilledWhileABackupBlocksItsCommit",
 		"the waiting commit has failed"}},
 }}

@@ -108,6 +108,23 @@ func TestClientIsNotKilledWhileABackupBlocksItsCommit(t *testing.T) {
 	standing(t, r.Commit, f, b, txn.StandingCommitted)
 }
 
+// Without PROCESS, the adapter sees neither the client's session nor a migration.
+func TestInvisibleSessionIsKilledOnlyAtMySQL(t *testing.T) {
+	admin := connect(t, srv, "root", "bank")
+	admin.run("REVOKE PROCESS ON *.* FROM gavel@localhost")
+	defer admin.run("GRANT PROCESS ON *.* TO gavel@localhost")
+	r, f, s := openResource(t, config(srv)), newFence(), connect(t, srv, "app", "bank")
+	b := s.prepareAttached()
+	if !onMySQL {
+		if got := standing(t, r.Commit, f, b, txn.StandingUnknown); !strings.Contains(got.Reason,
+			"PROCESS") {
+			t.Errorf("the reason is %q", got.Reason)
+		}
+		s.run("XA COMMIT " + xidOf(b.Name))
+	}
+	standing(t, r.Commit, f, b, txn.StandingCommitted)
+}
+
 func TestIdleClientIsNotKilledWhileATableIsCopied(t *testing.T) {
 	if onMySQL {
 		t.Skip("MySQL keeps the metadata locks of a detached branch, so a kill is safe")

@@ -42,6 +42,27 @@ func TestListingSucceedsBehindABackupLock(t *testing.T) {
 	}
 }
 
+// Only a listing can postpone its write.
+func TestDescribeWaitsForAShortBackupLock(t *testing.T) {
+	backup := connect(t, srv, "root", "bank")
+	backup.run("UPDATE gavel.identity SET high = high + 1")
+	r := openResource(t, config(srv))
+	backup.run("FLUSH TABLES WITH READ LOCK")
+	described := make(chan error, 1)
+	go func() {
+		_, err := r.Describe(t.Context())
+		described <- err
+	}()
+	await(t, "a wait of two seconds", func() bool {
+		return len(described) > 0 || backup.ask("SELECT COUNT(*) FROM information_schema.processlist "+
+			"WHERE info LIKE 'UPDATE gavel.identity%' AND time >= 2") != "0"
+	})
+	backup.run("UNLOCK TABLES")
+	if err := <-described; err != nil {
+		t.Error(err)
+	}
+}
+
 // startPrepare starts a branch's Prepare, and returns the wait that its client would report.
 func startPrepare(t *testing.T, b *xabranch.Branch) (txn.LockWait, <-chan txn.Vote) {
 	t.Helper()

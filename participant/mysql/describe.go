@@ -72,8 +72,8 @@ func (r *Resource) describeServer(
 	if participant.IsQuickCheck(ctx) {
 		return d, nil
 	}
-	if verifyErr == nil {
-		d.Position, err = r.durablePosition(ctx, s, known.Position, 0)
+	if verifyErr == nil && !r.isDurable(known.Position.LSN) {
+		d.Position, err = r.syncPosition(ctx, s, known.Position.LSN)
 		switch {
 		case errors.Is(err, xabranch.ErrNoSetup), errors.Is(err, xabranch.ErrReadOnly):
 			d.Position = txn.Position{}

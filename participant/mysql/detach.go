@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 
@@ -16,9 +17,10 @@ const runsMigration = `(state IN ('copy to tmp table', 'altering table') OR LEFT
 	CONCAT('(ALTER|OPTIMIZE)[[:space:]]+([a-z_]+[[:space:]]+){0,2}TABLE|',
 		'CREATE[[:space:]]+([a-z]+[[:space:]]+){0,3}INDEX'))`
 
-// inspectHolderSQL takes a session's ID. It reports whether that session is idle. At MariaDB, it
-// also reports whether any session waits for a metadata lock, and whether any runs a migration.
-const inspectHolderSQL = `SELECT COALESCE(MAX(id = %d AND command = 'Sleep'), 0),
+// inspectHolderSQL takes a session's ID. It reports whether that session is idle, or NULL if the
+// session is not listed, and whether the server is MariaDB. At MariaDB, it also reports whether any
+// session waits for a metadata lock, and whether any runs a migration.
+const inspectHolderSQL = `SELECT MAX(IF(id = %d, command = 'Sleep', NULL)), 0 /*M! + 1 */,
 	0 /*M! + COALESCE(MAX(` + awaitsMetadataLock + `), 0) */,
 	0 /*M! + COALESCE(MAX(` + runsMigration + `), 0) */ FROM information_schema.processlist`
 
@@ -28,13 +30,17 @@ const inspectHolderSQL = `SELECT COALESCE(MAX(id = %d AND command = 'Sleep'), 0)
 //
 // A session that is not killed ends at the wait_timeout that its client has set.
 func detachBranch(ctx context.Context, s *session, name txn.Name, holder uint64) error {
-	var isIdle, awaitsLock, isMigrating bool
+	var isIdle sql.NullBool
+	var isMariaDB, awaitsLock, isMigrating bool
 	err := s.QueryRowContext(ctx, fmt.Sprintf(inspectHolderSQL, holder)).
-		Scan(&isIdle, &awaitsLock, &isMigrating)
+		Scan(&isIdle, &isMariaDB, &awaitsLock, &isMigrating)
 	switch {
 	case err != nil:
 		return s.trackError(err)
-	case !isIdle:
+	case !isIdle.Valid && isMariaDB: // At MySQL, a kill is always safe.
+		return errors.New("the session has just ended, or the account lacks PROCESS; without that " +
+			"privilege no session is killed, because a migration could be running")
+	case isIdle.Valid && !isIdle.Bool:
 		return nil
 	case awaitsLock:
 		return errors.New("the session is not killed while a statement waits for a metadata " +

@@ -248,9 +248,6 @@ func (r *Resource) listPrepared(ctx context.Context, s *session) (participant.Li
 
 // advancePosition raises the server's position to the highest branch number in rows. The returned
 // position is durable.
-//
-// If a backup's lock blocks the write, the position stays as it was read, and a later listing
-// raises it. The commit that stored that position has had the whole wait to finish its sync.
 func (r *Resource) advancePosition(
 	ctx context.Context, s *session, rows map[txn.Name]xabranch.Row,
 ) (xabranch.Place, error) {
@@ -262,28 +259,35 @@ func (r *Resource) advancePosition(
 	for _, row := range rows {
 		high = max(high, row.Number)
 	}
-	switch at, err := r.durablePosition(ctx, s, place.Position, high); {
-	case err == nil:
-		place.Position = at
-	case xabranch.Number(err) != numLockTimeout:
-		return place, err
-	}
-	return place, nil
+	place.Position, err = r.durablePosition(ctx, s, place.Position, high)
+	return place, err
 }
 
 // durablePosition returns a durable position of at least read and number. It syncs only if needed.
+//
+// If a backup's lock blocks the write, the result is read, and a later listing raises the position.
+// The commit that stored read has had the whole wait to finish its sync.
 func (r *Resource) durablePosition(
 	ctx context.Context, s *session, read txn.Position, number uint64,
 ) (at txn.Position, err error) {
-	if _, seen := r.shared.Past.Known(); max(number, read.LSN) <= seen.LSN {
-		read.LSN = max(number, read.LSN)
+	if number = max(number, read.LSN); r.isDurable(number) {
+		read.LSN = number
 		return read, nil
 	}
 	err = s.withShortLockWait(ctx, func() (err error) {
-		at, err = r.syncPosition(ctx, s, max(number, read.LSN))
+		at, err = r.syncPosition(ctx, s, number)
 		return err
 	})
+	if xabranch.Number(err) == numLockTimeout {
+		return read, nil
+	}
 	return at, err
+}
+
+// isDurable reports whether a sync of this adapter has covered a position.
+func (r *Resource) isDurable(position uint64) bool {
+	_, seen := r.shared.Past.Known()
+	return position <= seen.LSN
 }
 
 // syncPosition calls xabranch.Vouch and records the durable position that it returns.
