@@ -214,7 +214,7 @@ type CommitRequest struct {
 }
 
 // Grant allows a client to commit its delegate's branch together with a marker. The client reports
-// the result in a second [CommitRequest], which has Votes and the delegate's vote. From the moment
+// the result in a second [CommitRequest], which needs only the delegate's vote. From the moment
 // of the grant, only the marker or a No of the delegate decides the transaction.
 type Grant struct {
 	// Votes has the votes of all other branches. The marker must store them unchanged.

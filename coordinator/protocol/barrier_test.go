@@ -245,6 +245,23 @@ func TestVoteAfterAFailoverIsRetryable(t *testing.T) {
 	}
 }
 
+func TestDelegateGetsNoGrantAfterAFailover(t *testing.T) {
+	for _, timeline := range []uint32{1, 2} {
+		w := newReadWorld(t, Config{})
+		id := w.begin("ab", "")
+		w.wantVerdict(w.barrier(id, 1), "ok")
+		w.list(0, timeline)
+		req := w.do(Commit{Request: txn.CommitRequest{ID: id, Delegate: 1,
+			Votes: []txn.BranchVote{vote(2, 1, 10)}}})
+		w.persist()
+		r := w.replies[req].Result
+		isRetryable := r.SQLState == txn.SerializationFailure
+		if (r.Grant != nil) != (timeline == 1) || isRetryable != (timeline == 2) {
+			t.Errorf("the request on timeline %d ends with %+v", timeline, r)
+		}
+	}
+}
+
 func TestPartCommitsOnlyAfterABarrier(t *testing.T) {
 	for hasBarrier, want := range map[bool]txn.Outcome{
 		true: txn.OutcomeCommitted, false: txn.OutcomeRolledBack,

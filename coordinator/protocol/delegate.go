@@ -225,7 +225,8 @@ func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 		case v.Vote == txn.VoteCommitted:
 			// Evidence from another server proves nothing.
 			committed = v.Evidence.Identity == res.Identity &&
-				v.Evidence.Timeline >= res.furthestPosition.Timeline && t.hasAllOtherVotes(r.Votes)
+				v.Evidence.Timeline >= res.furthestPosition.Timeline &&
+				(t.usesGrant || t.hasAllOtherVotes(r.Votes))
 			if committed {
 				d.evidence = v.Evidence
 				res.trackDelegateCommit(CommitAt{t.id, d.evidence.Position})
@@ -239,7 +240,9 @@ func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 			m.resources.setBranchState(t, d, txn.BranchRolledBack)
 		}
 	}
-	m.applyNonDelegateVotes(t, r.Votes)
+	if !t.usesGrant { // Otherwise the votes are known, and the client cannot change them.
+		m.applyNonDelegateVotes(t, r.Votes)
+	}
 	if committed {
 		m.onDelegateCommitted(t)
 		return

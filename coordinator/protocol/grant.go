@@ -18,6 +18,7 @@ import (
 //	G1  A grant needs the votes of all other branches, after the same checks as a classic COMMIT.
 //	    The enlistment is closed, so the marker covers every branch of every part.
 //	G2  The grant has those votes and their evidence, also the votes that resources have given.
+//	    The client's report cannot change them.
 //	G3  From the moment at which a grant may be sent, no timeout decides (rule M2). A repeated
 //	    request gets the same grant until the coordinator asks for the marker.
 
@@ -45,7 +46,14 @@ func validateGrantRequest(t *transaction, r txn.CommitRequest) error {
 // The delegate's branch is no XA branch, so the classic plan cannot commit it. If the plan is not
 // available, the transaction rolls back retryably.
 func (m *Machine) startGrant(t *transaction) {
-	r := m.resources[t.branch(t.delegateNo).rm-1]
+	d := t.branch(t.delegateNo)
+	r := m.resources[d.rm-1]
+	// The client commits only at the grant's timeline, so that timeline stands for the vote's.
+	vote := txn.BranchVote{Branch: d.no, Vote: txn.VoteYes, Evidence: r.currentEvidence()}
+	if why, isFault := t.findIsolationFault(vote, r.Name); isFault {
+		m.abort(t, why)
+		return
+	}
 	if !m.canUseDelegate(r) {
 		m.abort(t, abortReason{cause: txn.CauseVoteUnknown, resource: r.Name,
 			sqlState: txn.SerializationFailure, reason: "the resource cannot be a delegate now"})

@@ -88,7 +88,7 @@ func (s *Service) validateVotes(ctx context.Context, r txn.CommitRequest) error 
 	for i, v := range r.Votes {
 		at := slices.IndexFunc(branches, func(b txn.Enlisted) bool { return b.Branch == v.Branch })
 		switch {
-		case at < 0 || r.Intent:
+		case at < 0 || r.Intent || r.Delegate != 0:
 			err = errNotValidatable
 		case v.Vote == txn.VoteReadOnly:
 		case v.Vote != txn.VoteYes || v.Mark == "" || v.Evidence.IsZero():
