@@ -37,7 +37,9 @@ def has_session(id: int) -> bool:
 
 
 def await_end(session: int) -> None:
+    deadline = time.monotonic() + 60
     while has_session(session):
+        assert time.monotonic() < deadline, f"session {session} has not ended"
         time.sleep(0.01)
 
 

@@ -146,8 +146,7 @@ class Ordinary(Drivers):
             kept = connection.connection.dbapi_connection
         with self.assertRaises((KeyError, gavel.Aborted, self.binds[Order].dialect.dbapi.Error)):
             with self.Session.begin() as session:
-                session.connection({"mapper": Order})
-                kept.autocommit = True
+                event.listen(session, "after_begin", lambda *_: setattr(kept, "autocommit", True))
                 add(session, Order)
                 raise KeyError
         self.expect_rows(0, 0)

@@ -521,6 +521,8 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         return bool(self._adapted.autocommit)
 
     async def begin(self) -> list[str]:
+        if self.is_autocommit():  # The dialect would not begin, and the program's statement may hold its mutex.
+            return await super().begin()
         if self.status() is Status.IDLE:
             # Any statement makes the dialect begin. This one takes no snapshot.
             await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
