@@ -104,6 +104,8 @@ func nodeMySQLProgramMutants() []mutant {
 		m("each way to assign", variables, "isTarget ||= ", "void ", "INTO @zero"),
 		m("across the queries", borrowers, "[borrower, ...", "[...", differs),
 		m("pg: single queries", pool, "loan.end()", "undefined", differs),
+		m("only a procedure assigns", variables, "? hiddenVariables :", "? read :", commits),
+		m("LASTVAL", variables, "if (sequence)", "if (false)", commits),
 		m("a count is right", branch, "if (replaced)", "if (false)", commits),
 		m("the client has replaced", variables, "this.#current.delete(rowCount);", "", commits),
 		m("the client has replaced", variables, "usage.isCall && ", "false && ", commits),

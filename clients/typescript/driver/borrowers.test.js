@@ -151,6 +151,31 @@ if (atMysql) {
     }
   });
 
+  test("a variable that only a procedure assigns is right, or its statement fails", async (t) => {
+    for (const bank of [0, 1]) {
+      const { run, transaction, runLocal, purchase, addItem, listItems } = await openShop(t, "pg", bank);
+      await run(`CREATE PROCEDURE ${purchase}(name text) BEGIN INSERT INTO ${purchase} (buyer) VALUES (name); SET @id = LAST_INSERT_ID(); END`);
+      const buy = (buyer, wait, first = "DO 0") => runLocal(first, `CALL ${purchase}('${buyer}')`, wait, addItem("@id", buyer));
+      const [first, second] = [createMeeting(), createMeeting()];
+      await assert.rejects(transaction(() => Promise.allSettled(buyers.map((buyer) => buy(buyer, first)))), replaced);
+      await transaction(() => buy("a", "DO 0").then(() => buy("b", "DO 0")));
+      await transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, second, "SET @id = NULL"))));
+      assert.deepEqual(await listItems(), ["aa", "bb", "xx", "yy", "zz"]);
+    }
+  });
+
+  test("LASTVAL at MariaDB is right, or its statement fails", async (t) => {
+    const { run, transaction, runLocal, purchase, addItem, listItems } = await openShop(t, "pg");
+    const [own, other] = [`${purchase}_own`, `${purchase}_other`];
+    await run(`CREATE SEQUENCE ${own}; CREATE SEQUENCE ${other}`);
+    for (const [draw, read] of [[`NEXTVAL(${own})`, `PREVIOUS VALUE FOR ${own}`], [`NEXT VALUE FOR ${own}`, `lastval(bank_a.\`${own}\`)`]]) {
+      const buy = (nested) => runLocal(`INSERT INTO ${purchase} VALUES (${draw}, 'x')`, () => runLocal(nested), addItem(read, "x"));
+      await assert.rejects(transaction(() => buy(`DO ${draw}`)), replaced);
+      await transaction(() => buy(`DO NEXTVAL(${other})`));
+    }
+    assert.deepEqual(await listItems(), ["xx", "xx"]);
+  });
+
   test("a count that a statement of the client has replaced is not returned", async (t) => {
     const [{ gavel, run, purchase, addPurchase }, other] = [await openShop(t, "pg", 1), await openLibrary(t, "pg", urls[0])];
     gavel.register({ bank_a: other.db });

@@ -220,10 +220,10 @@ export class State {
     return this.#interruptWork(new TypeError(advice));
   }
 
-  /** Fails the transaction for a call of a function, such as lastval, whose result another statement has replaced. */
-  failByReplacedValue(resource: string, name: string): Error {
+  /** Fails the transaction for an expression, such as lastval(), whose value another statement has replaced. */
+  failByReplacedValue(resource: string, expression: string): Error {
     return this.failWithAdvice(
-      `${name}() at ${resource} would return the result of another statement, because gavel and all work of the transaction share ` +
+      `${expression} at ${resource} would return the result of another statement, because gavel and all work of the transaction share ` +
         "one connection; take the value from its statement's result, or read it directly after that statement and without concurrent work",
     );
   }

@@ -2,7 +2,8 @@
 // values that other borrowers still need, and restores the values of the new borrower. The saved values stay in user variables
 // of the session, so they keep their types.
 //
-// No statement can set ROW_COUNT() or FOUND_ROWS(). A statement that would read a replaced count fails instead.
+// No statement can set ROW_COUNT(), FOUND_ROWS() or MariaDB's LASTVAL(). A variable that only a procedure names cannot be saved.
+// A statement that would read such a value after its replacement fails instead.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { matchOutsideQuotes } from "../base/scanner.js";
@@ -12,7 +13,8 @@ import type { Borrower } from "../core/context.js";
 import { findToken, isCall } from "./text.js";
 
 const [insertId, rowCount, foundRows] = ["LAST_INSERT_ID", "ROW_COUNT", "FOUND_ROWS"];
-const counts = [rowCount, foundRows];
+// It stands for the user variables that only procedures have assigned.
+const hiddenVariables = "CALL";
 const insertStart = /^\s*(?:INSERT|REPLACE|LOAD)\b/i;
 // Without a subquery, these statements do not change FOUND_ROWS(). At MariaDB, the same holds for `changeStart`.
 const keepsFoundRows = /^\s*(?:INSERT|REPLACE|SET|SAVEPOINT|RELEASE|ROLLBACK)\b/i;
@@ -20,9 +22,11 @@ const changeStart = /^\s*(?:UPDATE|DELETE)\b/i;
 // These statements assign each variable that they name, or may do so.
 const assignsAll = /^\s*(?:CALL|EXECUTE|BEGIN|LOAD)\b/i;
 const assignsWithEquals = /^\s*(?:SET|GET)\b/i;
+const identifier = String.raw`(?:\x60[^\x60]{1,64}\x60|[\w$\u0080-\uffff]{1,64})`;
 const event = new RegExp([
   String.raw`(?<!@)@(?<quote>['"\x60]?)(?<variable>[\w$.\u0080-\uffff]{1,64})\k<quote>\s*(?<operator>:?=)?`,
-  String.raw`\b(?<count>${counts.join("|")})\s*\(`,
+  String.raw`\b(?<count>${rowCount}|${foundRows})\s*\(`,
+  String.raw`\b(?:(?<draws>NEXTVAL\s*\(|NEXT\s+VALUE\s+FOR\b)|LASTVAL\s*\(|PREVIOUS\s+VALUE\s+FOR\b)\s*(?:${identifier}\.)?(?<sequence>${identifier})`,
   String.raw`\b(?<into>INTO)\s*(?=@)`,
   String.raw`\b(?<setsId>${insertId})\s*(?:\((?!\s*\))|:?=)`,
 ].join("|"), "gi");
@@ -30,7 +34,7 @@ const event = new RegExp([
 /** What one command does with the state of its session. */
 export interface Usage {
   readonly borrowers: readonly Borrower[];
-  /** The counts of earlier commands that the command reads. */
+  /** The values of earlier commands that the command reads. */
   readonly reads: ReadonlySet<string>;
   readonly writes: ReadonlySet<string>;
   /** The command changes LAST_INSERT_ID() only if its result has an id. */
@@ -60,7 +64,7 @@ export class SessionVariables {
     for (const statement of statements) {
       scanStatement(statement, reads, writes);
       // A procedure can assign variables that its call does not name.
-      if (isCall(statement)) for (const name of [insertId, ...this.#current.keys()]) writes.add(name);
+      if (isCall(statement)) for (const name of [insertId, hiddenVariables, ...[...this.#current.keys()].filter(isRestorable)]) writes.add(name);
       isPlainInsert &&= !writes.has(insertId);
       if (insertStart.test(statement)) writes.add(insertId);
       const keepsCount = keepsFoundRows.test(statement) || (isMariaDb && changeStart.test(statement));
@@ -71,14 +75,18 @@ export class SessionVariables {
     return { borrowers, reads, writes, isPlainInsert, calculatesRows, isCall: statements.every(isCall) };
   }
 
-  /** Gets the session ready for a command. Returns the name of a replaced count if the command would read one. */
+  /** Gets the session ready for a command. Returns the expression for a replaced value if the command would read one. */
   async enter({ borrowers, reads }: Usage): Promise<string | undefined> {
     if ([...this.#current.values()].some((value) => this.#mustSave(value, borrowers) || this.#findReplacement(value, borrowers))) {
       // A library releases the connection of a single query a moment after its result.
       await nextTurn();
       await this.#switchTo(borrowers);
     }
-    return [...reads].find((name) => this.#values.findExpected([name], borrowers) !== this.#current.get(name));
+    const replaced = [...reads].find((read) => {
+      const name = read.startsWith("@") && !this.#current.has(read) ? hiddenVariables : read;
+      return this.#values.findExpected([name], borrowers) !== this.#current.get(name);
+    });
+    return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;
   }
 
   /** Records the assignments of a command. `resultId` is the insert id of its result, if the result has that field. */
@@ -99,12 +107,12 @@ export class SessionVariables {
 
   /** Returns the value that the borrowers expect in place of a current value, if it is another value and can be restored. */
   #findReplacement({ name, number }: Value, borrowers: readonly Borrower[]): Value | undefined {
-    const expected = counts.includes(name) ? undefined : this.#values.findExpected([name], borrowers);
+    const expected = isRestorable(name) ? this.#values.findExpected([name], borrowers) : undefined;
     return expected?.number === number ? undefined : expected;
   }
 
   #mustSave(current: Value, borrowers: readonly Borrower[]): boolean {
-    if (counts.includes(current.name) || this.#copies.has(current)) return false;
+    if (!isRestorable(current.name) || this.#copies.has(current)) return false;
     return this.#findReplacement(current, borrowers) ? this.#values.isNeeded(current) : this.#values.isNeededOutside(current, borrowers);
   }
 
@@ -136,15 +144,21 @@ export class SessionVariables {
   }
 }
 
-/** Adds the variables that a statement assigns, and the counts that it reads from an earlier command. */
+function isRestorable(name: string): boolean {
+  return name === insertId || name.startsWith("@");
+}
+
+/** Adds the values that a statement assigns, and the values that it reads from an earlier command. */
 function scanStatement(statement: string, reads: Set<string>, writes: Set<string>): void {
   let isTarget = assignsAll.test(statement);
   const operators = assignsWithEquals.test(statement) ? [":=", "="] : [":="];
+  const record = (name: string, isWrite: boolean) => (isWrite || writes.has(name) ? writes : reads).add(name);
   for (const { groups = {} } of matchOutsideQuotes(statement, event, findToken)) {
-    const { variable, operator = "", count, into, setsId } = groups;
+    const { variable, operator = "", count, draws, sequence, into, setsId } = groups;
     isTarget ||= into !== undefined;
-    if (variable && (isTarget || operators.includes(operator))) writes.add(`@\`${variable.toLowerCase()}\``);
-    if (count && !writes.has(count.toUpperCase())) reads.add(count.toUpperCase());
+    if (variable) record(`@\`${variable.toLowerCase()}\``, isTarget || operators.includes(operator));
+    if (count) record(count.toUpperCase(), false);
+    if (sequence) record(`LASTVAL(${sequence.replaceAll("`", "")})`, draws !== undefined);
     if (setsId) writes.add(insertId);
   }
 }

@@ -547,7 +547,7 @@ export class Branch implements Owner {
   async #checkSequences(statement: string): Promise<void> {
     try {
       const replaced = await this.#sequences.record(statement, listBorrowers());
-      if (replaced) this.#state.failByReplacedValue(this.resource, replaced);
+      if (replaced) this.#state.failByReplacedValue(this.resource, `${replaced}()`);
     } catch (error) {
       this.#state.failAt(this.resource, error);
     }
