@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// TestJavaSessionsAtMySQL runs the slow checks of driver/sessionchecks, and the mutants of the rest.
+// TestJavaSessionsAtMySQL runs the slow checks and the mutants of driver/sessionchecks.
 func TestJavaSessionsAtMySQL(t *testing.T) {
 	t.Parallel()
 	w := newMixedWorld(t, "mariadb-mysql")
