@@ -176,3 +176,30 @@ func TestGormWithoutAContext(t *testing.T) {
 	}
 	w.Want(100, 100)
 }
+
+// TestGormCleanupAfterKilledStatement: gavel refuses the deferred statement, so the pool must not
+// keep the session.
+func TestGormCleanupAfterKilledStatement(t *testing.T) {
+	w, pool := banktest.NewWithMaria(t), banktest.MariaPool(t)
+	db := openGormWith(t, mysql.New(mysql.Config{
+		Conn: openDB(t, sqltx.New("bank_m", pool, sqltx.MariaDB, sqltx.NativeMySQL()))}))
+	limited, err := db.DB()
+	if err != nil {
+		t.Fatal(err)
+	}
+	limited.SetMaxOpenConns(1)
+	_ = banktest.WantAborted(t, w.Client.InTx(t.Context(), func(ctx context.Context) (err error) {
+		db := db.WithContext(ctx)
+		defer func() { err = errors.Join(err, db.Exec("SET foreign_key_checks = 1").Error) }()
+		return errors.Join(db.Exec("SET foreign_key_checks = 0").Error,
+			db.Exec("KILL QUERY CONNECTION_ID()").Error)
+	}))
+	var hasChecks bool
+	err = w.Client.InTx(t.Context(), func(ctx context.Context) error {
+		return db.WithContext(ctx).Raw("SELECT @@foreign_key_checks").Scan(&hasChecks).Error
+	})
+	if limit := pool.Stats().MaxOpenConnections; err != nil || !hasChecks || limit != 1 {
+		t.Errorf("foreign keys are checked: %v; the pool's limit is %d; error: %v", hasChecks,
+			limit, err)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/integration/libraries"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 func TestMain(m *testing.M) {
@@ -77,6 +78,27 @@ func transfer(t *testing.T, r libraries.Row) {
 		t.Errorf("error %v, want that of the function", err)
 	}
 	w.Want(70, 130)
+	recoverFromLostConnections(t, w, move)
+}
+
+// recoverFromLostConnections ends the sessions of a transaction. The next transaction must commit.
+func recoverFromLostConnections(t *testing.T, w *banktest.World, move libraries.Move) {
+	err := w.Client.InTx(t.Context(), func(ctx context.Context) error {
+		if err := move(ctx, 1); err != nil {
+			t.Errorf("the transfer before the loss: %v", err)
+		}
+		for _, server := range []*pghost.Server{banktest.A, banktest.B} {
+			banktest.Exec(t, server, `SELECT pg_terminate_backend(pid, 60000) FROM pg_locks
+				WHERE relation = 'acct'::regclass AND mode = 'RowExclusiveLock'`)
+		}
+		return move(ctx, 1)
+	})
+	_ = banktest.WantAborted(t, err)
+	err = w.Client.InTx(t.Context(), func(ctx context.Context) error { return move(ctx, 30) })
+	if err != nil {
+		t.Errorf("the transfer after the loss: %v", err)
+	}
+	w.Want(40, 160)
 }
 
 const (
