@@ -93,7 +93,8 @@ func (s *untidyShop) runUntidy(
 				s.atBank(ctx, `SELECT pg_advisory_unlock(77)`))
 		}()
 		err = errors.Join(s.atBank(ctx, `SELECT pg_advisory_lock(77)`), s.buyOne(ctx),
-			s.atStock(ctx, `DO GET_LOCK('import', 0)`), s.atStock(ctx, `SET foreign_key_checks = 0`))
+			s.atStock(ctx, `DO GET_LOCK('import', 0)`),
+			s.atStock(ctx, `SET foreign_key_checks = 0`))
 		if wasReached = err == nil; wasReached {
 			err = mishap(ctx)
 		}
@@ -144,7 +145,9 @@ func (s *untidyShop) loseDeadlock(ctx context.Context, finishRival func()) error
 func (s *untidyShop) listMishaps() map[string]func(context.Context) error {
 	return map[string]func(context.Context) error{
 		"its own error": func(context.Context) error { return errPoor },
-		"a deadlock":    func(ctx context.Context) error { return s.loseDeadlock(ctx, s.beginRival()) },
+		"a deadlock": func(ctx context.Context) error {
+			return s.loseDeadlock(ctx, s.beginRival())
+		},
 		"a lock timeout": func(ctx context.Context) error {
 			rival, err := s.admin.Begin()
 			s.check(err)

@@ -237,7 +237,9 @@ func TestBranchGivesWayToPendingBackupLock(t *testing.T) {
 						s.check(execOn(conn)(t.Context(), text))
 					}
 				})
-				testmain.Await(t, text, func() bool { return s.countSessions(admin, condition) > 0 })
+				testmain.Await(t, text, func() bool {
+					return s.countSessions(admin, condition) > 0
+				})
 			}
 			err := s.client.InTx(t.Context(), func(ctx context.Context) error {
 				s.check(s.buy(ctx))
