@@ -89,6 +89,8 @@ class Scope:
     hazard: Heuristic | None = None
     #: Work was refused, so the program's cleanup may be missing at any database. No pool may get its sessions back.
     has_refused_work = False
+    #: Django has sent, or tried to send, a statement that may change a session's locks or settings.
+    may_have_changed_session = False
     #: The watchdog closes the connection to a silent database.
     has_outage = False
     #: The transaction is open, has no Committer yet, and has not failed.

@@ -26,7 +26,7 @@ from .._branch.driver import ENDED, Driver, Status
 from .._core.adapter import Adapter
 from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
-from .._errors import Aborted, sqlstate
+from .._errors import Aborted, log, sqlstate
 from .._fork import ProcessMutex
 from .._legacy import Takeover
 from .._policy import Policy
@@ -41,6 +41,7 @@ from .mysql import patch_mysql_drivers
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
 #: An adapter sets these attributes of its database.
+_PLAIN_STARTS = ("select", "insert", "update", "delete", "savepoint", "release", "rollback")
 ADAPTER_ATTRIBUTES = ("gavel_adapter", *_SAVEPOINT_METHODS)
 _DATABASE = PrivateNames(
     "Django", *_SAVEPOINT_METHODS, "create_cursor", "execute_wrappers", "needs_rollback", "run_on_commit",
@@ -246,6 +247,8 @@ def watch_statements(connection: Any) -> None:
 
 def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     database = context["connection"]
+    if database.in_atomic_block and _may_change_session(sql) and (scope := current_scope()):
+        scope.may_have_changed_session = True
     if _is_ordinary_statement(database):
         return execute(sql, params, many, context)
     with add_django_class(database):
@@ -253,6 +256,12 @@ def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many:
         if adapter := get_adapter(database):
             adapter.record_statement(sql)
         return execute(sql, params, many, context)
+
+
+def _may_change_session(sql: object) -> bool:
+    """Reports whether a statement may set or restore state that a rollback does not undo."""
+    text = str(sql).lower()
+    return not text.startswith(_PLAIN_STARTS) or "_lock" in text or "_unlock" in text or "@" in text
 
 
 @contextlib.contextmanager
@@ -471,8 +480,11 @@ class DatabaseAdapter(Adapter):
         # A cache that assumes a commit only drops too many rows. A cache that assumes a rollback serves stale rows.
         is_commit = self.scope.may_have_committed or (self.scope.hazard is not None and self._has_joined)
         is_closed = self._has_joined and self._driver.status() is Status.CLOSED
-        is_dirty = self._has_joined and self.scope.has_refused_work and not self._is_enclosed
+        # The thread keeps its connection, so a needless close would drop a lock or a setting from before the block.
+        may_need_cleanup = self.scope.may_have_changed_session or _execute_statement not in database.execute_wrappers
+        is_dirty = self._has_joined and self.scope.has_refused_work and may_need_cleanup and not self._is_enclosed
         if is_dirty and not is_closed and database.connection is not None:
+            log.warning("the connection of %r is closed, because its failed block could not clean up", database.alias)
             self._driver.close()  # Django's close() may only return the connection to a pool.
             is_closed = True
         may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)

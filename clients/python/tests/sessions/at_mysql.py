@@ -76,6 +76,15 @@ class Sessions(Shop):
                 session.execute(insert(Invoice).values(id=id))
         self.expect_rows(4, 4)
 
+    def test_query_with_a_setting_is_no_write(self) -> None:
+        if "MariaDB" not in OBSERVERS[0].execute("SELECT VERSION()").fetchone()[0]:
+            return
+        self.connect(DRIVER)
+        with self.client.transaction(), self.Session() as reader:
+            reader.scalars(select(Order.id)).all()
+            query = text("SET STATEMENT max_statement_time = 5 FOR SELECT 2")
+            self.assertEqual(reader.scalar(query, bind_arguments={"mapper": Order}), 2)
+
     def test_second_session_cannot_shorten_a_stream(self) -> None:
         def copy_orders(batch_size: int) -> None:
             with self.client.transaction(), self.Session() as reader, self.Session() as writer:

@@ -23,6 +23,7 @@ from .session_block import BlockSession
 _QUERY = re.compile(
     r"[\s(]*(?:(?:--.*\n|/\*[^*]*\*/)[\s(]*){0,10000}(?:SELECT|WITH|(?P<setting>SHOW|SET))\b[^;]*(?:;\s*)?", re.I
 )
+_STATEMENT = re.compile(r"\s+STATEMENT\b", re.I)
 _NOTIFY = re.compile("pg_notify", re.I)
 
 
@@ -37,12 +38,16 @@ class StatementWatch:
         self._is_write = not is_query or any(map(_is_known_write, visitors.iterate(statement)))
         # A check would take the snapshot before SET TRANSACTION.
         self._is_setting = bool(text and text["setting"])
+        # MariaDB's SET STATEMENT may have several results, so a postponed check could not follow it.
+        self._ends_checks = bool(text and text["setting"] and _STATEMENT.match(text.string, text.end("setting")))
         self._blocks: dict[Connection, BlockSession] = {}
         self._detectors: dict[Connection, WriteDetector] = {}
 
     def add_connection(self, connection: Connection, block: BlockSession) -> None:
         """Must come before the statement uses the connection."""
         self._blocks[connection] = block
+        if self._ends_checks:
+            block.finish_checks()
         is_covered = connection in self._detectors or connection in block.open_checks
         if self._is_write:
             block.record_write()

@@ -101,6 +101,18 @@ class TestWithCommits(TransactionTestCase):
             cursor.execute("SELECT @@foreign_key_checks")
             self.assertEqual(cursor.fetchone(), (1,))
 
+    def test_refused_query_keeps_a_lock_from_before_the_block(self) -> None:
+        with connection.cursor() as cursor:
+            cursor.execute("DO GET_LOCK(DATABASE(), 0)")
+        with self.assertRaises(transaction.TransactionManagementError), transaction.atomic():
+            create_both()
+            with self.assertRaises(db.IntegrityError):
+                Invoice.objects.create(replaces_id=-1)
+            count_both()
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT RELEASE_LOCK(DATABASE())")
+            self.assertEqual(cursor.fetchone(), (1,))
+
     def test_autocommit_of_the_driver_ends_with_the_block(self) -> None:
         for is_on in True, False:
             count_both()
