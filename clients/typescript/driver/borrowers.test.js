@@ -151,15 +151,21 @@ if (atMysql) {
     }
   });
 
-  test("a variable that only a procedure assigns is right, or its statement fails", async (t) => {
+  test("a variable that only a procedure assigns is right, or causes a warning", async (t) => {
     for (const bank of [0, 1]) {
       const { run, transaction, runLocal, purchase, addItem, listItems } = await openShop(t, "pg", bank);
       await run(`CREATE PROCEDURE ${purchase}(name text) BEGIN INSERT INTO ${purchase} (buyer) VALUES (name); SET @id = LAST_INSERT_ID(); END`);
       const buy = (buyer, wait, first = "DO 0") => runLocal(first, `CALL ${purchase}('${buyer}')`, wait, addItem("@id", buyer));
       const [first, second] = [createMeeting(), createMeeting()];
-      await assert.rejects(transaction(() => Promise.allSettled(buyers.map((buyer) => buy(buyer, first)))), replaced);
+      const emitWarning = t.mock.method(process, "emitWarning", () => {});
+      const countWarnings = () => emitWarning.mock.calls.filter((call) => /value of another task/.test(call.arguments[0].message)).length;
+      const undo = new Error("undo");
+      await assert.rejects(transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, first))).then(() => Promise.reject(undo))), undo);
+      assert.equal(countWarnings(), 1, "no warning about the variable");
       await transaction(() => buy("a", "DO 0").then(() => buy("b", "DO 0")));
       await transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, second, "SET @id = NULL"))));
+      assert.equal(countWarnings(), 1);
+      emitWarning.mock.restore();
       assert.deepEqual(await listItems(), ["aa", "bb", "xx", "yy", "zz"]);
     }
   });

@@ -2,10 +2,11 @@
 // values that other borrowers still need, and restores the values of the new borrower. The saved values stay in user variables
 // of the session, so they keep their types.
 //
-// No statement can set ROW_COUNT(), FOUND_ROWS() or MariaDB's LASTVAL(). A variable that only a procedure names cannot be saved.
-// A statement that would read such a value after its replacement fails instead.
+// No statement can set ROW_COUNT(), FOUND_ROWS() or MariaDB's LASTVAL(). A statement that would read such a value after its
+// replacement fails instead. A variable that only a procedure names cannot be saved either, and causes a warning.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
+import { emitWarning } from "../base/errors.js";
 import { matchOutsideQuotes } from "../base/scanner.js";
 import { SessionValues } from "../core/borrowers.js";
 import type { Value } from "../core/borrowers.js";
@@ -46,6 +47,7 @@ export interface Usage {
 
 /** The variables of one branch's session. */
 export class SessionVariables {
+  #hasWarned = false;
   readonly #values = new SessionValues();
   // The values that the session has now.
   readonly #current = new Map<string, Value>();
@@ -82,10 +84,14 @@ export class SessionVariables {
       await nextTurn();
       await this.#switchTo(borrowers);
     }
-    const replaced = [...reads].find((read) => {
-      const name = read.startsWith("@") && !this.#current.has(read) ? hiddenVariables : read;
-      return this.#values.findExpected([name], borrowers) !== this.#current.get(name);
-    });
+    const isReplaced = (name: string) => this.#values.findExpected([name], borrowers) !== this.#current.get(name);
+    const unassigned = [...reads].find((name) => name.startsWith("@") && !this.#current.has(name));
+    // The variable may be older than the transaction. Its value is right then, so the statement must run.
+    if (unassigned && !this.#hasWarned && isReplaced(hiddenVariables)) {
+      this.#hasWarned = true;
+      emitWarning(`${unassigned} may have the value of another task`, "concurrent tasks have called procedures on one connection; assign the variable before the CALL");
+    }
+    const replaced = [...reads].find(isReplaced);
     return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;
   }
 
