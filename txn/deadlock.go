@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -57,12 +58,17 @@ type LockHolder struct {
 // databases. A retry may succeed.
 type Deadlock struct {
 	// Waits lists the transactions, starting with the victim. Each transaction waits for the next,
-	// and the last waits for the first.
+	// and the last waits for the first. A single transaction is in a cycle with a backup's lock.
 	Waits []LockWait
 }
 
 // Error names the transactions, the resources and the locks.
 func (d *Deadlock) Error() string {
+	if len(d.Waits) == 1 {
+		w := d.Waits[0]
+		return fmt.Sprintf("deadlock with a backup's lock; %s waits at %s for %s", w.ID, w.Resource,
+			cmp.Or(w.Lock, "a lock"))
+	}
 	var b strings.Builder
 	b.WriteString("deadlock over several databases")
 	for i, w := range d.Waits {
