@@ -249,7 +249,7 @@ type Result struct {
 	// Closing names the operator who closed the transaction, and the reason. It is set in
 	// StateClosed.
 	Closing Closing
-	// Grant is set only in the response to a [CommitRequest] with Delegate. Outcome is then unknown.
+	// Grant is set only in response to a [CommitRequest] with Delegate. Outcome is then unknown.
 	Grant *Grant
 }
 

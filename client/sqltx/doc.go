@@ -69,8 +69,8 @@
 //	                     tables are allowed
 //	USE                  of another database: the branch is not prepared
 //	the connection       keeps a prepared branch until the decision, also in a called process. A
-//	                     slow XA COMMIT continues after InTx has returned. The connection is closed
-//	                     after a late commit, if no decision arrives, or if its pool is blocked
+//	                     slow XA COMMIT continues after InTx has returned. The connection is
+//	                     closed after a late commit, without a decision, or if its pool is blocked
 //	an idle branch       is disconnected after the transaction's timeout plus up to two seconds
 //	the context ends     the server may continue the running statement, and keeps its locks until
 //	                     that ends; max_statement_time bounds it

@@ -133,7 +133,8 @@ func (c *Core) resourcesToConfirm(rep protocol.Reply) (id txn.ID, resources []st
 	}
 	isUnapplied := r.Outcome == txn.OutcomeCommitted && slices.ContainsFunc(r.Branches,
 		func(b txn.BranchStatus) bool { return b.State == txn.BranchPrepared })
-	if isUnapplied || r.Grant != nil || r.Outcome == txn.OutcomeRolledBack && r.Plan == txn.PlanParallel {
+	if isUnapplied || r.Grant != nil ||
+		r.Outcome == txn.OutcomeRolledBack && r.Plan == txn.PlanParallel {
 		for _, b := range r.Branches {
 			resources = append(resources, b.Resource)
 		}

@@ -239,9 +239,8 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 // other branches. That client reports the database's error separately.
 func (m *Machine) abortOnMissingVotes(t *transaction, votes []txn.BranchVote) {
 	for _, b := range t.branches {
-		isCovered := b.no == t.delegateNo || slices.ContainsFunc(votes, func(v txn.BranchVote) bool {
-			return v.Branch == b.no
-		})
+		isCovered := b.no == t.delegateNo ||
+			slices.ContainsFunc(votes, func(v txn.BranchVote) bool { return v.Branch == b.no })
 		switch {
 		case isCovered || !t.isUndecided():
 		case b.part == "":
@@ -291,7 +290,8 @@ func (m *Machine) handleVote(e Voted) {
 // durable the transaction is DECIDING, and nothing may roll it back: the record may reach the disk
 // whatever happens to this process.
 func (m *Machine) decideIfAllVoted(t *transaction) {
-	if t.state != txn.StatePreparing || t.plan == txn.PlanDelegate || t.firstUnvotedBranch() != nil {
+	isCollecting := t.state == txn.StatePreparing && t.plan != txn.PlanDelegate
+	if !isCollecting || t.firstUnvotedBranch() != nil {
 		return
 	}
 	if t.usesGrant {

@@ -192,7 +192,7 @@ func validateDelegateVotes(t *transaction, votes []txn.BranchVote) error {
 			return invalidFieldError("votes", "branch %d decides, and must not vote %s", v.Branch,
 				v.Vote)
 		case v.Vote == txn.VoteCommitted && !t.clientNotified:
-			return invalidFieldError("votes", "branch %d must not commit before its grant", v.Branch)
+			return invalidFieldError("votes", "branch %d commits before its grant", v.Branch)
 		case v.Vote == txn.VoteCommitted:
 			committed = true
 		case v.Vote == txn.VoteNo && !isDelegate:

@@ -31,7 +31,7 @@ func (s *session) withShortLockWait(ctx context.Context, write func() error) err
 // backupCycleSQL lists the sessions that are probably in this cycle, which the server does not
 // detect because it has two lock managers:
 //
-//	the INSERT of a branch's row ─▶ a requested global lock ─▶ a running write ─▶ the branch's rows
+//	a branch's INSERT ─▶ a requested global lock ─▶ a running write ─▶ the branch's rows
 //
 // FLUSH and a change of read_only request that lock, and are listed only until it is granted. The
 // write may wait for the branch through other transactions, so any wait for a row counts.

@@ -31,7 +31,7 @@ func TestListingSucceedsBehindABackupLock(t *testing.T) {
 		stored := backup.queryNumber("SELECT high FROM gavel.identity")
 		l, err := r.List(t.Context(), f)
 		if err != nil || len(l.Branches) == 0 || l.Position.LSN != stored {
-			t.Errorf("after %s, with position %d, the listing is %+v: %v", statements, stored, l, err)
+			t.Errorf("after %s at %d, the listing is %+v: %v", statements, stored, l, err)
 		}
 		xabranch.Discard(backup.Conn)
 		await(t, "the raised position", func() bool {
@@ -54,7 +54,8 @@ func TestDescribeWaitsForAShortBackupLock(t *testing.T) {
 		described <- err
 	}()
 	await(t, "a wait of two seconds", func() bool {
-		return len(described) > 0 || backup.ask("SELECT COUNT(*) FROM information_schema.processlist "+
+		return len(described) > 0 || backup.ask("SELECT COUNT(*) "+
+			"FROM information_schema.processlist "+
 			"WHERE info LIKE 'UPDATE gavel.identity%' AND time >= 2") != "0"
 	})
 	backup.run("UNLOCK TABLES")

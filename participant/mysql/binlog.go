@@ -30,7 +30,7 @@ func checkBinaryLogSync(place xabranch.Place, engine string) participant.Check {
 	return check.OK("the binary log, if there is one, is synced")
 }
 
-const xaLimitsFix = "-- Check your tools and queries against \"Risks of XA\" in docs/guides/mysql.md"
+const xaLimitsFix = "-- Check your tools and SQL against \"Risks of XA\" in docs/guides/mysql.md"
 
 // checkXALimits returns one warning with the ways in which XA gives wrong results at this server.
 // No setting that the adapter could check removes them.
@@ -44,7 +44,8 @@ func checkXALimits(place xabranch.Place, engine string) participant.Check {
 	default:
 		risks = append(risks, "the binary log gets a branch's rows before its outcome, so gh-ost, "+
 			"Spirit and Debezium apply changes that were rolled back",
-			"a replica can stop if it began with a dump under load, or if a table has no primary key")
+			"a replica can stop if it began with a dump under load, or if a table has no "+
+				"primary key")
 		if place.MariaDB() || place.TooOld() {
 			risks = append(risks, "after a crash, a replica may hold other data than this server")
 		}

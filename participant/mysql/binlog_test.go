@@ -36,7 +36,8 @@ func TestPureWarningNamesTheRisksOfItsServer(t *testing.T) {
 		{"11.8.9-MariaDB", "", true, []string{readers, crash, locks}},
 		{"12.3.1-MariaDB", "InnoDB", true, []string{locks, failover}},
 	} {
-		got := checkXALimits(xabranch.Place{Version: c.version, BinaryLog: c.hasBinaryLog}, c.engine)
+		place := xabranch.Place{Version: c.version, BinaryLog: c.hasBinaryLog}
+		got := checkXALimits(place, c.engine)
 		named := slices.DeleteFunc([]string{readers, crash, locks, failover},
 			func(risk string) bool { return !strings.Contains(got.What, risk) })
 		if !slices.Equal(named, c.want) || (got.Level == participant.LevelWarn) != (c.want != nil) {

@@ -38,8 +38,8 @@ func detachBranch(ctx context.Context, s *session, name txn.Name, holder uint64)
 	case err != nil:
 		return s.trackError(err)
 	case !isIdle.Valid && isMariaDB: // At MySQL, a kill is always safe.
-		return errors.New("the session has just ended, or the account lacks PROCESS; without that " +
-			"privilege no session is killed, because a migration could be running")
+		return errors.New("the session has just ended, or the account lacks PROCESS; without " +
+			"that privilege no session is killed, because a migration could be running")
 	case isIdle.Valid && !isIdle.Bool:
 		return nil
 	case awaitsLock:

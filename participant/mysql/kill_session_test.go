@@ -41,5 +41,5 @@ func TestKillSessionSparesTheSessionsOfARestartedServer(t *testing.T) {
 	}
 	victim.run("DO 0")
 	killer.run(branchsql.Fill(branchsql.KillSession, serverID, id, mark))
-	await(t, "the end of the session", func() bool { return victim.PingContext(t.Context()) != nil })
+	await(t, "the session's end", func() bool { return victim.PingContext(t.Context()) != nil })
 }

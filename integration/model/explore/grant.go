@@ -37,8 +37,8 @@ func grantScenarios() []Scenario {
 			Bounds: Bounds{Rollbacks: 1}},
 		{Name: "a read with a hold", Resources: ab, Reads: readOfBoth(Read{Hold: true}),
 			MustSee: []string{sightHeldGrant}},
-		{Name: "a barrier", Resources: ab, Transactions: withObserver(StartsEarly, granted("a", "b")),
-			MustSee: []string{"lookup finds a marker"}},
+		{Name: "a barrier", Resources: ab, MustSee: []string{"lookup finds a marker"},
+			Transactions: withObserver(StartsEarly, granted("a", "b"))},
 		{Name: "sweeps and a deadline", Large: true, Resources: bQuiet,
 			Bounds: Bounds{Ticks: 2, Sweeps: 2}},
 		{Name: "failover of the delegate", Large: true, Resources: aQuiet,
@@ -72,7 +72,8 @@ func granted(names ...string) []Transaction {
 // grantChoices lets a client ask for its grant. If it has none, it may also give up.
 func (w *world) grantChoices(all []choice, i int) []choice {
 	c := &w.clients[i]
-	all = some(all, w.isReady(i) && (!c.hasAskedForGrant || w.left.Repeats > 0), doAskForGrant, i, 0)
+	mayAsk := w.isReady(i) && (!c.hasAskedForGrant || w.left.Repeats > 0)
+	all = some(all, mayAsk, doAskForGrant, i, 0)
 	return some(all, c.hasAskedForGrant && w.left.Noes > 0, doDecideNo, i, 0)
 }
 
@@ -93,7 +94,7 @@ func (w *world) askForGrant(i int) {
 // checkGrantRecord checks the DELEGATE record of a transaction that has begun without a delegate.
 func (w *world) checkGrantRecord(e *entry, r protocol.DelegateRecord) {
 	if e.epoch != w.epoch || e.toldBack || e.sentBack || r.Branches[0].Branch != e.delegate {
-		w.fail(CommitValidity, "%d is delegated after its rollback, or to a wrong branch", e.id.Seq())
+		w.fail(CommitValidity, "%d is delegated too late, or to a wrong branch", e.id.Seq())
 	}
 	e.timeline = r.Branches[0].Evidence.Timeline
 }

@@ -32,8 +32,8 @@
 // Some leave the decision to one of their databases, if that keeps markers: the client prepares all
 // other branches by itself, and then commits the delegate's with its marker, or calls it off. Its
 // commit may answer late or never, may come after the coordinator had it decided otherwise, and a
-// failover may take it back. In some worlds the client names its delegate at the commit instead, and
-// waits for a grant.
+// failover may take it back. In some worlds the client names its delegate at the commit instead,
+// and waits for a grant.
 //
 // Some call other processes, which enlist as parts of their own, at any database, prepare, and send
 // their votes home. Such a call may be lost, made again, or doubled by the network; the processes

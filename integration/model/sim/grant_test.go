@@ -14,11 +14,13 @@ func (k *work) askForGrant() {
 	w, b := k.c.w, k.branches[k.namedDelegate-1]
 	r := k.commitRequest()
 	r.Delegate = k.namedDelegate
-	r.Votes = slices.DeleteFunc(r.Votes, func(v txn.BranchVote) bool { return v.Branch == r.Delegate })
+	r.Votes = slices.DeleteFunc(r.Votes,
+		func(v txn.BranchVote) bool { return v.Branch == r.Delegate })
 	w.request(protocol.Commit{Request: r}, func(rep protocol.Reply, ok bool) {
 		switch {
 		case ok && rep.Err == nil && rep.Result.Grant != nil:
-			k.delegate, k.votes, b.at = r.Delegate, slices.Clone(rep.Result.Grant.Votes), rep.Result.Grant.At
+			grant := rep.Result.Grant
+			k.delegate, k.votes, b.at = r.Delegate, slices.Clone(grant.Votes), grant.At
 			k.c.think(k.decide)
 		case ok && rep.Err == nil && known(rep.Result):
 			k.finish()

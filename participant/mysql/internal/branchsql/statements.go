@@ -57,7 +57,8 @@ const limitIdleTimeouts = ` /*M! , @gavel_idle = @@idle_transaction_timeout, ` +
 // those of MariaDB's idle timeouts that were not 0.
 const RestoreSession = `last_insert_id = ` +
 	`COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), @gavel_insert_id = NULL` +
-	` /*M! , idle_transaction_timeout = IF(@gavel_idle, @gavel_idle, @@idle_transaction_timeout), ` +
+	` /*M! , idle_transaction_timeout = ` +
+	`IF(@gavel_idle, @gavel_idle, @@idle_transaction_timeout), ` +
 	`idle_readonly_transaction_timeout = ` +
 	`IF(@gavel_idle_read, @gavel_idle_read, @@idle_readonly_transaction_timeout), ` +
 	`idle_write_transaction_timeout = ` +
