@@ -80,7 +80,7 @@ final class AttachedBranches {
       Branch.End end = chooseEnd(branch, transaction);
       CompletableFuture<Void> done = background.start(() -> end(branch, end));
       // The program would use its own connection as soon as the call returns.
-      boolean mayContinue = end == Branch.End.COMMIT && branch.source != branch.connection;
+      boolean mayContinue = end == Branch.End.COMMIT && Eviction.canReplace(branch.source);
       ends.add(mayContinue ? CompletableFuture.anyOf(done, timeout) : done);
     }
     held.clear();
