@@ -29,7 +29,7 @@ var attention = regexp.MustCompile(`"level":"(WARN|ERROR)"|\b(ERROR|FATAL|PANIC|
 
 // TestHealthySystemIsQuiet: applications commit, roll back and vote No at three databases, and the
 // coordinator is restarted. No log has a line that asks for attention, except that each start names
-// the risk of migrations at MariaDB once.
+// the risks of XA and of migrations at MariaDB once.
 func TestHealthySystemIsQuiet(t *testing.T) {
 	t.Parallel()
 	// Other tests cause errors at the shared servers.
@@ -52,12 +52,15 @@ func TestHealthySystemIsQuiet(t *testing.T) {
 		runMixedLoad(t, r, p)
 		must(t, p.Stop(t.Context()))
 		output := p.Current().Output()
-		const risk = "an online ALTER TABLE"
-		if n := strings.Count(output, risk); n != 1 {
-			t.Errorf("gavel warns %d times about migrations, want once", n)
+		const migrationRisk, xaRisks = "an online ALTER TABLE", "XA has risks"
+		for _, risk := range []string{migrationRisk, xaRisks} {
+			if n := strings.Count(output, risk); n != 1 {
+				t.Errorf("gavel warns %d times with %q, want once", n, risk)
+			}
 		}
 		for line := range strings.Lines(output) {
-			if attention.MatchString(line) && !strings.Contains(line, risk) {
+			if attention.MatchString(line) && !strings.Contains(line, migrationRisk) &&
+				!strings.Contains(line, xaRisks) {
 				t.Errorf("gavel says %s", line)
 			}
 		}

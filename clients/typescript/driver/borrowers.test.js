@@ -158,7 +158,7 @@ if (atMysql) {
       const buy = (buyer, wait, first = "DO 0") => runLocal(first, `CALL ${purchase}('${buyer}')`, wait, addItem("@id", buyer));
       const [first, second] = [createMeeting(), createMeeting()];
       const emitWarning = t.mock.method(process, "emitWarning", () => {});
-      const countWarnings = () => emitWarning.mock.calls.filter((call) => /value of another task/.test(call.arguments[0].message)).length;
+      const countWarnings = () => emitWarning.mock.calls.filter((call) => /value of another task/.test(String(call.arguments[0]))).length;
       const undo = new Error("undo");
       await assert.rejects(transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, first))).then(() => Promise.reject(undo))), undo);
       assert.equal(countWarnings(), 1, "no warning about the variable");

@@ -41,6 +41,7 @@ from .mysql import patch_mysql_drivers
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
 #: An adapter sets these attributes of its database.
+_LOCK_FUNCTION = re.compile("_(un)?lock")
 _PLAIN_STARTS = ("select", "insert", "update", "delete", "savepoint", "release", "rollback")
 ADAPTER_ATTRIBUTES = ("gavel_adapter", *_SAVEPOINT_METHODS)
 _DATABASE = PrivateNames(
@@ -261,7 +262,7 @@ def _execute_statement(execute: Callable[..., Any], sql: str, params: Any, many:
 def _may_change_session(sql: object) -> bool:
     """Reports whether a statement may set or restore state that a rollback does not undo."""
     text = str(sql).lower()
-    return not text.startswith(_PLAIN_STARTS) or "_lock" in text or "_unlock" in text or "@" in text
+    return not text.startswith(_PLAIN_STARTS) or "@" in text or _LOCK_FUNCTION.search(text) is not None
 
 
 @contextlib.contextmanager

@@ -125,7 +125,8 @@ func faults(t *testing.T) (found []string) {
 		return []string{err.Error()}
 	}
 	for _, c := range d.Checks {
-		if c.Level != participant.LevelOK && !strings.HasPrefix(c.What, "an online ALTER TABLE") {
+		if c.Level != participant.LevelOK && !strings.HasPrefix(c.What, "an online ALTER TABLE") &&
+			!strings.HasPrefix(c.What, "XA has risks") {
 			found = append(found, c.What)
 		}
 	}
