@@ -35,7 +35,7 @@ class WriteDetector(Protocol):
         """
 
     def stop(self) -> None:
-        """Replaces a postponed poll whose result no longer matters."""
+        """Cancels a postponed poll whose result no longer matters."""
 
 
 class Branch(Claim, abc.ABC):
