@@ -130,6 +130,9 @@ type Enlisted struct {
 	// MayStayAttached reports whether the prepared branch may stay on the client's connection; see
 	// [CommitRequest.Attached]. Otherwise the client must detach the branch before it votes.
 	MayStayAttached bool
+	// MayDelegate reports whether the coordinator supports [CommitRequest.Delegate] for this
+	// branch. It does not change during an outage of the resource.
+	MayDelegate bool
 	// Kind is the kind of the resource, such as "postgres" or "mysql". Empty means unknown.
 	Kind string
 }
@@ -208,8 +211,8 @@ type CommitRequest struct {
 	Attached []BranchNo
 	// Delegate, if not zero, is a branch of the caller that is not prepared, and is to decide the
 	// transaction. Votes must not have its vote. The call returns a [Grant] when all other branches
-	// have voted Yes or ReadOnly. Otherwise it returns an outcome, as without this field. Only a
-	// coordinator in the same process supports the field.
+	// have voted Yes or ReadOnly. Otherwise it returns an outcome, as without this field. The
+	// branch needs [Enlisted.MayDelegate], because older coordinators ignore the field.
 	Delegate BranchNo
 }
 

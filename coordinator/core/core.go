@@ -462,6 +462,7 @@ func (c *Core) setOwners(branches []txn.Enlisted) {
 			d := rq.monitor.status.Description
 			branches[i].Owner, branches[i].ReadOnly = d.Owner, d.ReadOnly
 			branches[i].Kind, branches[i].MayStayAttached = d.Kind, d.MayStayAttached
+			branches[i].MayDelegate = d.Delegate && !c.cfg.Machine.Classic
 			if c.cfg.Machine.Shared {
 				branches[i].Owner.Right = rq.monitor.resolverLock
 			}

@@ -260,12 +260,13 @@ func (s *Server) CommitTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if result.Outcome != txn.OutcomeCommitted && !req.Intent {
+	if result.Outcome != txn.OutcomeCommitted && !req.Intent && result.Grant == nil {
 		return nil, wire.Status(&wire.OutcomeError{Result: result})
 	}
 	return &gavelv1.CommitTransactionResponse{
 		Transaction:      wire.EncodeResult(result),
 		PendingResources: result.Pending(),
+		Grant:            wire.EncodeGrant(result.Grant),
 	}, nil
 }
 

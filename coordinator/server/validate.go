@@ -78,7 +78,7 @@ func enlistRequest(r *gavelv1.EnlistBranchRequest) (txn.BeginRequest, error) {
 	}
 	return txn.BeginRequest{
 		ID: id, Resources: r.GetResources(), Delegate: r.GetDelegate(), Part: r.GetPart(),
-		Preparing: r.GetPreparing(), Attached: attached,
+		Preparing: r.GetPreparing(), Attached: attached, Delegate: txn.BranchNo(r.GetDelegate()),
 	}, nil
 }
 
@@ -109,6 +109,10 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 	attached, err := parseAttached(r.GetAttached())
 	if err != nil {
 		return none, err
+	}
+	if r.GetDelegate() > txn.MaxBranches {
+		return none, invalidField("delegate", "must be at most %d (got %d)", txn.MaxBranches,
+			r.GetDelegate())
 	}
 	return txn.CommitRequest{
 		ID: id, Votes: votes, Ack: wire.DecodeAckLevel(r.GetAckLevel()), Wait: wait,

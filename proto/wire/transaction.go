@@ -194,6 +194,7 @@ func EncodeEnlisted(branches []txn.Enlisted) []*gavelv1.Branch {
 			Kind:         clean(b.Kind),
 
 			MayStayAttached: b.MayStayAttached,
+			MayDelegate:     b.MayDelegate,
 		}
 	}
 	return out
@@ -224,7 +225,28 @@ func decodeEnlisted(b *gavelv1.Branch) (txn.Enlisted, error) {
 	}
 	return txn.Enlisted{Branch: name.Branch, Resource: b.GetResource(), Name: name,
 		At: DecodeEvidence(b.GetAt()), Owner: decodeOwner(b.GetOwner()),
-		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached(), Kind: b.GetKind()}, nil
+		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached(), Kind: b.GetKind(),
+		MayDelegate: b.GetMayDelegate()}, nil
+}
+
+// EncodeGrant writes a grant. The result is nil if g is nil.
+func EncodeGrant(g *txn.Grant) *gavelv1.Grant {
+	if g == nil {
+		return nil
+	}
+	return &gavelv1.Grant{Decision: txn.AppendDecision(nil, g.Votes), At: EncodeEvidence(g.At)}
+}
+
+// DecodeGrant reads a grant. The result is nil if g is nil. An error wraps txn.ErrDecision.
+func DecodeGrant(g *gavelv1.Grant) (*txn.Grant, error) {
+	if g == nil {
+		return nil, nil
+	}
+	votes, err := txn.ParseDecision(g.GetDecision())
+	if err != nil {
+		return nil, fmt.Errorf("wire: grant: %w", err)
+	}
+	return &txn.Grant{Votes: votes, At: DecodeEvidence(g.GetAt())}, nil
 }
 
 // DecodeDelegate reads which of the branches is the delegate; 0 is none. One that is none of them

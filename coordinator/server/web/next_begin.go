@@ -56,7 +56,8 @@ func commitWithNextBegin(
 			return nil, err
 		}
 		response := &commitResponse{CommitTransactionResponse: committed}
-		if next := parser.parseHeader(ctx); next != nil && !r.GetIntent() && ctx.Err() == nil {
+		isLast := !r.GetIntent() && committed.GetGrant() == nil
+		if next := parser.parseHeader(ctx); next != nil && isLast && ctx.Err() == nil {
 			ctx, cancel := context.WithTimeout(transport.Untraced(ctx), nextBeginTimeout)
 			defer cancel()
 			// An error must not hide the commit. The client's own Begin reports a lasting error.

@@ -1,8 +1,11 @@
 package xabranch
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 )
 
 // Schema returns the statements that set up a server. They need the privilege to create a database,
@@ -42,6 +45,25 @@ func Schema() []string {
 			PRIMARY KEY (log, db)
 		) ENGINE = InnoDB`,
 	}
+}
+
+// MarkerSchema returns the statements that make a database a delegate, after [Schema]. Clients then
+// run ordinary transactions there instead of XA branches. The statements leave existing objects
+// unchanged. The accounts have GRANT syntax, and are not escaped. The adapter's account needs only
+// [FinishGrants].
+func MarkerSchema(database string, applications ...string) []string {
+	all := []string{`CREATE TABLE IF NOT EXISTS gavel.marker (
+			txid CHAR(36) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
+			db INT UNSIGNED NOT NULL,
+			decision VARBINARY(4096)
+		) ENGINE = InnoDB`}
+	for _, account := range applications {
+		all = append(all, "GRANT INSERT ON gavel.marker TO "+account)
+	}
+	// The row is last, because clients act on it within a second.
+	return append(all, fmt.Sprintf("INSERT IGNORE INTO gavel.branch (name, db, connection, user) "+
+		"VALUES ('%s%d', _utf8mb4 X'%x', 0, CURRENT_USER())", branchsql.OptInPrefix,
+		databaseID(database), database))
 }
 
 // Grants returns [ApplicationGrants] followed by [AdapterGrants].

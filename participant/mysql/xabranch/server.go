@@ -32,6 +32,8 @@ type Place struct {
 	// LogsStatements and SessionLogsStatements report whether the global and the session's
 	// binlog_format are STATEMENT. Both are false without a binary log.
 	LogsStatements, SessionLogsStatements bool
+	// IsDelegate reports whether an operator has opted the database in with [MarkerSchema].
+	IsDelegate bool
 	// serverID is the server_id. system is the random number in gavel.identity.
 	serverID, system uint64
 	// session is the CONNECTION_ID().
@@ -87,7 +89,7 @@ const timeline = 1
 func Look(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
 	if err := p.scan(conn.QueryRowContext(ctx, branchsql.Identify),
-		&p.system, &p.Position.LSN); err != nil {
+		&p.system, &p.Position.LSN, &p.IsDelegate); err != nil {
 		return Place{}, setupError(err)
 	}
 	p.Position.Timeline = timeline

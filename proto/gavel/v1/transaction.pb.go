@@ -504,7 +504,10 @@ type Branch struct {
 	Released bool `protobuf:"varint,14,opt,name=released,proto3" json:"released,omitempty"`
 	// The kind of the resource, such as "postgres" or "mysql", set by BeginTransaction and
 	// EnlistBranch. Empty means unknown.
-	Kind          string `protobuf:"bytes,15,opt,name=kind,proto3" json:"kind,omitempty"`
+	Kind string `protobuf:"bytes,15,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Whether the coordinator can grant this branch the commit as the delegate, set by
+	// BeginTransaction and EnlistBranch. See CommitTransactionRequest.delegate.
+	MayDelegate   bool `protobuf:"varint,16,opt,name=may_delegate,json=mayDelegate,proto3" json:"may_delegate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -642,6 +645,13 @@ func (x *Branch) GetKind() string {
 		return x.Kind
 	}
 	return ""
+}
+
+func (x *Branch) GetMayDelegate() bool {
+	if x != nil {
+		return x.MayDelegate
+	}
+	return false
 }
 
 // BranchVote is the vote of a branch that the client has prepared, or has committed as the
@@ -1449,7 +1459,15 @@ type CommitTransactionRequest struct {
 	// Branch.may_stay_attached. With any ack_level, the call then returns when phase two begins. Commit
 	// the branches that have Branch.released, and roll back after ABORTED. In all other cases close
 	// the connections, and the coordinator finishes the branches.
-	Attached      []uint32 `protobuf:"varint,9,rep,packed,name=attached,proto3" json:"attached,omitempty"`
+	Attached []uint32 `protobuf:"varint,9,rep,packed,name=attached,proto3" json:"attached,omitempty"`
+	// Names the delegate at the commit: the number of a branch of this client that is not prepared,
+	// and has Branch.may_delegate. The votes must not have its vote. If all other branches vote
+	// VOTE_YES or VOTE_READ_ONLY, the response has a grant. The request can be repeated.
+	//
+	// Report the result in a second request without this field. That request needs only the
+	// delegate's vote. Until the client has sent COMMIT, it may always roll the delegate back and
+	// report VOTE_NO.
+	Delegate      uint32 `protobuf:"varint,10,opt,name=delegate,proto3" json:"delegate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1547,8 +1565,72 @@ func (x *CommitTransactionRequest) GetAttached() []uint32 {
 	return nil
 }
 
-// Response of CommitTransaction. It is returned only for a committed transaction, and for an
-// intent.
+func (x *CommitTransactionRequest) GetDelegate() uint32 {
+	if x != nil {
+		return x.Delegate
+	}
+	return 0
+}
+
+// Grant allows a client to commit its delegate's branch together with a marker. From then on, only
+// the marker or a VOTE_NO of the delegate decides the transaction.
+type Grant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The content of the marker, which the client stores unchanged: the votes and the evidence of all
+	// other branches.
+	Decision []byte `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"`
+	// The identity of the database at which the marker must be committed, and its timeline.
+	At            *Evidence `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Grant) GetDecision() []byte {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
+}
+
+func (x *Grant) GetAt() *Evidence {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+// Response of CommitTransaction. It is returned only for a committed transaction, for an intent,
+// and for a grant.
 type CommitTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The committed transaction.
@@ -1556,13 +1638,15 @@ type CommitTransactionResponse struct {
 	// The resources whose branches have not committed yet. The coordinator commits these branches
 	// automatically.
 	PendingResources []string `protobuf:"bytes,2,rep,name=pending_resources,json=pendingResources,proto3" json:"pending_resources,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Set if the request names a delegate that may commit now. The outcome is then still unknown.
+	Grant         *Grant `protobuf:"bytes,3,opt,name=grant,proto3" json:"grant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitTransactionResponse) Reset() {
 	*x = CommitTransactionResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[9]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1658,7 @@ func (x *CommitTransactionResponse) String() string {
 func (*CommitTransactionResponse) ProtoMessage() {}
 
 func (x *CommitTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[9]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1671,7 @@ func (x *CommitTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTransactionResponse.ProtoReflect.Descriptor instead.
 func (*CommitTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{9}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommitTransactionResponse) GetTransaction() *Transaction {
@@ -1600,6 +1684,13 @@ func (x *CommitTransactionResponse) GetTransaction() *Transaction {
 func (x *CommitTransactionResponse) GetPendingResources() []string {
 	if x != nil {
 		return x.PendingResources
+	}
+	return nil
+}
+
+func (x *CommitTransactionResponse) GetGrant() *Grant {
+	if x != nil {
+		return x.Grant
 	}
 	return nil
 }
@@ -1623,7 +1714,7 @@ type RollbackTransactionRequest struct {
 
 func (x *RollbackTransactionRequest) Reset() {
 	*x = RollbackTransactionRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[10]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1726,7 @@ func (x *RollbackTransactionRequest) String() string {
 func (*RollbackTransactionRequest) ProtoMessage() {}
 
 func (x *RollbackTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[10]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1739,7 @@ func (x *RollbackTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTransactionRequest.ProtoReflect.Descriptor instead.
 func (*RollbackTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{10}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RollbackTransactionRequest) GetTransactionId() string {
@@ -1690,7 +1781,7 @@ type RollbackTransactionResponse struct {
 
 func (x *RollbackTransactionResponse) Reset() {
 	*x = RollbackTransactionResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[11]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1793,7 @@ func (x *RollbackTransactionResponse) String() string {
 func (*RollbackTransactionResponse) ProtoMessage() {}
 
 func (x *RollbackTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[11]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1806,7 @@ func (x *RollbackTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackTransactionResponse.ProtoReflect.Descriptor instead.
 func (*RollbackTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{11}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RollbackTransactionResponse) GetTransaction() *Transaction {
@@ -1751,7 +1842,7 @@ type ExecuteTransactionRequest struct {
 
 func (x *ExecuteTransactionRequest) Reset() {
 	*x = ExecuteTransactionRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[12]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1854,7 @@ func (x *ExecuteTransactionRequest) String() string {
 func (*ExecuteTransactionRequest) ProtoMessage() {}
 
 func (x *ExecuteTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[12]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1867,7 @@ func (x *ExecuteTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteTransactionRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{12}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExecuteTransactionRequest) GetIdempotencyKey() string {
@@ -1845,7 +1936,7 @@ type TransactionStatement struct {
 
 func (x *TransactionStatement) Reset() {
 	*x = TransactionStatement{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[13]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1948,7 @@ func (x *TransactionStatement) String() string {
 func (*TransactionStatement) ProtoMessage() {}
 
 func (x *TransactionStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[13]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1961,7 @@ func (x *TransactionStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatement.ProtoReflect.Descriptor instead.
 func (*TransactionStatement) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{13}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransactionStatement) GetResource() string {
@@ -1919,7 +2010,7 @@ type ExecuteTransactionResponse struct {
 
 func (x *ExecuteTransactionResponse) Reset() {
 	*x = ExecuteTransactionResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[14]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2022,7 @@ func (x *ExecuteTransactionResponse) String() string {
 func (*ExecuteTransactionResponse) ProtoMessage() {}
 
 func (x *ExecuteTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[14]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2035,7 @@ func (x *ExecuteTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteTransactionResponse.ProtoReflect.Descriptor instead.
 func (*ExecuteTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{14}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExecuteTransactionResponse) GetTransaction() *Transaction {
@@ -1984,7 +2075,7 @@ type StatementResult struct {
 
 func (x *StatementResult) Reset() {
 	*x = StatementResult{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[15]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2087,7 @@ func (x *StatementResult) String() string {
 func (*StatementResult) ProtoMessage() {}
 
 func (x *StatementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[15]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2100,7 @@ func (x *StatementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatementResult.ProtoReflect.Descriptor instead.
 func (*StatementResult) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{15}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatementResult) GetRowsAffected() int64 {
@@ -2047,7 +2138,7 @@ type GetTransactionRequest struct {
 
 func (x *GetTransactionRequest) Reset() {
 	*x = GetTransactionRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[16]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2150,7 @@ func (x *GetTransactionRequest) String() string {
 func (*GetTransactionRequest) ProtoMessage() {}
 
 func (x *GetTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[16]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2163,7 @@ func (x *GetTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTransactionRequest.ProtoReflect.Descriptor instead.
 func (*GetTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{16}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetTransactionRequest) GetTransactionId() string {
@@ -2106,7 +2197,7 @@ type GetTransactionResponse struct {
 
 func (x *GetTransactionResponse) Reset() {
 	*x = GetTransactionResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[17]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2209,7 @@ func (x *GetTransactionResponse) String() string {
 func (*GetTransactionResponse) ProtoMessage() {}
 
 func (x *GetTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[17]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2222,7 @@ func (x *GetTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTransactionResponse.ProtoReflect.Descriptor instead.
 func (*GetTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{17}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetTransactionResponse) GetTransaction() *Transaction {
@@ -2180,7 +2271,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[18]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2283,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[18]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2296,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{18}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Timeline) GetBegun() *timestamppb.Timestamp {
@@ -2280,7 +2371,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[19]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2383,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[19]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2396,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{19}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Step) GetKind() StepKind {
@@ -2382,7 +2473,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[20]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2394,7 +2485,7 @@ func (x *Diagnosis) String() string {
 func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[20]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2407,7 +2498,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{20}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Diagnosis) GetWhy() string {
@@ -2477,7 +2568,7 @@ type BranchFacts struct {
 
 func (x *BranchFacts) Reset() {
 	*x = BranchFacts{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[21]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2580,7 @@ func (x *BranchFacts) String() string {
 func (*BranchFacts) ProtoMessage() {}
 
 func (x *BranchFacts) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[21]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2593,7 @@ func (x *BranchFacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BranchFacts.ProtoReflect.Descriptor instead.
 func (*BranchFacts) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{21}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BranchFacts) GetBranch() uint32 {
@@ -2587,7 +2678,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[22]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2690,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[22]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2703,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{22}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListTransactionsRequest) GetStates() []TransactionState {
@@ -2681,7 +2772,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[23]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2693,7 +2784,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[23]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2706,7 +2797,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{23}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListTransactionsResponse) GetTransactions() []*Transaction {
@@ -2749,7 +2840,7 @@ type WatchTransactionsRequest struct {
 
 func (x *WatchTransactionsRequest) Reset() {
 	*x = WatchTransactionsRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[24]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2852,7 @@ func (x *WatchTransactionsRequest) String() string {
 func (*WatchTransactionsRequest) ProtoMessage() {}
 
 func (x *WatchTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[24]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2865,7 @@ func (x *WatchTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*WatchTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{24}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchTransactionsRequest) GetStates() []TransactionState {
@@ -2832,7 +2923,7 @@ type WatchTransactionsResponse struct {
 
 func (x *WatchTransactionsResponse) Reset() {
 	*x = WatchTransactionsResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[25]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2935,7 @@ func (x *WatchTransactionsResponse) String() string {
 func (*WatchTransactionsResponse) ProtoMessage() {}
 
 func (x *WatchTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[25]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2948,7 @@ func (x *WatchTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*WatchTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{25}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchTransactionsResponse) GetTransactions() []*Transaction {
@@ -2902,7 +2993,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[26]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +3005,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[26]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3018,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{26}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SessionRequest) GetCalls() []*SessionCall {
@@ -2974,7 +3065,7 @@ type SessionCall struct {
 
 func (x *SessionCall) Reset() {
 	*x = SessionCall{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[27]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3077,7 @@ func (x *SessionCall) String() string {
 func (*SessionCall) ProtoMessage() {}
 
 func (x *SessionCall) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[27]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3090,7 @@ func (x *SessionCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCall.ProtoReflect.Descriptor instead.
 func (*SessionCall) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{27}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SessionCall) GetId() uint64 {
@@ -3193,7 +3284,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[28]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3296,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[28]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3309,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{28}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SessionResponse) GetAnswers() []*SessionAnswer {
@@ -3261,7 +3352,7 @@ type SessionAnswer struct {
 
 func (x *SessionAnswer) Reset() {
 	*x = SessionAnswer{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[29]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3273,7 +3364,7 @@ func (x *SessionAnswer) String() string {
 func (*SessionAnswer) ProtoMessage() {}
 
 func (x *SessionAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[29]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3286,7 +3377,7 @@ func (x *SessionAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionAnswer.ProtoReflect.Descriptor instead.
 func (*SessionAnswer) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{29}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SessionAnswer) GetId() uint64 {
@@ -3482,7 +3573,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[30]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3585,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[30]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3598,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{30}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SessionStatus) GetCode() int32 {
@@ -3541,7 +3632,7 @@ type AwaitDeadlockRequest struct {
 
 func (x *AwaitDeadlockRequest) Reset() {
 	*x = AwaitDeadlockRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[31]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3644,7 @@ func (x *AwaitDeadlockRequest) String() string {
 func (*AwaitDeadlockRequest) ProtoMessage() {}
 
 func (x *AwaitDeadlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[31]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3657,7 @@ func (x *AwaitDeadlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitDeadlockRequest.ProtoReflect.Descriptor instead.
 func (*AwaitDeadlockRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{31}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AwaitDeadlockRequest) GetWait() *LockWait {
@@ -3587,7 +3678,7 @@ type AwaitDeadlockResponse struct {
 
 func (x *AwaitDeadlockResponse) Reset() {
 	*x = AwaitDeadlockResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[32]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3690,7 @@ func (x *AwaitDeadlockResponse) String() string {
 func (*AwaitDeadlockResponse) ProtoMessage() {}
 
 func (x *AwaitDeadlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[32]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3703,7 @@ func (x *AwaitDeadlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitDeadlockResponse.ProtoReflect.Descriptor instead.
 func (*AwaitDeadlockResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{32}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AwaitDeadlockResponse) GetCycle() []*LockWait {
@@ -3639,7 +3730,7 @@ type AwaitCommitsRequest struct {
 
 func (x *AwaitCommitsRequest) Reset() {
 	*x = AwaitCommitsRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[33]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3742,7 @@ func (x *AwaitCommitsRequest) String() string {
 func (*AwaitCommitsRequest) ProtoMessage() {}
 
 func (x *AwaitCommitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[33]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3755,7 @@ func (x *AwaitCommitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitCommitsRequest.ProtoReflect.Descriptor instead.
 func (*AwaitCommitsRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{33}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AwaitCommitsRequest) GetTransactionId() string {
@@ -3697,7 +3788,7 @@ type AwaitCommitsResponse struct {
 
 func (x *AwaitCommitsResponse) Reset() {
 	*x = AwaitCommitsResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[34]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3800,7 @@ func (x *AwaitCommitsResponse) String() string {
 func (*AwaitCommitsResponse) ProtoMessage() {}
 
 func (x *AwaitCommitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[34]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3813,7 @@ func (x *AwaitCommitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitCommitsResponse.ProtoReflect.Descriptor instead.
 func (*AwaitCommitsResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{34}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{35}
 }
 
 // StartReadRequest names the databases of a consistent read.
@@ -3740,7 +3831,7 @@ type StartReadRequest struct {
 
 func (x *StartReadRequest) Reset() {
 	*x = StartReadRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[35]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +3843,7 @@ func (x *StartReadRequest) String() string {
 func (*StartReadRequest) ProtoMessage() {}
 
 func (x *StartReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[35]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +3856,7 @@ func (x *StartReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReadRequest.ProtoReflect.Descriptor instead.
 func (*StartReadRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{35}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StartReadRequest) GetResources() []string {
@@ -3794,7 +3885,7 @@ type StartReadResponse struct {
 
 func (x *StartReadResponse) Reset() {
 	*x = StartReadResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[36]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +3897,7 @@ func (x *StartReadResponse) String() string {
 func (*StartReadResponse) ProtoMessage() {}
 
 func (x *StartReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[36]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +3910,7 @@ func (x *StartReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReadResponse.ProtoReflect.Descriptor instead.
 func (*StartReadResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{36}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StartReadResponse) GetToken() string {
@@ -3846,7 +3937,7 @@ type CheckReadRequest struct {
 
 func (x *CheckReadRequest) Reset() {
 	*x = CheckReadRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[37]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3858,7 +3949,7 @@ func (x *CheckReadRequest) String() string {
 func (*CheckReadRequest) ProtoMessage() {}
 
 func (x *CheckReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[37]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3871,7 +3962,7 @@ func (x *CheckReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReadRequest.ProtoReflect.Descriptor instead.
 func (*CheckReadRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{37}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckReadRequest) GetToken() string {
@@ -3908,7 +3999,7 @@ type CheckReadResponse struct {
 
 func (x *CheckReadResponse) Reset() {
 	*x = CheckReadResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[38]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4011,7 @@ func (x *CheckReadResponse) String() string {
 func (*CheckReadResponse) ProtoMessage() {}
 
 func (x *CheckReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[38]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4024,7 @@ func (x *CheckReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReadResponse.ProtoReflect.Descriptor instead.
 func (*CheckReadResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{38}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckReadResponse) GetBehind() []string {
@@ -3963,7 +4054,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[39]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3975,7 +4066,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[39]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3988,7 +4079,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{39}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Snapshot) GetResource() string {
@@ -4048,7 +4139,7 @@ type OpenSnapshotsRequest struct {
 
 func (x *OpenSnapshotsRequest) Reset() {
 	*x = OpenSnapshotsRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4151,7 @@ func (x *OpenSnapshotsRequest) String() string {
 func (*OpenSnapshotsRequest) ProtoMessage() {}
 
 func (x *OpenSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4164,7 @@ func (x *OpenSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{40}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OpenSnapshotsRequest) GetResources() []string {
@@ -4111,7 +4202,7 @@ type OpenSnapshotsResponse struct {
 
 func (x *OpenSnapshotsResponse) Reset() {
 	*x = OpenSnapshotsResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4214,7 @@ func (x *OpenSnapshotsResponse) String() string {
 func (*OpenSnapshotsResponse) ProtoMessage() {}
 
 func (x *OpenSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4227,7 @@ func (x *OpenSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *OpenSnapshotsResponse) GetLease() string {
@@ -4167,7 +4258,7 @@ type ExportedSnapshot struct {
 
 func (x *ExportedSnapshot) Reset() {
 	*x = ExportedSnapshot{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4270,7 @@ func (x *ExportedSnapshot) String() string {
 func (*ExportedSnapshot) ProtoMessage() {}
 
 func (x *ExportedSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4283,7 @@ func (x *ExportedSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportedSnapshot.ProtoReflect.Descriptor instead.
 func (*ExportedSnapshot) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ExportedSnapshot) GetName() string {
@@ -4220,7 +4311,7 @@ type ReleaseSnapshotsRequest struct {
 
 func (x *ReleaseSnapshotsRequest) Reset() {
 	*x = ReleaseSnapshotsRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4323,7 @@ func (x *ReleaseSnapshotsRequest) String() string {
 func (*ReleaseSnapshotsRequest) ProtoMessage() {}
 
 func (x *ReleaseSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4336,7 @@ func (x *ReleaseSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{43}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReleaseSnapshotsRequest) GetLease() string {
@@ -4264,7 +4355,7 @@ type ReleaseSnapshotsResponse struct {
 
 func (x *ReleaseSnapshotsResponse) Reset() {
 	*x = ReleaseSnapshotsResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4367,7 @@ func (x *ReleaseSnapshotsResponse) String() string {
 func (*ReleaseSnapshotsResponse) ProtoMessage() {}
 
 func (x *ReleaseSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4380,7 @@ func (x *ReleaseSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{44}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{45}
 }
 
 // Request of ValidateBranch.
@@ -4306,7 +4397,7 @@ type ValidateBranchRequest struct {
 
 func (x *ValidateBranchRequest) Reset() {
 	*x = ValidateBranchRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4409,7 @@ func (x *ValidateBranchRequest) String() string {
 func (*ValidateBranchRequest) ProtoMessage() {}
 
 func (x *ValidateBranchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[45]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4422,7 @@ func (x *ValidateBranchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidateBranchRequest.ProtoReflect.Descriptor instead.
 func (*ValidateBranchRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{45}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ValidateBranchRequest) GetResource() string {
@@ -4357,7 +4448,7 @@ type ValidateBranchResponse struct {
 
 func (x *ValidateBranchResponse) Reset() {
 	*x = ValidateBranchResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4460,7 @@ func (x *ValidateBranchResponse) String() string {
 func (*ValidateBranchResponse) ProtoMessage() {}
 
 func (x *ValidateBranchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[46]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4473,7 @@ func (x *ValidateBranchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidateBranchResponse.ProtoReflect.Descriptor instead.
 func (*ValidateBranchResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{46}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{47}
 }
 
 // ReportFailuresRequest has the counts since the client's last report.
@@ -4400,7 +4491,7 @@ type ReportFailuresRequest struct {
 
 func (x *ReportFailuresRequest) Reset() {
 	*x = ReportFailuresRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4503,7 @@ func (x *ReportFailuresRequest) String() string {
 func (*ReportFailuresRequest) ProtoMessage() {}
 
 func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[47]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4516,7 @@ func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportFailuresRequest.ProtoReflect.Descriptor instead.
 func (*ReportFailuresRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{47}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReportFailuresRequest) GetFailures() []*Failure {
@@ -4451,7 +4542,7 @@ type ReportFailuresResponse struct {
 
 func (x *ReportFailuresResponse) Reset() {
 	*x = ReportFailuresResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4463,7 +4554,7 @@ func (x *ReportFailuresResponse) String() string {
 func (*ReportFailuresResponse) ProtoMessage() {}
 
 func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[48]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4476,7 +4567,7 @@ func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportFailuresResponse.ProtoReflect.Descriptor instead.
 func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{48}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{49}
 }
 
 // KeepAliveRequest identifies a running client.
@@ -4494,7 +4585,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4597,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[49]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4519,7 +4610,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{49}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KeepAliveRequest) GetClient() string {
@@ -4555,7 +4646,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +4658,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[50]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +4671,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{50}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *KeepAliveResponse) GetAbsentCalls() []string {
@@ -4608,7 +4699,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4711,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[51]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4724,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{51}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Failure) GetResource() string {
@@ -4668,7 +4759,7 @@ var File_gavel_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x04\n" +
+	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xca\x04\n" +
 	"\x06Branch\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12#\n" +
@@ -4686,7 +4777,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\fnext_attempt\x18\f \x01(\v2\x19.google.protobuf.DurationR\vnextAttempt\x12*\n" +
 	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\x12\x1a\n" +
 	"\breleased\x18\x0e \x01(\bR\breleased\x12\x12\n" +
-	"\x04kind\x18\x0f \x01(\tR\x04kind\"\xc4\x02\n" +
+	"\x04kind\x18\x0f \x01(\tR\x04kind\x12!\n" +
+	"\fmay_delegate\x18\x10 \x01(\bR\vmayDelegate\"\xc4\x02\n" +
 	"\n" +
 	"BranchVote\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\"\n" +
@@ -4748,7 +4840,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bdelegate\x18\x03 \x01(\rR\bdelegate\x12\x10\n" +
 	"\x03ask\x18\x04 \x01(\bR\x03ask\x12\x1c\n" +
 	"\tvalidates\x18\x05 \x01(\bR\tvalidates\x127\n" +
-	"\vtransaction\x18\x06 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\"\xe0\x02\n" +
+	"\vtransaction\x18\x06 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\"\xfc\x02\n" +
 	"\x18CommitTransactionRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12*\n" +
 	"\x05votes\x18\x02 \x03(\v2\x14.gavel.v1.BranchVoteR\x05votes\x12/\n" +
@@ -4759,10 +4851,16 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bcomplete\x18\a \x01(\bR\bcomplete\x12\x1d\n" +
 	"\n" +
 	"group_size\x18\b \x01(\rR\tgroupSize\x12\x1a\n" +
-	"\battached\x18\t \x03(\rR\battached\"\x81\x01\n" +
+	"\battached\x18\t \x03(\rR\battached\x12\x1a\n" +
+	"\bdelegate\x18\n" +
+	" \x01(\rR\bdelegate\"G\n" +
+	"\x05Grant\x12\x1a\n" +
+	"\bdecision\x18\x01 \x01(\fR\bdecision\x12\"\n" +
+	"\x02at\x18\x02 \x01(\v2\x12.gavel.v1.EvidenceR\x02at\"\xa8\x01\n" +
 	"\x19CommitTransactionResponse\x127\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\x12+\n" +
-	"\x11pending_resources\x18\x02 \x03(\tR\x10pendingResources\"\x8f\x01\n" +
+	"\x11pending_resources\x18\x02 \x03(\tR\x10pendingResources\x12%\n" +
+	"\x05grant\x18\x03 \x01(\v2\x0f.gavel.v1.GrantR\x05grant\"\x8f\x01\n" +
 	"\x1aRollbackTransactionRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -5045,7 +5143,7 @@ func file_gavel_v1_transaction_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_transaction_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_gavel_v1_transaction_proto_goTypes = []any{
 	(TransactionState)(0),               // 0: gavel.v1.TransactionState
 	(Outcome)(0),                        // 1: gavel.v1.Outcome
@@ -5062,194 +5160,197 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 	(*EnlistBranchRequest)(nil),         // 12: gavel.v1.EnlistBranchRequest
 	(*EnlistBranchResponse)(nil),        // 13: gavel.v1.EnlistBranchResponse
 	(*CommitTransactionRequest)(nil),    // 14: gavel.v1.CommitTransactionRequest
-	(*CommitTransactionResponse)(nil),   // 15: gavel.v1.CommitTransactionResponse
-	(*RollbackTransactionRequest)(nil),  // 16: gavel.v1.RollbackTransactionRequest
-	(*RollbackTransactionResponse)(nil), // 17: gavel.v1.RollbackTransactionResponse
-	(*ExecuteTransactionRequest)(nil),   // 18: gavel.v1.ExecuteTransactionRequest
-	(*TransactionStatement)(nil),        // 19: gavel.v1.TransactionStatement
-	(*ExecuteTransactionResponse)(nil),  // 20: gavel.v1.ExecuteTransactionResponse
-	(*StatementResult)(nil),             // 21: gavel.v1.StatementResult
-	(*GetTransactionRequest)(nil),       // 22: gavel.v1.GetTransactionRequest
-	(*GetTransactionResponse)(nil),      // 23: gavel.v1.GetTransactionResponse
-	(*Timeline)(nil),                    // 24: gavel.v1.Timeline
-	(*Step)(nil),                        // 25: gavel.v1.Step
-	(*Diagnosis)(nil),                   // 26: gavel.v1.Diagnosis
-	(*BranchFacts)(nil),                 // 27: gavel.v1.BranchFacts
-	(*ListTransactionsRequest)(nil),     // 28: gavel.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil),    // 29: gavel.v1.ListTransactionsResponse
-	(*WatchTransactionsRequest)(nil),    // 30: gavel.v1.WatchTransactionsRequest
-	(*WatchTransactionsResponse)(nil),   // 31: gavel.v1.WatchTransactionsResponse
-	(*SessionRequest)(nil),              // 32: gavel.v1.SessionRequest
-	(*SessionCall)(nil),                 // 33: gavel.v1.SessionCall
-	(*SessionResponse)(nil),             // 34: gavel.v1.SessionResponse
-	(*SessionAnswer)(nil),               // 35: gavel.v1.SessionAnswer
-	(*SessionStatus)(nil),               // 36: gavel.v1.SessionStatus
-	(*AwaitDeadlockRequest)(nil),        // 37: gavel.v1.AwaitDeadlockRequest
-	(*AwaitDeadlockResponse)(nil),       // 38: gavel.v1.AwaitDeadlockResponse
-	(*AwaitCommitsRequest)(nil),         // 39: gavel.v1.AwaitCommitsRequest
-	(*AwaitCommitsResponse)(nil),        // 40: gavel.v1.AwaitCommitsResponse
-	(*StartReadRequest)(nil),            // 41: gavel.v1.StartReadRequest
-	(*StartReadResponse)(nil),           // 42: gavel.v1.StartReadResponse
-	(*CheckReadRequest)(nil),            // 43: gavel.v1.CheckReadRequest
-	(*CheckReadResponse)(nil),           // 44: gavel.v1.CheckReadResponse
-	(*Snapshot)(nil),                    // 45: gavel.v1.Snapshot
-	(*OpenSnapshotsRequest)(nil),        // 46: gavel.v1.OpenSnapshotsRequest
-	(*OpenSnapshotsResponse)(nil),       // 47: gavel.v1.OpenSnapshotsResponse
-	(*ExportedSnapshot)(nil),            // 48: gavel.v1.ExportedSnapshot
-	(*ReleaseSnapshotsRequest)(nil),     // 49: gavel.v1.ReleaseSnapshotsRequest
-	(*ReleaseSnapshotsResponse)(nil),    // 50: gavel.v1.ReleaseSnapshotsResponse
-	(*ValidateBranchRequest)(nil),       // 51: gavel.v1.ValidateBranchRequest
-	(*ValidateBranchResponse)(nil),      // 52: gavel.v1.ValidateBranchResponse
-	(*ReportFailuresRequest)(nil),       // 53: gavel.v1.ReportFailuresRequest
-	(*ReportFailuresResponse)(nil),      // 54: gavel.v1.ReportFailuresResponse
-	(*KeepAliveRequest)(nil),            // 55: gavel.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),           // 56: gavel.v1.KeepAliveResponse
-	(*Failure)(nil),                     // 57: gavel.v1.Failure
-	(*Owner)(nil),                       // 58: gavel.v1.Owner
-	(*Evidence)(nil),                    // 59: gavel.v1.Evidence
-	(*durationpb.Duration)(nil),         // 60: google.protobuf.Duration
-	(Vote)(0),                           // 61: gavel.v1.Vote
-	(*timestamppb.Timestamp)(nil),       // 62: google.protobuf.Timestamp
-	(Isolation)(0),                      // 63: gavel.v1.Isolation
-	(*SqlValue)(nil),                    // 64: gavel.v1.SqlValue
-	(*SqlRow)(nil),                      // 65: gavel.v1.SqlRow
-	(*Waiting)(nil),                     // 66: gavel.v1.Waiting
-	(*anypb.Any)(nil),                   // 67: google.protobuf.Any
-	(*LockWait)(nil),                    // 68: gavel.v1.LockWait
-	(*Identity)(nil),                    // 69: gavel.v1.Identity
-	(SnapshotLevel)(0),                  // 70: gavel.v1.SnapshotLevel
+	(*Grant)(nil),                       // 15: gavel.v1.Grant
+	(*CommitTransactionResponse)(nil),   // 16: gavel.v1.CommitTransactionResponse
+	(*RollbackTransactionRequest)(nil),  // 17: gavel.v1.RollbackTransactionRequest
+	(*RollbackTransactionResponse)(nil), // 18: gavel.v1.RollbackTransactionResponse
+	(*ExecuteTransactionRequest)(nil),   // 19: gavel.v1.ExecuteTransactionRequest
+	(*TransactionStatement)(nil),        // 20: gavel.v1.TransactionStatement
+	(*ExecuteTransactionResponse)(nil),  // 21: gavel.v1.ExecuteTransactionResponse
+	(*StatementResult)(nil),             // 22: gavel.v1.StatementResult
+	(*GetTransactionRequest)(nil),       // 23: gavel.v1.GetTransactionRequest
+	(*GetTransactionResponse)(nil),      // 24: gavel.v1.GetTransactionResponse
+	(*Timeline)(nil),                    // 25: gavel.v1.Timeline
+	(*Step)(nil),                        // 26: gavel.v1.Step
+	(*Diagnosis)(nil),                   // 27: gavel.v1.Diagnosis
+	(*BranchFacts)(nil),                 // 28: gavel.v1.BranchFacts
+	(*ListTransactionsRequest)(nil),     // 29: gavel.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil),    // 30: gavel.v1.ListTransactionsResponse
+	(*WatchTransactionsRequest)(nil),    // 31: gavel.v1.WatchTransactionsRequest
+	(*WatchTransactionsResponse)(nil),   // 32: gavel.v1.WatchTransactionsResponse
+	(*SessionRequest)(nil),              // 33: gavel.v1.SessionRequest
+	(*SessionCall)(nil),                 // 34: gavel.v1.SessionCall
+	(*SessionResponse)(nil),             // 35: gavel.v1.SessionResponse
+	(*SessionAnswer)(nil),               // 36: gavel.v1.SessionAnswer
+	(*SessionStatus)(nil),               // 37: gavel.v1.SessionStatus
+	(*AwaitDeadlockRequest)(nil),        // 38: gavel.v1.AwaitDeadlockRequest
+	(*AwaitDeadlockResponse)(nil),       // 39: gavel.v1.AwaitDeadlockResponse
+	(*AwaitCommitsRequest)(nil),         // 40: gavel.v1.AwaitCommitsRequest
+	(*AwaitCommitsResponse)(nil),        // 41: gavel.v1.AwaitCommitsResponse
+	(*StartReadRequest)(nil),            // 42: gavel.v1.StartReadRequest
+	(*StartReadResponse)(nil),           // 43: gavel.v1.StartReadResponse
+	(*CheckReadRequest)(nil),            // 44: gavel.v1.CheckReadRequest
+	(*CheckReadResponse)(nil),           // 45: gavel.v1.CheckReadResponse
+	(*Snapshot)(nil),                    // 46: gavel.v1.Snapshot
+	(*OpenSnapshotsRequest)(nil),        // 47: gavel.v1.OpenSnapshotsRequest
+	(*OpenSnapshotsResponse)(nil),       // 48: gavel.v1.OpenSnapshotsResponse
+	(*ExportedSnapshot)(nil),            // 49: gavel.v1.ExportedSnapshot
+	(*ReleaseSnapshotsRequest)(nil),     // 50: gavel.v1.ReleaseSnapshotsRequest
+	(*ReleaseSnapshotsResponse)(nil),    // 51: gavel.v1.ReleaseSnapshotsResponse
+	(*ValidateBranchRequest)(nil),       // 52: gavel.v1.ValidateBranchRequest
+	(*ValidateBranchResponse)(nil),      // 53: gavel.v1.ValidateBranchResponse
+	(*ReportFailuresRequest)(nil),       // 54: gavel.v1.ReportFailuresRequest
+	(*ReportFailuresResponse)(nil),      // 55: gavel.v1.ReportFailuresResponse
+	(*KeepAliveRequest)(nil),            // 56: gavel.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),           // 57: gavel.v1.KeepAliveResponse
+	(*Failure)(nil),                     // 58: gavel.v1.Failure
+	(*Owner)(nil),                       // 59: gavel.v1.Owner
+	(*Evidence)(nil),                    // 60: gavel.v1.Evidence
+	(*durationpb.Duration)(nil),         // 61: google.protobuf.Duration
+	(Vote)(0),                           // 62: gavel.v1.Vote
+	(*timestamppb.Timestamp)(nil),       // 63: google.protobuf.Timestamp
+	(Isolation)(0),                      // 64: gavel.v1.Isolation
+	(*SqlValue)(nil),                    // 65: gavel.v1.SqlValue
+	(*SqlRow)(nil),                      // 66: gavel.v1.SqlRow
+	(*Waiting)(nil),                     // 67: gavel.v1.Waiting
+	(*anypb.Any)(nil),                   // 68: google.protobuf.Any
+	(*LockWait)(nil),                    // 69: gavel.v1.LockWait
+	(*Identity)(nil),                    // 70: gavel.v1.Identity
+	(SnapshotLevel)(0),                  // 71: gavel.v1.SnapshotLevel
 }
 var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	2,   // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
-	58,  // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
-	59,  // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
-	60,  // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
-	60,  // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
-	61,  // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
-	59,  // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
-	60,  // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
-	60,  // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
+	59,  // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	60,  // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
+	61,  // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
+	61,  // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
+	62,  // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
+	60,  // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
+	61,  // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
+	61,  // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
 	0,   // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
 	1,   // 10: gavel.v1.Transaction.outcome:type_name -> gavel.v1.Outcome
 	3,   // 11: gavel.v1.Transaction.plan:type_name -> gavel.v1.Plan
-	60,  // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
+	61,  // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
 	6,   // 13: gavel.v1.Transaction.branches:type_name -> gavel.v1.Branch
 	9,   // 14: gavel.v1.Transaction.closing:type_name -> gavel.v1.Closing
-	62,  // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
-	60,  // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	63,  // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
+	61,  // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
 	6,   // 17: gavel.v1.BeginTransactionResponse.branches:type_name -> gavel.v1.Branch
-	60,  // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
+	61,  // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
 	8,   // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
 	6,   // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
-	60,  // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
+	61,  // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
 	8,   // 22: gavel.v1.EnlistBranchResponse.transaction:type_name -> gavel.v1.Transaction
 	7,   // 23: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
 	4,   // 24: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	60,  // 25: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
+	61,  // 25: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
 	3,   // 26: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
-	8,   // 27: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	8,   // 28: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	19,  // 29: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
-	4,   // 30: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	60,  // 31: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	63,  // 32: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
-	64,  // 33: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
-	8,   // 34: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	21,  // 35: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
-	65,  // 36: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
-	8,   // 37: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	26,  // 38: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
-	24,  // 39: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
-	62,  // 40: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
-	25,  // 41: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
-	62,  // 42: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
-	5,   // 43: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
-	60,  // 44: gavel.v1.Step.start:type_name -> google.protobuf.Duration
-	60,  // 45: gavel.v1.Step.took:type_name -> google.protobuf.Duration
-	66,  // 46: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
-	27,  // 47: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	59,  // 48: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
-	62,  // 49: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
-	62,  // 50: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
-	0,   // 51: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	60,  // 52: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,   // 53: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	0,   // 54: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	60,  // 55: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,   // 56: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	33,  // 57: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
-	60,  // 58: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
-	10,  // 59: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
-	12,  // 60: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
-	14,  // 61: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
-	16,  // 62: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
-	22,  // 63: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
-	39,  // 64: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
-	46,  // 65: gavel.v1.SessionCall.open_snapshots:type_name -> gavel.v1.OpenSnapshotsRequest
-	49,  // 66: gavel.v1.SessionCall.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsRequest
-	51,  // 67: gavel.v1.SessionCall.validate_branch:type_name -> gavel.v1.ValidateBranchRequest
-	35,  // 68: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
-	11,  // 69: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
-	13,  // 70: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
-	15,  // 71: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
-	17,  // 72: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
-	23,  // 73: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
-	36,  // 74: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
-	40,  // 75: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	47,  // 76: gavel.v1.SessionAnswer.open_snapshots:type_name -> gavel.v1.OpenSnapshotsResponse
-	50,  // 77: gavel.v1.SessionAnswer.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsResponse
-	52,  // 78: gavel.v1.SessionAnswer.validate_branch:type_name -> gavel.v1.ValidateBranchResponse
-	67,  // 79: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	68,  // 80: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	68,  // 81: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
-	45,  // 82: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	69,  // 83: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	70,  // 84: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
-	60,  // 85: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
-	48,  // 86: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
-	57,  // 87: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
-	60,  // 88: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
-	10,  // 89: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12,  // 90: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14,  // 91: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16,  // 92: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18,  // 93: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22,  // 94: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28,  // 95: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30,  // 96: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37,  // 97: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39,  // 98: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41,  // 99: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43,  // 100: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	46,  // 101: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
-	49,  // 102: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
-	51,  // 103: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
-	53,  // 104: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
-	55,  // 105: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
-	32,  // 106: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11,  // 107: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13,  // 108: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15,  // 109: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17,  // 110: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20,  // 111: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23,  // 112: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29,  // 113: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31,  // 114: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38,  // 115: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40,  // 116: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42,  // 117: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44,  // 118: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	47,  // 119: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
-	50,  // 120: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
-	52,  // 121: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
-	54,  // 122: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
-	56,  // 123: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
-	34,  // 124: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	107, // [107:125] is the sub-list for method output_type
-	89,  // [89:107] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	60,  // 27: gavel.v1.Grant.at:type_name -> gavel.v1.Evidence
+	8,   // 28: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	15,  // 29: gavel.v1.CommitTransactionResponse.grant:type_name -> gavel.v1.Grant
+	8,   // 30: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	20,  // 31: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
+	4,   // 32: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
+	61,  // 33: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	64,  // 34: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
+	65,  // 35: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
+	8,   // 36: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	22,  // 37: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
+	66,  // 38: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
+	8,   // 39: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	27,  // 40: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
+	25,  // 41: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
+	63,  // 42: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
+	26,  // 43: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
+	63,  // 44: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
+	5,   // 45: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
+	61,  // 46: gavel.v1.Step.start:type_name -> google.protobuf.Duration
+	61,  // 47: gavel.v1.Step.took:type_name -> google.protobuf.Duration
+	67,  // 48: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
+	28,  // 49: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
+	60,  // 50: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	63,  // 51: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
+	63,  // 52: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
+	0,   // 53: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	61,  // 54: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 55: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	0,   // 56: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	61,  // 57: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,   // 58: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	34,  // 59: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
+	61,  // 60: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
+	10,  // 61: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
+	12,  // 62: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
+	14,  // 63: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
+	17,  // 64: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
+	23,  // 65: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
+	40,  // 66: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
+	47,  // 67: gavel.v1.SessionCall.open_snapshots:type_name -> gavel.v1.OpenSnapshotsRequest
+	50,  // 68: gavel.v1.SessionCall.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsRequest
+	52,  // 69: gavel.v1.SessionCall.validate_branch:type_name -> gavel.v1.ValidateBranchRequest
+	36,  // 70: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
+	11,  // 71: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
+	13,  // 72: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
+	16,  // 73: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
+	18,  // 74: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
+	24,  // 75: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
+	37,  // 76: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
+	41,  // 77: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
+	48,  // 78: gavel.v1.SessionAnswer.open_snapshots:type_name -> gavel.v1.OpenSnapshotsResponse
+	51,  // 79: gavel.v1.SessionAnswer.release_snapshots:type_name -> gavel.v1.ReleaseSnapshotsResponse
+	53,  // 80: gavel.v1.SessionAnswer.validate_branch:type_name -> gavel.v1.ValidateBranchResponse
+	68,  // 81: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	69,  // 82: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	69,  // 83: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	46,  // 84: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
+	70,  // 85: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	71,  // 86: gavel.v1.OpenSnapshotsRequest.level:type_name -> gavel.v1.SnapshotLevel
+	61,  // 87: gavel.v1.OpenSnapshotsRequest.timeout:type_name -> google.protobuf.Duration
+	49,  // 88: gavel.v1.OpenSnapshotsResponse.snapshots:type_name -> gavel.v1.ExportedSnapshot
+	58,  // 89: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	61,  // 90: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
+	10,  // 91: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12,  // 92: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14,  // 93: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	17,  // 94: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	19,  // 95: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	23,  // 96: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	29,  // 97: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	31,  // 98: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	38,  // 99: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	40,  // 100: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	42,  // 101: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	44,  // 102: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	47,  // 103: gavel.v1.TransactionService.OpenSnapshots:input_type -> gavel.v1.OpenSnapshotsRequest
+	50,  // 104: gavel.v1.TransactionService.ReleaseSnapshots:input_type -> gavel.v1.ReleaseSnapshotsRequest
+	52,  // 105: gavel.v1.TransactionService.ValidateBranch:input_type -> gavel.v1.ValidateBranchRequest
+	54,  // 106: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	56,  // 107: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
+	33,  // 108: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11,  // 109: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13,  // 110: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	16,  // 111: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	18,  // 112: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	21,  // 113: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	24,  // 114: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	30,  // 115: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	32,  // 116: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	39,  // 117: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	41,  // 118: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	43,  // 119: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	45,  // 120: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	48,  // 121: gavel.v1.TransactionService.OpenSnapshots:output_type -> gavel.v1.OpenSnapshotsResponse
+	51,  // 122: gavel.v1.TransactionService.ReleaseSnapshots:output_type -> gavel.v1.ReleaseSnapshotsResponse
+	53,  // 123: gavel.v1.TransactionService.ValidateBranch:output_type -> gavel.v1.ValidateBranchResponse
+	55,  // 124: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	57,  // 125: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
+	35,  // 126: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	109, // [109:127] is the sub-list for method output_type
+	91,  // [91:109] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
@@ -5259,8 +5360,8 @@ func file_gavel_v1_transaction_proto_init() {
 	}
 	file_gavel_v1_sql_proto_init()
 	file_gavel_v1_words_proto_init()
-	file_gavel_v1_transaction_proto_msgTypes[13].OneofWrappers = []any{}
-	file_gavel_v1_transaction_proto_msgTypes[27].OneofWrappers = []any{
+	file_gavel_v1_transaction_proto_msgTypes[14].OneofWrappers = []any{}
+	file_gavel_v1_transaction_proto_msgTypes[28].OneofWrappers = []any{
 		(*SessionCall_Begin)(nil),
 		(*SessionCall_Enlist)(nil),
 		(*SessionCall_Commit)(nil),
@@ -5271,7 +5372,7 @@ func file_gavel_v1_transaction_proto_init() {
 		(*SessionCall_ReleaseSnapshots)(nil),
 		(*SessionCall_ValidateBranch)(nil),
 	}
-	file_gavel_v1_transaction_proto_msgTypes[29].OneofWrappers = []any{
+	file_gavel_v1_transaction_proto_msgTypes[30].OneofWrappers = []any{
 		(*SessionAnswer_Begin)(nil),
 		(*SessionAnswer_Enlist)(nil),
 		(*SessionAnswer_Commit)(nil),
@@ -5289,7 +5390,7 @@ func file_gavel_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_transaction_proto_rawDesc), len(file_gavel_v1_transaction_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -10,6 +10,7 @@ const (
 	DuplicateXID  = 1440
 	InTransaction = 1568
 	CheckFailed   = 1690
+	DuplicateKey  = 1062
 
 	IdentityMillis     = 1000
 	LateCommitMillis   = 1000
@@ -26,7 +27,8 @@ func Numbers() []Constant[int] {
 		{"OUTSIDE_XA", OutsideXA, "XA START has found an open transaction."},
 		{"DUPLICATE_XID", DuplicateXID, "XA START has found a branch of this name."},
 		{"IN_TRANSACTION", InTransaction, "SET TRANSACTION has found an open transaction."},
-		{"CHECK_FAILED", CheckFailed, "The check in LOCK, INSERT_ROW or UNLOCK has failed."},
+		{"CHECK_FAILED", CheckFailed, "The check within one of these statements has failed."},
+		{"DUPLICATE_KEY", DuplicateKey, "INSERT_MARKER has found the coordinator's marker."},
 		{"UNKNOWN_SAVEPOINT", 1305, "CHECK_GUARD has found another transaction."},
 		{"UNKNOWN_SESSION", 1094, "KILL_SESSION has found no such session."},
 		{"IDENTITY_MILLIS", IdentityMillis, "How long the result of IDENTIFY is cached. The " +

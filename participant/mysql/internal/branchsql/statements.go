@@ -11,6 +11,13 @@
 //
 // IDENTIFY returns a fingerprint of the session and the settings. LOCK, INSERT_ROW and UNLOCK fail
 // with [CheckFailed] if the fingerprint has changed. The client then reads the settings again.
+//
+// If IDENTIFY reports the opt-in and CAN_DELEGATE is true, the branch is an ordinary transaction:
+//
+//	begin       SET autocommit = 0, SET_GUARD
+//	alone       CHECK_GUARD, COMMIT
+//	delegate    LOCK when the branch gets its name; CHECK_GUARD, INSERT_ROW, the other branches'
+//	            votes, the grant, INSERT_MARKER, COMMIT, UNLOCK
 package branchsql
 
 import "strings"
@@ -32,7 +39,14 @@ const (
 		`@@log_bin AND @@global.binlog_format = 'STATEMENT', ` +
 		`@@log_bin AND @@session.binlog_format = 'STATEMENT', @@server_id, CONNECTION_ID(), ` +
 		detaches + `, @@session.wait_timeout, @@autocommit, ` + fingerprint +
-		`, GREATEST(CRC32(` + Database + `), 1), UUID_SHORT()`
+		`, ` + databaseNumber + `, UUID_SHORT()`
+
+	databaseNumber = `GREATEST(CRC32(` + Database + `), 1)`
+
+	syncsBinaryLog = `(NOT @@log_bin OR @@sync_binlog = 1)`
+	// In MariaDB 12, read_only is a word.
+	commitsDurably = `CAST(@@read_only AS CHAR) IN ('0', 'OFF') AND ` +
+		`@@innodb_flush_log_at_trx_commit = 1 AND ` + syncsBinaryLog
 
 	// An expression cannot signal an error. So require + condition + then + value + ")" overflows
 	// unless the condition is true, which is an error in every sql_mode.
@@ -64,6 +78,11 @@ const RestoreSession = `last_insert_id = ` +
 	`idle_write_transaction_timeout = ` +
 	`IF(@gavel_idle_write, @gavel_idle_write, @@idle_write_transaction_timeout) */`
 
+// OptInPrefix, followed by a database's number, names the row of gavel.branch that makes the
+// database a delegate. Every client may read that table, so reading the row needs neither a further
+// statement nor a further grant.
+const OptInPrefix = "delegate."
+
 // NoSession is an ID that no session has. MariaDB 11.8 can have sessions with the ID 0.
 const NoSession = `4294967295`
 
@@ -71,9 +90,10 @@ const NoSession = `4294967295`
 const (
 	CheckIdle  = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`
 	ReadServer = `SELECT ` + serverColumns
-	Identify   = ReadServer + ", `system`, high FROM gavel.identity"
-	Commit     = `COMMIT AND NO CHAIN NO RELEASE`
-	Rollback   = `ROLLBACK AND NO CHAIN NO RELEASE`
+	Identify   = ReadServer + ", `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE name = " +
+		`CONCAT('` + OptInPrefix + `', ` + databaseNumber + `)) FROM gavel.identity`
+	Commit   = `COMMIT AND NO CHAIN NO RELEASE`
+	Rollback = `ROLLBACK AND NO CHAIN NO RELEASE`
 
 	// MySQL counts temporary tables as tables, and allows them unless XA PREPARE detaches.
 	// Com_commit keeps the result from being empty.
@@ -98,6 +118,15 @@ const (
 	// less than 2^23 comes from the same run of the server.
 	KillSession = `KILL CONNECTION IF(@@server_id = $1 AND ` +
 		`UUID_SHORT() BETWEEN $3 AND $3 + 8388607, $2, ` + NoSession + `)`
+
+	// The view includes the privileges of active roles, and omits a table without privileges.
+	CanDelegate = `SELECT COUNT(*) > 0 AND ` + syncsBinaryLog + ` FROM information_schema.columns ` +
+		`WHERE table_schema = 'gavel' AND table_name = 'marker' AND column_name = 'txid' ` +
+		`AND LOCATE('insert', privileges)`
+	// A restarted server reuses the IDs of sessions, so only the user lock proves the session.
+	InsertMarker = `INSERT INTO gavel.marker (txid, db, decision) VALUES ($3, ` + require +
+		fingerprint + ` = $2 AND IS_USED_LOCK($1) = CONNECTION_ID() AND ` + commitsDurably + then +
+		databaseNumber + `), $4)`
 
 	SetGuard   = `SAVEPOINT gavel_guard`
 	CheckGuard = `RELEASE SAVEPOINT gavel_guard`
@@ -126,13 +155,18 @@ func Texts() []Constant[string] {
 			"log_bin, whether the binary log is synced, whether the server and the session log " +
 			"statements, server_id, session, whether XA PREPARE detaches, wait_timeout, " +
 			"autocommit, fingerprint, the database's number, and the mark of the server's run."},
-		{"IDENTIFY", Identify, "Is READ_SERVER with system and position. It precedes XA START, " +
-			"because a SERIALIZABLE branch would keep the row locked."},
+		{"IDENTIFY", Identify, "Is READ_SERVER with system, position, and whether the database " +
+			"has opted in as a delegate. It precedes XA START, because a SERIALIZABLE branch " +
+			"would keep the row locked."},
+		{"CAN_DELEGATE", CanDelegate, "Returns whether this account can write a durable marker. " +
+			"It is slow, so it is sent only if IDENTIFY reports the opt-in."},
 		{"COMMIT", Commit, "Commits an ordinary transaction, whatever completion_type is."},
 		{"ROLLBACK", Rollback, "Rolls an ordinary transaction back."},
 		{"LOCK", Lock, "Takes name, fingerprint, the session's wait_timeout, and the idle limit " +
 			"in seconds. Gets the branch's user lock. After CHECK_FAILED nothing has changed."},
 		{"INSERT_ROW", InsertRow, "Takes name and fingerprint. The generated key is the xid."},
+		{"INSERT_MARKER", InsertMarker, "Takes name, fingerprint, the transaction's id, and the " +
+			"grant's decision as a hexadecimal literal. It must affect one row."},
 		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, " +
 			"and restores the LAST_INSERT_ID() from before INSERT_ROW."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},

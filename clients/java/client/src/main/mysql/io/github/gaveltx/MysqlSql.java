@@ -32,8 +32,8 @@ final class MysqlSql {
       + "BINARY)), 1), UUID_SHORT()";
 
   /**
-   * Is READ_SERVER with system and position. It precedes XA START, because a SERIALIZABLE
-   * branch would keep the row locked.
+   * Is READ_SERVER with system, position, and whether the database has opted in as a
+   * delegate. It precedes XA START, because a SERIALIZABLE branch would keep the row locked.
    */
   static final String IDENTIFY =
       "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
@@ -44,7 +44,18 @@ final class MysqlSql {
       + "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
       + "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
       + "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
-      + "BINARY)), 1), UUID_SHORT(), `system`, high FROM gavel.identity";
+      + "BINARY)), 1), UUID_SHORT(), `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE "
+      + "name = CONCAT('delegate.', GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), "
+      + "1))) FROM gavel.identity";
+
+  /**
+   * Returns whether this account can write a durable marker. It is slow, so it is sent only
+   * if IDENTIFY reports the opt-in.
+   */
+  static final String CAN_DELEGATE =
+      "SELECT COUNT(*) > 0 AND (NOT @@log_bin OR @@sync_binlog = 1) FROM "
+      + "information_schema.columns WHERE table_schema = 'gavel' AND table_name = 'marker' AND "
+      + "column_name = 'txid' AND LOCATE('insert', privileges)";
 
   /** Commits an ordinary transaction, whatever completion_type is. */
   static final String COMMIT =
@@ -78,6 +89,19 @@ final class MysqlSql {
       + "@@global.binlog_format, @@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare "
       + "*/)) = $2 AND (@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL) IS NOT TRUE) = 0, 0, "
       + "IF(0 /*!80029 + @@xa_detach_on_prepare */, 0, CONNECTION_ID())), CURRENT_USER())";
+
+  /**
+   * Takes name, fingerprint, the transaction's id, and the grant's decision as a
+   * hexadecimal literal. It must affect one row.
+   */
+  static final String INSERT_MARKER =
+      "INSERT INTO gavel.marker (txid, db, decision) VALUES ($3, IF(~0 + "
+      + "((CRC32(CONCAT_WS(',', CONNECTION_ID(), CAST(COALESCE(DATABASE(), '') AS BINARY), "
+      + "@@server_id, @@read_only, @@innodb_flush_log_at_trx_commit, @@global.binlog_format, "
+      + "@@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare */)) = $2 AND "
+      + "IS_USED_LOCK($1) = CONNECTION_ID() AND CAST(@@read_only AS CHAR) IN ('0', 'OFF') AND "
+      + "@@innodb_flush_log_at_trx_commit = 1 AND (NOT @@log_bin OR @@sync_binlog = 1)) IS NOT "
+      + "TRUE) = 0, 0, GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1)), $4)";
 
   /**
    * Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, and restores the
@@ -141,8 +165,11 @@ final class MysqlSql {
   /** SET TRANSACTION has found an open transaction. */
   static final int IN_TRANSACTION = 1568;
 
-  /** The check in LOCK, INSERT_ROW or UNLOCK has failed. */
+  /** The check within one of these statements has failed. */
   static final int CHECK_FAILED = 1690;
+
+  /** INSERT_MARKER has found the coordinator's marker. */
+  static final int DUPLICATE_KEY = 1062;
 
   /** CHECK_GUARD has found another transaction. */
   static final int UNKNOWN_SAVEPOINT = 1305;
