@@ -52,9 +52,11 @@ var mysqlSchema = []string{
 	END`,
 }
 
-// newMixedWorld starts a world with the products of a layout, such as "postgres-mysql".
+// newMixedWorld starts a world with the products of a layout, such as "postgres-mysql". With
+// the suffix "+markers", each bank at MySQL or MariaDB has markers and a binary log.
 func newMixedWorld(t *testing.T, layout string, options ...func(*rig.Config)) *world {
 	t.Helper()
+	layout, hasMarkers := strings.CutSuffix(layout, "+markers")
 	w := newWorld(t, func(c *rig.Config) {
 		for _, option := range options {
 			option(c)
@@ -62,10 +64,12 @@ func newMixedWorld(t *testing.T, layout string, options ...func(*rig.Config)) *w
 		for i, product := range strings.Split(layout, "-") {
 			if product != "postgres" {
 				c.Databases[i] = rig.DatabaseConfig{Database: banks[i], Schema: []string{},
-					MariaDBServer: startMySQL(t, product, banks[i])}
+					MariaDBServer: startMySQL(t, product, banks[i], hasMarkers),
+					Markers:       hasMarkers}
 			}
 		}
 	})
+	w.hasMarkers = hasMarkers
 	for bank, m := range w.mysql {
 		rig.Must(t, m.Exec(t.Context(), mysqlSchema...))
 		rig.Must(t, m.Exec(t.Context(), "CREATE DATABASE "+unregistered, "CREATE USER stranger",
@@ -82,7 +86,7 @@ func newMixedWorld(t *testing.T, layout string, options ...func(*rig.Config)) *w
 	return w
 }
 
-func startMySQL(t *testing.T, product, bank string) *mariahost.Server {
+func startMySQL(t *testing.T, product, bank string, needsBinlog bool) *mariahost.Server {
 	programs, err := testdb.FindMariaDB()
 	rig.Must(t, err)
 	if product == "mysql" && !strings.HasPrefix(os.Getenv(testdb.MySQLEnv), "mysql-") {
@@ -93,7 +97,7 @@ func startMySQL(t *testing.T, product, bank string) *mariahost.Server {
 		fmt.Sprint("port=", testmain.ReservedPort(t)), "innodb-lock-wait-timeout=600",
 		"sync-binlog=1", "server-id=7", fmt.Sprint("innodb-rollback-on-timeout=", bank == bankB)}
 	// One MariaDB has no binary log, because only then does it commit in one phase.
-	if product == "mysql" || bank == bankA {
+	if needsBinlog || product == "mysql" || bank == bankA {
 		settings = append(settings, "log-bin=binlog")
 	}
 	s, err := programs.Start(t.Context(), mariahost.Config{Name: bank, Settings: settings})
@@ -130,6 +134,8 @@ func (w *world) withMySQL(addresses map[string]string) map[string]string {
 
 // adaptToMySQLMode translates the settings of a program, which are written for Java.
 func (c *trial) adaptToMySQLMode(p *program) {
+	// Java uses markers only with this option.
+	p.NativeMySQL = p.NativeMySQL || c.hasMarkers && !c.hasOneMySQLMode()
 	if !c.hasOneMySQLMode() {
 		return
 	}

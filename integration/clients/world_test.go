@@ -43,6 +43,8 @@ type world struct {
 	admin          map[string]*pgxpool.Pool
 	// mysql has the banks that are at MySQL or MariaDB instead of PostgreSQL.
 	mysql map[string]*rig.Database
+	// hasMarkers is set if gavel init markers has run for those banks.
+	hasMarkers bool
 
 	// releaseOwner ends a [testdb.KeepOwner]. Without that, a stall of two seconds leads to a
 	// takeover, which rolls back what the tests want committed.

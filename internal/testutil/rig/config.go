@@ -113,6 +113,10 @@ type DatabaseConfig struct {
 	MariaDB bool
 	// MariaDBServer is the caller's server of MariaDB or MySQL, and implies MariaDB.
 	MariaDBServer *mariahost.Server
+	// Markers runs [Database.InitMarkers] before the coordinators start, and gives [Database.SQLTx]
+	// the option NativeMySQL. It implies MariaDB. Without MariaDBServer, it also implies a private
+	// server with a synced binary log.
+	Markers bool
 
 	// Proxy puts [Database.Proxy] into all URLs except the administrator's. Standby implies it.
 	Proxy bool
@@ -130,5 +134,5 @@ type DatabaseConfig struct {
 
 func (c DatabaseConfig) isPrivate() bool {
 	return c.Server == nil && c.MariaDBServer == nil &&
-		(c.Private || c.Settings != nil || c.Standby != NoStandby)
+		(c.Private || c.Settings != nil || c.Markers || c.Standby != NoStandby)
 }

@@ -55,7 +55,7 @@ func (r *Rig) createDatabases(ctx context.Context) error {
 		d := r.newDatabase(config, fmt.Sprintf("bank_%c", 'a'+i))
 		r.Databases = append(r.Databases, d)
 		var err error
-		if config.MariaDB || config.MariaDBServer != nil {
+		if config.MariaDB || config.MariaDBServer != nil || config.Markers {
 			err = d.createAtMariaDB(ctx)
 		} else if r.config.OneServer {
 			err = d.createAtPostgres(ctx, 0)

@@ -3,16 +3,24 @@ package rig
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 func (d *Database) createAtMariaDB(ctx context.Context) (err error) {
 	if d.MariaDB = d.config.MariaDBServer; d.config.isPrivate() {
-		d.MariaDB, err = d.rig.startMariaDB(ctx, d.config.Settings)
+		settings := map[string]string{}
+		if d.config.Markers {
+			settings = map[string]string{"log-bin": "binlog", "sync-binlog": "1", "server-id": "7"}
+		}
+		maps.Copy(settings, d.config.Settings)
+		d.MariaDB, err = d.rig.startMariaDB(ctx, settings)
 	} else if d.MariaDB == nil {
 		d.MariaDB, err = d.rig.servers.mariaDB()
 	}
@@ -34,7 +42,11 @@ func (d *Database) createAtMariaDB(ctx context.Context) (err error) {
 			return (*pool).Close()
 		})
 	}
-	d.SQLTx = sqltx.New(d.Name, d.SQL, sqltx.MariaDB)
+	var options []sqltx.Option
+	if d.config.Markers {
+		options = append(options, sqltx.NativeMySQL())
+	}
+	d.SQLTx = sqltx.New(d.Name, d.SQL, sqltx.MariaDB, options...)
 	var port int
 	err = d.AdminSQL.QueryRowContext(ctx, "SELECT @@socket, IF(@@skip_networking, 0, @@port)").
 		Scan(&d.mariaDBSocket, &port)
@@ -48,6 +60,34 @@ func (d *Database) createAtMariaDB(ctx context.Context) (err error) {
 		return d.Exec(ctx, MariaDBSchema()...)
 	}
 	return d.Exec(ctx, d.config.Schema...)
+}
+
+func (r *Rig) initMarkers(ctx context.Context) error {
+	for _, d := range r.Databases {
+		if d.config.Markers {
+			if err := d.InitMarkers(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// InitMarkers runs gavel init markers for AppRole. It always uses the binary of this tree, because
+// older releases refuse MySQL and MariaDB.
+func (d *Database) InitMarkers(ctx context.Context) error {
+	gavel, err := d.rig.servers.gavel()
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, gavel, "init", "markers", "--apply",
+		"--resource", d.Name+"="+d.AdminURL(), "--role", CoordinatorRole, "--application", AppRole,
+		"--timeout", testmain.Timeout.String())
+	cmd.Env = filterEnvironment()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("gavel init markers: %w\n%s", err, out)
+	}
+	return nil
 }
 
 // listXABranches finds the database of a branch in its row, because XA RECOVER does not show it.

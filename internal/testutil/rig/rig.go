@@ -62,7 +62,7 @@ func Start(ctx context.Context, config Config) (*Rig, error) {
 		r.OnClose(r.servers.close)
 	}
 	for _, step := range []func(context.Context) error{r.prepareFiles, r.createDatabases,
-		r.runInit, r.startSidecars, r.startCoordinators} {
+		r.runInit, r.initMarkers, r.startSidecars, r.startCoordinators} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(fmt.Errorf("%w\n%s", err, r.FormatOutput()), r.Close(ctx))
 		}
