@@ -78,7 +78,7 @@ func enlistRequest(r *gavelv1.EnlistBranchRequest) (txn.BeginRequest, error) {
 	}
 	return txn.BeginRequest{
 		ID: id, Resources: r.GetResources(), Delegate: r.GetDelegate(), Part: r.GetPart(),
-		Preparing: r.GetPreparing(), Attached: attached, Delegate: txn.BranchNo(r.GetDelegate()),
+		Preparing: r.GetPreparing(), Attached: attached,
 	}, nil
 }
 
@@ -117,7 +117,7 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 	return txn.CommitRequest{
 		ID: id, Votes: votes, Ack: wire.DecodeAckLevel(r.GetAckLevel()), Wait: wait,
 		Intent: r.GetIntent(), Plan: wire.DecodePlan(r.GetPlan()), Complete: r.GetComplete(),
-		GroupSize: r.GetGroupSize(), Attached: attached,
+		GroupSize: r.GetGroupSize(), Attached: attached, Delegate: txn.BranchNo(r.GetDelegate()),
 	}, nil
 }
 

@@ -1,7 +1,6 @@
 package xabranch
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 
@@ -52,18 +51,22 @@ func Schema() []string {
 // unchanged. The accounts have GRANT syntax, and are not escaped. The adapter's account needs only
 // [FinishGrants].
 func MarkerSchema(database string, applications ...string) []string {
-	all := []string{`CREATE TABLE IF NOT EXISTS gavel.marker (
+	all := []string{
+		"USE `" + strings.ReplaceAll(database, "`", "``") + "`",
+		`CREATE TABLE IF NOT EXISTS gavel.marker (
 			txid CHAR(36) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
 			db INT UNSIGNED NOT NULL,
 			decision VARBINARY(4096)
-		) ENGINE = InnoDB`}
+		) ENGINE = InnoDB`,
+		// This statement fails if another program has a table of that name.
+		`SET @gavel_check = EXISTS (SELECT txid, db, decision FROM gavel.marker WHERE FALSE)`,
+	}
 	for _, account := range applications {
 		all = append(all, "GRANT INSERT ON gavel.marker TO "+account)
 	}
 	// The row is last, because clients act on it within a second.
-	return append(all, fmt.Sprintf("INSERT IGNORE INTO gavel.branch (name, db, connection, user) "+
-		"VALUES ('%s%d', _utf8mb4 X'%x', 0, CURRENT_USER())", branchsql.OptInPrefix,
-		databaseID(database), database))
+	return append(all, "INSERT IGNORE INTO gavel.branch (name, db, connection, user) VALUES ("+
+		branchsql.OptInName+", DATABASE(), "+branchsql.NoSession+", CURRENT_USER())")
 }
 
 // Grants returns [ApplicationGrants] followed by [AdapterGrants].

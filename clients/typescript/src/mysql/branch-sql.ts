@@ -84,6 +84,15 @@ export const INSERT_ROW =
   "*/)) = $2 AND (@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL) IS NOT TRUE) = 0, 0, " +
   "IF(0 /*!80029 + @@xa_detach_on_prepare */, 0, CONNECTION_ID())), CURRENT_USER())";
 
+/** Is INSERT_ROW for an ordinary transaction. */
+export const INSERT_DELEGATE_ROW =
+  "INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, COALESCE(DATABASE(), " +
+  "''), IF(~0 + ((CRC32(CONCAT_WS(',', CONNECTION_ID(), CAST(COALESCE(DATABASE(), '') AS " +
+  "BINARY), @@server_id, @@read_only, @@innodb_flush_log_at_trx_commit, " +
+  "@@global.binlog_format, @@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare " +
+  "*/)) = $2 AND (@gavel_insert_id := LAST_INSERT_ID()) IS NOT NULL) IS NOT TRUE) = 0, 0, " +
+  "4294967295), CURRENT_USER())";
+
 /**
  * Takes name, fingerprint, the transaction's id, and the grant's decision as a
  * hexadecimal literal. It must affect one row.

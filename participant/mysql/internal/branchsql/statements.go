@@ -16,8 +16,8 @@
 //
 //	begin       SET autocommit = 0, SET_GUARD
 //	alone       CHECK_GUARD, COMMIT
-//	delegate    LOCK when the branch gets its name; CHECK_GUARD, INSERT_ROW, the other branches'
-//	            votes, the grant, INSERT_MARKER, COMMIT, UNLOCK
+//	delegate    LOCK when the branch gets its name; CHECK_GUARD, INSERT_DELEGATE_ROW, the other
+//	            branches' votes, the grant, INSERT_MARKER, COMMIT, UNLOCK
 package branchsql
 
 import "strings"
@@ -78,10 +78,9 @@ const RestoreSession = `last_insert_id = ` +
 	`idle_write_transaction_timeout = ` +
 	`IF(@gavel_idle_write, @gavel_idle_write, @@idle_write_transaction_timeout) */`
 
-// OptInPrefix, followed by a database's number, names the row of gavel.branch that makes the
-// database a delegate. Every client may read that table, so reading the row needs neither a further
-// statement nor a further grant.
-const OptInPrefix = "delegate."
+// OptInName is the name of the row of gavel.branch that makes the current database a delegate.
+// Every client may read that table, so the row costs neither a further statement nor a grant.
+const OptInName = `CONCAT('delegate.', ` + databaseNumber + `)`
 
 // NoSession is an ID that no session has. MariaDB 11.8 can have sessions with the ID 0.
 const NoSession = `4294967295`
@@ -90,8 +89,8 @@ const NoSession = `4294967295`
 const (
 	CheckIdle  = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`
 	ReadServer = `SELECT ` + serverColumns
-	Identify   = ReadServer + ", `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE name = " +
-		`CONCAT('` + OptInPrefix + `', ` + databaseNumber + `)) FROM gavel.identity`
+	Identify   = ReadServer + ", `system`, high, " +
+		`EXISTS (SELECT 1 FROM gavel.branch WHERE name = ` + OptInName + `) FROM gavel.identity`
 	Commit   = `COMMIT AND NO CHAIN NO RELEASE`
 	Rollback = `ROLLBACK AND NO CHAIN NO RELEASE`
 
@@ -107,9 +106,12 @@ const (
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))` +
 		limitIdleTimeouts
-	InsertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
-		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2 AND ` + saveInsertID + then +
-		`IF(` + detaches + `, 0, CONNECTION_ID())), CURRENT_USER())`
+	insertRow = `INSERT INTO gavel.branch (name, db, connection, user) VALUES ($1, ` +
+		`COALESCE(DATABASE(), ''), ` + require + fingerprint + ` = $2 AND ` + saveInsertID + then
+	InsertRow = insertRow + `IF(` + detaches + `, 0, CONNECTION_ID())), CURRENT_USER())`
+	// NoSession lets doctor tell a delegate's row from the row of an XA branch.
+	InsertDelegateRow = insertRow + NoSession + `), CURRENT_USER())`
+
 	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2, RELEASE_LOCK($1), 0)` + then + `$3), ` + RestoreSession
 
@@ -165,6 +167,7 @@ func Texts() []Constant[string] {
 		{"LOCK", Lock, "Takes name, fingerprint, the session's wait_timeout, and the idle limit " +
 			"in seconds. Gets the branch's user lock. After CHECK_FAILED nothing has changed."},
 		{"INSERT_ROW", InsertRow, "Takes name and fingerprint. The generated key is the xid."},
+		{"INSERT_DELEGATE_ROW", InsertDelegateRow, "Is INSERT_ROW for an ordinary transaction."},
 		{"INSERT_MARKER", InsertMarker, "Takes name, fingerprint, the transaction's id, and the " +
 			"grant's decision as a hexadecimal literal. It must affect one row."},
 		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, " +

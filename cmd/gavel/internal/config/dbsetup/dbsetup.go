@@ -43,6 +43,9 @@ type Table struct {
 	Schema func(finisher string, applications ...string) []string
 	// Check returns why an existing table cannot be used, or "".
 	Check func(context.Context, *pgconn.PgConn) (fault string, err error)
+	// AtMySQL, if not nil, sets the table up at a MariaDB or MySQL database that --resource names.
+	// The databases of a settings file are never passed to it.
+	AtMySQL func(ctx context.Context, io ui.IO, o Options, s MySQL, applications []string) error
 }
 
 // Options has the flags that all set-up commands share.
@@ -140,6 +143,8 @@ type database struct {
 	target   resource.Target
 	// finisher is the role that reads and removes rows there.
 	finisher string
+	// mysql is set instead of finisher for a MariaDB or MySQL database.
+	mysql *MySQL
 }
 
 func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
@@ -156,6 +161,12 @@ func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
 			o.table.Contents)
 	}
 	for _, d := range all {
+		if d.mysql != nil {
+			if err := o.table.AtMySQL(ctx, io, o.Options, *d.mysql, o.applications); err != nil {
+				return err
+			}
+			continue
+		}
 		if !o.Apply {
 			fmt.Fprintf(io.Out, "-- %s: %s\n%s;\n", d.resource, d.target,
 				strings.Join(o.table.Schema(d.finisher, o.applications...), ";\n"))
@@ -175,6 +186,10 @@ func isWritablePostgres(t resource.Target) bool {
 }
 
 func (o *tableCommand) parseDatabase(name string, target resource.Target) (database, error) {
+	if target.Kind == resource.KindMySQL && o.table.AtMySQL != nil {
+		s, err := NewMySQL(name, target, nil, o.applications)
+		return database{mysql: &s}, err
+	}
 	if !isWritablePostgres(target) {
 		return database{}, exit.Usagef("Give the URL of the PostgreSQL database itself, even if "+
 			"the coordinator reaches it through a sidecar.",
@@ -185,7 +200,8 @@ func (o *tableCommand) parseDatabase(name string, target resource.Target) (datab
 	if err != nil {
 		return database{}, exit.Usagef("", "resource %s: %v", name, err)
 	}
-	return database{name, target, cmp.Or(o.role, config.ConnConfig.User)}, nil
+	return database{resource: name, target: target,
+		finisher: cmp.Or(o.role, config.ConnConfig.User)}, nil
 }
 
 func (o *tableCommand) applySchema(ctx context.Context, io ui.IO, d database) error {

@@ -157,7 +157,8 @@ func TakeMySQLInventory(ctx context.Context, conn *sql.Conn) (v Inventory, _ err
 		return v, err
 	}
 	defer rows.Close()
-	shapes, isProven := parseDefinitions(xabranch.Schema()).tables, false
+	shapes := parseDefinitions(append(xabranch.Schema(), xabranch.MarkerSchema("")...)).tables
+	isProven := false
 	for rows.Next() {
 		var name, list string
 		var isView bool
@@ -167,7 +168,9 @@ func TakeMySQLInventory(ctx context.Context, conn *sql.Conn) (v Inventory, _ err
 		switch shape, isKnown := shapes[name]; {
 		case !isKnown:
 		case isView || !shape.isWithin(splitColumns(list)):
-			v.Namesakes = append(v.Namesakes, name)
+			if name != Markers().Name { // Only a delegate needs that name.
+				v.Namesakes = append(v.Namesakes, name)
+			}
 		default:
 			isProven = isProven || name == "identity"
 			if shape.isEqual(splitColumns(list)) {

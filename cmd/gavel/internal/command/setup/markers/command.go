@@ -1,5 +1,5 @@
-// Package markers is `gavel init markers`: it sets PostgreSQL databases up for decisions that are
-// left to them.
+// Package markers is `gavel init markers`: it sets databases up as delegates, which store
+// decisions.
 package markers
 
 import (
@@ -9,11 +9,17 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-const long = `Print the SQL that sets up PostgreSQL databases as delegates. gavel init includes
-this step, so you need this command only for a manual set-up.
+const long = `Print the SQL that sets up databases as delegates. A delegate stores a
+transaction's decision in place of the log. Its branch commits without PREPARE, together with a
+marker: the row that records the decision.
 
-A delegate stores a transaction's decision in place of the log. Its branch commits without
-PREPARE, together with a marker: the row that records the decision.`
+At PostgreSQL, gavel init includes this step, so you need it only for a manual set-up.
+
+At MySQL and MariaDB, this step replaces XA with ordinary transactions. Run it after gavel init,
+and name each database with --resource: --config never selects these databases. Write an account
+as USER@HOST, or as USER for USER@%. The coordinator's account needs no further grant.
+
+` + dbsetup.DelegatePrice
 
 // Command is `gavel init markers`.
 func Command(io ui.IO) *cobra.Command {
@@ -22,6 +28,7 @@ func Command(io ui.IO) *cobra.Command {
 		Short: "Set up databases as delegates, which store decisions",
 		Long:  long,
 		Example: `  gavel init markers --resource bank_a=env:COORD_A --application bank_app
-  gavel init markers --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
+  gavel init markers --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply
+  gavel init markers --resource stock=env:STOCK_ADMIN --application app --apply`,
 	})
 }
