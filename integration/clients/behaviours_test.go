@@ -156,7 +156,7 @@ func applicationBehaviours() []behaviour {
 }
 
 func findBehaviour(name string) (behaviour, bool) {
-	all := append(behaviours(), mysqlBehaviours()...)
+	all := slices.Concat(behaviours(), mysqlBehaviours(), markerBehaviours())
 	if i := slices.IndexFunc(all, func(b behaviour) bool { return b.name == name }); i >= 0 {
 		return all[i], true
 	}

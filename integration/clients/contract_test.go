@@ -48,6 +48,10 @@ func (w *world) runRows(
 		all[l] = &drivers{t: t, language: l}
 		size += len(l.libraries)
 	}
+	if w.hasMarkers {
+		all[goLanguage] = goDrivers(t)
+		size++
+	}
 	for _, b := range rows {
 		t.Run(b.name, func(t *testing.T) {
 			p := &party{size: size}

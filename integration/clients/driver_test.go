@@ -69,6 +69,8 @@ const (
 	plainLeads trait = "only plain forms before the snapshot"
 	// reportsFailures is for a client that calls ReportFailures.
 	reportsFailures trait = "failure reports"
+	// callsOverGRPC is for a client whose calls do not pass the front.
+	callsOverGRPC trait = "calls over gRPC"
 )
 
 // These traits are about applications. Each needs more steps in the driver.

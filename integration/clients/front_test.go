@@ -27,6 +27,8 @@ type front struct {
 	allowsPrefetch atomic.Bool
 	// postgres returns the library's proxy of the database server.
 	postgres func() (*proxy.Postgres, error)
+	// mysqlRelays has the same for each bank at MySQL or MariaDB.
+	mysqlRelays map[string]func() (*mysqlRelay, error)
 }
 
 const nextBeginHeader = "Gavel-Next-Begin"
@@ -47,7 +49,12 @@ func (w *world) frontOf(l *library) *front {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.fronts[l] == nil {
-		f := &front{postgres: sync.OnceValues(w.startProxy)}
+		f := &front{postgres: sync.OnceValues(w.startProxy),
+			mysqlRelays: map[string]func() (*mysqlRelay, error){}}
+		for bank := range w.mysql {
+			f.mysqlRelays[bank] = sync.OnceValues(
+				func() (*mysqlRelay, error) { return w.startMySQLRelay(bank) })
+		}
 		for i := range w.Coordinators {
 			serve := func(out http.ResponseWriter, r *http.Request) { f.serve(out, r, w, i) }
 			f.urls = append(f.urls, w.startServer(serve).URL)

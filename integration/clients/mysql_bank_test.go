@@ -77,6 +77,9 @@ func newMixedWorld(t *testing.T, layout string, options ...func(*rig.Config)) *w
 			// A coordinator that kills sessions would hide a branch that the client has left.
 			"REVOKE "+xabranch.ForEither("CONNECTION ADMIN", "CONNECTION_ADMIN")+
 				" ON *.* FROM "+rig.CoordinatorRole))
+		if hasMarkers {
+			rig.Must(t, m.Exec(t.Context(), markerSchema...))
+		}
 		if m.MariaDB.MySQL() {
 			rig.Must(t, m.Exec(t.Context(), "GRANT SESSION_VARIABLES_ADMIN ON *.* TO app"))
 		}
@@ -99,6 +102,9 @@ func startMySQL(t *testing.T, product, bank string, needsBinlog bool) *mariahost
 	// One MariaDB has no binary log, because only then does it commit in one phase.
 	if needsBinlog || product == "mysql" || bank == bankA {
 		settings = append(settings, "log-bin=binlog")
+	}
+	if needsBinlog {
+		settings = append(settings, "binlog-format=ROW")
 	}
 	s, err := programs.Start(t.Context(), mariahost.Config{Name: bank, Settings: settings})
 	rig.Must(t, err)

@@ -175,9 +175,16 @@ func (c *trial) blockCommits(bank string) (end func()) {
 // mysqlBackupLock: the insert of gavel's row waits for a dump's lock. The dump waits for an UPDATE
 // of another program, which waits for the branch.
 func mysqlBackupLock(c *trial, bank string) {
+	c.expectBackupVictim(bank, func(closeCycle func()) outcome {
+		return c.attemptOnly(c.transferThen(c.call(closeCycle)))
+	})
+}
+
+// expectBackupVictim checks a transfer that calls closeCycle after its updates.
+func (c *trial) expectBackupVictim(bank string, transfer func(closeCycle func()) outcome) {
 	var others sync.WaitGroup
-	rival := c.update(bank, 0).Text
 	closeCycle := sync.OnceFunc(func() {
+		rival := c.update(bank, 0).Text
 		others.Go(func() { c.must(execMySQL(c.t.Context(), c.mysql[bank], rival)) })
 		c.awaitSession(bank, `info = "`+rival+`"`)
 		c.party.meetOnce(func() {
@@ -185,7 +192,7 @@ func mysqlBackupLock(c *trial, bank string) {
 			c.awaitSession(bank, "info LIKE 'FLUSH%' AND state LIKE 'Waiting%'")
 		})
 	})
-	o := c.attemptOnly(c.transferThen(c.call(closeCycle)))
+	o := transfer(closeCycle)
 	closeCycle()
 	others.Wait()
 	c.awaitFree(banks[:]...)

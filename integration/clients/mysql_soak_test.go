@@ -200,13 +200,16 @@ func (s *storm) killAfterPrepare(c *trial, isDecided bool) {
 
 func TestMySQLMutants(t *testing.T) {
 	t.Parallel()
-	w := newMixedWorld(t, "mariadb-mysql")
+	w, marked := newMixedWorld(t, "mariadb-mysql"), newMixedWorld(t, "postgres-mysql+markers")
 	for l, mutants := range listMySQLMutants() {
 		for _, m := range mutants {
 			t.Run(m.behaviour+"/"+m.library, func(t *testing.T) {
-				if m.behaviour == "attached-concurrent" {
+				switch {
+				case m.behaviour == "attached-concurrent":
 					newMixedWorld(t, "mariadb-mariadb").killMutant(t, l, m)
-				} else {
+				case strings.HasPrefix(m.behaviour, "markers-"):
+					marked.killMutant(t, l, m)
+				default:
 					w.killMutant(t, l, m)
 				}
 			})

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,7 +24,8 @@ import (
 func TestReleasedClients(t *testing.T) {
 	t.Parallel()
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
-	output := runReleasedTests(t, "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
+	output := runReleasedTests(t, testdb.Gavel(t),
+		"^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
 		t.Errorf("%d libraries have run, want %d:\n%s", n, len(libraries), output)
 	}
@@ -33,20 +35,59 @@ func TestReleasedClients(t *testing.T) {
 // MariaDB.
 func TestReleasedClientsAtMySQL(t *testing.T) {
 	t.Parallel()
-	output := runReleasedTests(t, "^TestSampledMySQL$")
+	runReleasedTestsAtMySQL(t, testdb.Gavel(t))
+}
+
+func runReleasedTestsAtMySQL(t *testing.T, gavel string) {
+	output := runReleasedTests(t, gavel, "^TestSampledMySQL$")
 	if !strings.Contains(output, "--- PASS: TestSampledMySQL/commits/") {
 		t.Errorf("no library has run:\n%s", output)
 	}
 }
 
-// runReleasedTests runs tests of this package in the previous release's tree, with the coordinator
-// of this tree, and returns their output.
-func runReleasedTests(t *testing.T, pattern string) string {
+// gavelWithMarkers takes the path of gavel. After gavel init, the script opts each database at MySQL
+// or MariaDB in, and appends its name to a file.
+const gavelWithMarkers = `#!/bin/sh -e
+[ "$1 $2" = "init --apply" ] || exec '%[1]s' "$@"
+'%[1]s' "$@"
+for arg; do
+	case $arg in *=mysql://*)
+		'%[1]s' init markers --apply --resource "$arg" --role gavel --application app
+		echo "${arg%%%%=*}" >>"$0.marked"
+	esac
+done
+`
+
+// TestReleasedClientsWithMarkers checks that the opt-in changes nothing for older clients.
+func TestReleasedClientsWithMarkers(t *testing.T) {
+	t.Parallel()
+	script := filepath.Join(t.TempDir(), "gavel")
+	rig.Must(t, os.WriteFile(script, fmt.Appendf(nil, gavelWithMarkers, testdb.Gavel(t)), 0o700))
+	runReleasedTestsAtMySQL(t, script)
+	marked, err := os.ReadFile(script + ".marked")
+	if rig.Must(t, err); !slices.Equal(strings.Fields(string(marked)), banks[:]) {
+		t.Errorf("the databases with markers are %q, want both banks", marked)
+	}
+}
+
+// TestReleasedProgramsWithMarkers runs the programs of TestReleasedPrograms and
+// TestReleasedNativeChecks after the opt-in.
+func TestReleasedProgramsWithMarkers(t *testing.T) {
+	t.Parallel()
+	newMixedWorld(t, "mariadb-mysql+markers").forEachMySQLSample(t, func(t *testing.T, s sample) {
+		checkProgramsAtMySQL(t, s)
+		t.Run("native", func(t *testing.T) { checkNativeAtMySQL(t, s) })
+	})
+}
+
+// runReleasedTests runs tests of this package in the previous release's tree, with another binary
+// of gavel, and returns their output.
+func runReleasedTests(t *testing.T, gavel, pattern string) string {
 	tree := releases.Previous().Extract(t)
 	shareLibraries(t, tree)
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
 		"-tags=soak", "./integration/clients", "-run", pattern)
-	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
+	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+gavel)
 	return testproc.MustRun(t, cmd)
 }
 
@@ -81,17 +122,19 @@ func TestReleasedSpringChecks(t *testing.T) {
 // TestReleasedNativeChecks is the slow part of TestReleasedPrograms at MySQL and MariaDB.
 func TestReleasedNativeChecks(t *testing.T) {
 	t.Parallel()
-	forEachMySQLSample(t, func(t *testing.T, s sample) {
-		dir, isNew := s.extractProgram(t, "clients/java/driver/nativechecks")
-		if !isNew {
-			return
-		}
-		path := languages.JavaClient(t, root)
-		path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main", dir))
-		s.expectTests(t, "NativeChecks", junitOutput,
-			slices.Concat([]string{"DEAD_URL=http://" + testmain.RefusingAddr(t)},
-				languages.JVM(path...), junit(".NativeChecks"))...)
-	})
+	forEachMySQLSample(t, checkNativeAtMySQL)
+}
+
+func checkNativeAtMySQL(t *testing.T, s sample) {
+	dir, isNew := s.extractProgram(t, "clients/java/driver/nativechecks")
+	if !isNew {
+		return
+	}
+	path := languages.JavaClient(t, root)
+	path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main", dir))
+	s.expectTests(t, "NativeChecks", junitOutput,
+		slices.Concat([]string{"DEAD_URL=http://" + testmain.RefusingAddr(t)},
+			languages.JVM(path...), junit(".NativeChecks"))...)
 }
 
 // TestReleasedCoordinator runs the clients of this tree against the previous release.

@@ -15,10 +15,20 @@ import (
 // forEachMySQLSample has one bank at MariaDB and one at MySQL. It starts with 0.6.0, the first
 // release whose Python and TypeScript clients support those servers.
 func forEachMySQLSample(t *testing.T, check func(*testing.T, sample)) {
-	w, firstRun, all := newMixedWorld(t, "mariadb-mysql"), map[string]string{}, releases.All()
+	newMixedWorld(t, "mariadb-mysql").forEachMySQLSample(t, check)
+}
+
+func (w *world) forEachMySQLSample(t *testing.T, check func(*testing.T, sample)) {
+	firstRun, all := map[string]string{}, releases.All()
 	for _, r := range all[slices.Index(all, releases.Find(t, "0.6.0")):] {
 		t.Run(r.Version, func(t *testing.T) { check(t, sample{w, r, firstRun}) })
 	}
+}
+
+func checkProgramsAtMySQL(t *testing.T, s sample) {
+	t.Run("python", s.checkPythonAtMySQL)
+	t.Run("typescript", s.checkTypeScriptAtMySQL)
+	t.Run("java", s.checkJavaAtMySQL)
 }
 
 func (s sample) checkPythonAtMySQL(t *testing.T) {

@@ -59,13 +59,7 @@ func TestReleasedPrograms(t *testing.T) {
 		t.Run("typescript", s.checkTypeScript)
 		t.Run("java", s.checkJava)
 	})
-	t.Run("mysql", func(t *testing.T) {
-		forEachMySQLSample(t, func(t *testing.T, s sample) {
-			t.Run("python", s.checkPythonAtMySQL)
-			t.Run("typescript", s.checkTypeScriptAtMySQL)
-			t.Run("java", s.checkJavaAtMySQL)
-		})
-	})
+	t.Run("mysql", func(t *testing.T) { forEachMySQLSample(t, checkProgramsAtMySQL) })
 }
 
 // sample runs the programs of one release.

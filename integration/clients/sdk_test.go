@@ -5,6 +5,7 @@ package clients
 import (
 	"cmp"
 	"context"
+	stdsql "database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -24,6 +26,7 @@ import (
 	"github.com/gavel-tx/gavel/client/httptx"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -31,7 +34,12 @@ import (
 const goDriverVariable = "GAVEL_TEST_GO_DRIVER"
 
 // goLibrary is the other side in the rows about services.
-var goLibrary = &library{name: "pgx", has: []trait{ambient, callsServices, servesCalls}}
+// At MySQL and MariaDB it uses sqltx, with NativeMySQL.
+var goLibrary = &library{name: "pgx",
+	has: []trait{ambient, callsServices, servesCalls, oneMySQLMode, callsOverGRPC}}
+
+// goLanguage is not registered, so it runs only the rows that ask for it.
+var goLanguage = &language{name: "go", libraries: []*library{goLibrary}}
 
 func goDriverCommand() []string { return []string{"env", goDriverVariable + "=1", os.Args[0]} }
 
@@ -76,6 +84,9 @@ func runGoDriver() error {
 }
 
 func runGoProgram(apps *sync.Map, out http.ResponseWriter, r *http.Request) error {
+	if r.URL.Path == "/versions" {
+		return json.NewEncoder(out).Encode(object{goLibrary.name: runtime.Version()})
+	}
 	var p program
 	if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
 		return err
@@ -98,6 +109,7 @@ func runGoProgram(apps *sync.Map, out http.ResponseWriter, r *http.Request) erro
 type goApp struct {
 	client *client.Client
 	banks  map[string]*pgxtx.DB
+	mysql  map[string]*sqltx.DB
 	url    string
 }
 
@@ -106,8 +118,19 @@ func newGoApp(p program) (*goApp, error) {
 	if err != nil {
 		return nil, err
 	}
-	app := &goApp{client: client.New(conn), banks: map[string]*pgxtx.DB{}}
+	app := &goApp{client: client.New(conn), banks: map[string]*pgxtx.DB{},
+		mysql: map[string]*sqltx.DB{}}
 	for bank, address := range p.Databases {
+		if rest, isMySQL := strings.CutPrefix(address, "mysql://"); isMySQL {
+			source := strings.NewReplacer("@", "@tcp(", "/", ")/").Replace(rest)
+			pool, err := stdsql.Open("mysql", source)
+			if err != nil {
+				return nil, err
+			}
+			app.mysql[bank] = sqltx.New(bank, pool, sqltx.MariaDB, sqltx.NativeMySQL(),
+				sqltx.AllowAutocommit())
+			continue
+		}
 		pool, err := pgxpool.New(context.Background(), address+"?pool_max_conns=40")
 		if err != nil {
 			return nil, err
@@ -161,13 +184,21 @@ func (r *goRun) runStep(ctx context.Context, s step) (err error) {
 	case "try":
 		r.record(s.Name, describe(r.runSteps(ctx, s.Steps)))
 	case "join":
-		_, err = r.banks[s.At].Tx(ctx)
+		if db := r.mysql[s.At]; db != nil {
+			_, err = db.ExecContext(ctx, "DO 1")
+		} else {
+			_, err = r.banks[s.At].Tx(ctx)
+		}
 	case "add":
 		err = r.runStep(ctx, update(s.At, s.Account, s.Amount))
 	case "commit":
 		err = r.runStep(ctx, sql(s.At, "COMMIT"))
 	case "sql", "unjoined":
-		_, err = r.banks[s.At].Exec(ctx, s.Text)
+		if db := r.mysql[s.At]; db != nil {
+			_, err = db.ExecContext(ctx, s.Text)
+		} else {
+			_, err = r.banks[s.At].Exec(ctx, s.Text)
+		}
 	case "fail":
 		err = errApplication
 	case "spawn":
@@ -193,6 +224,9 @@ func (r *goRun) runTransaction(ctx context.Context, s step) error {
 		client.Timeout(cmp.Or(time.Duration(s.TimeoutMS)*time.Millisecond, longTimeout))}
 	if s.Isolation == "serializable" {
 		options = append(options, client.Isolation(client.Serializable))
+	}
+	if s.Key != "" {
+		options = append(options, client.IdempotencyKey(s.Key, nil))
 	}
 	if s.Variant == "separate" {
 		ctx = client.Detach(ctx)
@@ -232,9 +266,12 @@ func describe(err error) outcome {
 	}
 	o := outcome{Message: err.Error()}
 	rollback, isRollback := errors.AsType[*client.AbortedError](err)
+	_, isHeuristic := errors.AsType[*client.HeuristicError](err)
 	switch {
 	case errors.Is(err, client.ErrInDoubt):
 		o.Kind = inDoubt
+	case isHeuristic:
+		o.Kind = heuristic
 	case errors.Is(err, errApplication):
 		o.Kind = application
 	case isRollback:

@@ -1,0 +1,355 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"net/http"
+	"path"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// These rows need a layout with "+markers". The first bank at MySQL or MariaDB is the delegate.
+
+// markerSchema remembers each marker, because the coordinator removes them.
+var markerSchema = []string{
+	`CREATE TABLE gavel.marked (txid CHAR(36) PRIMARY KEY)`,
+	`CREATE TRIGGER gavel.mark AFTER INSERT ON gavel.marker FOR EACH ROW
+		INSERT IGNORE INTO gavel.marked SELECT NEW.txid FROM DUAL WHERE NEW.decision IS NOT NULL`,
+}
+
+const (
+	// markerDrivers has one bare driver of each language, including Go.
+	markerDrivers = mysqlDrivers + " pgx"
+	// keyedDrivers pass the key of a transaction step to the client.
+	keyedDrivers = "pgx"
+)
+
+// markerRow runs a check at the delegate, with the option that each client needs for markers.
+func markerRow(name, only string, check func(c *trial, bank string)) behaviour {
+	return behaviour{name: "markers-" + name, only: only, check: func(c *trial) {
+		c.settings.NativeMySQL = true
+		check(c, c.delegateBank())
+	}}
+}
+
+// withFront marks a row that intercepts calls of the coordinator.
+func (b behaviour) withFront() behaviour {
+	b.unless = callsOverGRPC
+	return b
+}
+
+func markerBehaviours() []behaviour {
+	return slices.Concat([]behaviour{
+		markerRow("commits", "", markersCommit),
+		markerRow("others-prepare", "", markersOthersPrepare).withFront(),
+		markerRow("alone", "", markersAlone).withFront(),
+		markerRow("alone-in-doubt", markerDrivers, markersAloneInDoubt),
+		markerRow("service", mysqlCallees, markersService),
+		markerRow("key", keyedDrivers, markersKey),
+		markerRow("hidden-commit", "", markersHiddenCommit),
+		markerRow("hidden-rollback", "", markersHiddenRollback),
+		markerRow("no-grant", "", markersNoGrant).withFront(),
+		markerRow("no-privilege", markerDrivers, markersNoPrivilege),
+		markerRow("undone", "", markersUndone),
+	}, markerFaultBehaviours())
+}
+
+func (w *world) delegateBank() string {
+	if w.mysql[bankA] != nil {
+		return bankA
+	}
+	return bankB
+}
+
+func otherBank(bank string) string { return banks[1-slices.Index(banks[:], bank)] }
+
+// findBranch returns the name of the last open or committed branch that has changed an account and
+// written gavel's row.
+func (c *trial) findBranch(bank, account string) (name txn.Name, found bool) {
+	texts, err := readUncommitted(c.t.Context(), c.mysql[bank],
+		toMySQL(`SELECT name FROM gavel.touched WHERE account = $1`, account))
+	if c.must(err); len(texts) == 0 {
+		return name, false
+	}
+	name, err = txn.ParseName(texts[len(texts)-1])
+	c.must(err)
+	return name, err == nil
+}
+
+// hasMarker reports whether the transaction that changed the account has committed a marker.
+func (c *trial) hasMarker(bank string) bool {
+	name, found := c.findBranch(bank, c.account)
+	return found &&
+		c.number(bank, `SELECT count(*) FROM gavel.marked WHERE txid = $1`, name.ID()) == 1
+}
+
+func (c *trial) expectMarker(bank string, want bool) {
+	if has := c.hasMarker(bank); has != want {
+		c.errorf("the transaction has a marker at %s: %v, want %v", bank, has, want)
+	}
+}
+
+// expectDelegation commits a transfer with a marker, and opens a new account.
+func (c *trial) expectDelegation(bank string) {
+	c.expectCommit(c.attemptOnly(c.transferThen()))
+	c.expectMarker(bank, true)
+	c.openAccount()
+}
+
+// transferUntil repeats transfers until one commits with a marker, or without one. It passes each
+// outcome to check.
+func (c *trial) transferUntil(bank string, wantsMarker bool, check func(outcome)) {
+	if !testmain.Poll(c.limit, func() bool {
+		c.openAccount()
+		o := c.attemptOnly(c.transferThen())
+		check(o)
+		return c.failure() != nil || o.Kind == ok && c.hasMarker(bank) == wantsMarker
+	}) {
+		c.errorf("no transfer has committed with a marker: %v", wantsMarker)
+	}
+	c.openAccount()
+}
+
+func markersCommit(c *trial, bank string) {
+	for _, build := range []func() step{
+		func() step { return transaction(c.debit, c.credit) },
+		func() step { return c.joinLate() },
+	} {
+		c.openAccount()
+		c.expectCommit(c.attempt(build()))
+		c.expectMarker(bank, true)
+	}
+	c.openAccount()
+	c.expectRollback(c.attempt(c.transferThen(fail)), application)
+	for _, at := range banks {
+		o := c.attempt(c.transferThen(c.update(at, 200_000)))
+		c.expectRollback(o, aborted)
+		c.expectState(o, "P0001", false)
+	}
+}
+
+// markersOthersPrepare: at the request for the grant, only the other bank is prepared. If that bank
+// is also at MySQL or MariaDB, it uses XA despite its markers.
+func markersOthersPrepare(c *trial, bank string) {
+	var grants atomic.Int32
+	c.intercept("CommitTransaction", func(x *exchange) {
+		if x.request["delegate"] == nil {
+			return
+		}
+		if grants.Add(1); c.prepared(bank) != "" || c.prepared(otherBank(bank)) == "" {
+			c.errorf("at the grant, exactly the branch at %s must be prepared", otherBank(bank))
+		}
+	})
+	c.expectCommit(c.attempt(c.transferThen()))
+	if c.expectMarker(bank, true); grants.Load() != 1 {
+		c.errorf("the client has asked for %d grants, want 1", grants.Load())
+	}
+	if c.mysql[otherBank(bank)] != nil {
+		c.expectMarker(otherBank(bank), false)
+	}
+}
+
+// createProcedure returns the call of a new procedure.
+func (c *trial) createProcedure(bank, body string) step {
+	name := newName()
+	c.exec(bank, "CREATE PROCEDURE "+name+"() BEGIN "+body+"; END")
+	return sql(bank, "CALL "+name+"()")
+}
+
+// markersAlone: one database neither calls the coordinator nor writes a row of gavel.
+func markersAlone(c *trial, bank string) {
+	var isDown atomic.Bool
+	var calls atomic.Int32
+	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
+		if slices.Contains([]string{"BeginTransaction", "EnlistBranch", "CommitTransaction"},
+			path.Base(r.URL.Path)) {
+			calls.Add(1)
+		}
+		if isDown.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		c.serveGateway(out, r)
+	})
+	c.attemptOnly() // An application may check its coordinator at its start.
+	calls.Store(0)
+	for _, down := range []bool{false, true} {
+		isDown.Store(down)
+		c.openAccount()
+		call := c.createProcedure(bank, c.update(bank, 10).Text)
+		alone := func(rest ...step) outcome {
+			steps := []step{c.update(bank, 1), sql(bank, "SET @unused = 1"), call}
+			return c.attemptOnly(transaction(append(steps, rest...)...).over(bank))
+		}
+		c.expect(alone(), "one database", ok)
+		c.expect(alone(fail), "one database that fails", application)
+		c.expectSum(11)
+		if _, found := c.findBranch(bank, c.account); found || calls.Load() != 0 {
+			c.errorf("one database has made %d calls, and has a row: %v", calls.Load(), found)
+		}
+	}
+	isDown.Store(false)
+	c.transferUntil(bank, true, c.expectCommit)
+}
+
+func markersAloneInDoubt(c *trial, bank string) {
+	relay, change := c.useMySQLRelay(bank), c.update(bank, 1)
+	relay.trap.Store(&trap{[]string{change.Text, "COMMIT"}, true, func() bool { return true }})
+	o := c.attempt(transaction(change).over(bank).withRetries(1))
+	if c.expect(o, "a commit without a reply", inDoubt); o.Retryable {
+		c.errorf("a transaction in doubt is retryable")
+	}
+	c.expectSum(1)
+}
+
+// markersService: the caller is the delegate, and the service uses XA at the same database.
+func markersService(c *trial, bank string) {
+	c.settings.Registered = true
+	url := c.startService()
+	for _, r := range []struct {
+		end   []step
+		want  kind
+		moved int
+	}{{nil, ok, 30}, {[]step{fail}, application, 0}} {
+		c.openAccount()
+		theirs := c.newAccount()
+		isPrepared := c.call(func() {
+			name, err := findXABranch(c.t.Context(), c.mysql[bank], theirs)
+			if c.must(err); name == "" {
+				c.errorf("the service has not prepared an XA branch")
+			}
+		})
+		steps := []step{c.update(bank, -30), request(url, update(bank, theirs, 30)), isPrepared}
+		o := c.attemptOnly(transaction(append(steps, r.end...)...).over(bank))
+		c.expect(o, "the call", r.want)
+		c.expectSum(-r.moved)
+		c.expectMarker(bank, r.want == ok)
+		c.account = theirs
+		c.awaitFree(bank)
+		c.expectSum(r.moved)
+	}
+}
+
+// markersKey: a key needs the coordinator, so even one database writes a marker.
+func markersKey(c *trial, bank string) {
+	keyed := func(rest ...step) step {
+		tx := transaction(append([]step{c.update(bank, 1)}, rest...)...).over(bank)
+		tx.Key = c.account
+		return tx
+	}
+	c.expect(c.attemptOnly(keyed(fail)), "a failure with the key", application)
+	c.expect(c.attemptOnly(keyed()), "the first commit", ok)
+	c.expectMarker(bank, true)
+	c.expect(c.attempt(keyed()), "the repetition", ok, committed)
+	c.expectSum(1)
+}
+
+// markersHiddenCommit: a procedure commits the delegate's update. The client can only report that.
+func markersHiddenCommit(c *trial, bank string) {
+	harmless := c.createProcedure(bank, "DO 1")
+	c.expectRollback(c.attempt(c.transferThen(harmless, fail)), application)
+	c.expectCommit(c.attempt(c.transferThen(harmless)))
+	for _, body := range []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent"} {
+		call := c.createProcedure(bank, body)
+		for _, end := range []step{fail, sql(bank, "DO 1"), refuseWith(bank, "40001")} {
+			c.openAccount()
+			rest := []step{call, end}
+			transactions := []step{c.transferThen(rest...)}
+			// In a framework, one database behaves as it does without gavel.
+			if c.library.isIn(markerDrivers) {
+				transactions = append(transactions, transaction(
+					append([]step{c.update(bank, 1)}, rest...)...).over(bank))
+			}
+			for _, tx := range transactions {
+				what := body + " in a procedure, and then " + end.Do + " " + end.Text
+				o := c.attempt(tx.withRetries(1))
+				if c.expect(o, what, heuristic, inDoubt); o.Retryable {
+					c.errorf("%s is retryable", what)
+				}
+			}
+			kept := len(transactions) - 1
+			if bank == bankA {
+				c.expectChanges(kept-30, 0)
+			} else {
+				c.expectChanges(0, kept+30)
+			}
+		}
+	}
+}
+
+// markersHiddenRollback: the work after a procedure's ROLLBACK must not commit without the rest.
+func markersHiddenRollback(c *trial, bank string) {
+	o := c.attempt(c.transferThen(c.createProcedure(bank, "ROLLBACK"), c.update(bank, 1)))
+	c.expectRollback(o, append([]kind{heuristic, inDoubt}, rolledBack...)...)
+}
+
+// markersNoGrant imitates a coordinator that cannot grant, for a new client.
+func markersNoGrant(c *trial, bank string) {
+	c.useGateway(c.serveGateway)
+	for _, method := range []string{"BeginTransaction", "EnlistBranch"} {
+		c.intercept(method, func(x *exchange) {
+			branches, _ := x.forward()["branches"].([]any)
+			for _, branch := range branches {
+				delete(branch.(object), "mayDelegate")
+			}
+		})
+	}
+	c.intercept("CommitTransaction", func(x *exchange) {
+		if x.request["delegate"] != nil {
+			c.errorf("the client has named a delegate without support")
+		}
+	})
+	c.expectFallback(bank)
+	c.stopIntercepting()
+	c.transferUntil(bank, true, c.expectCommit)
+}
+
+// expectFallback allows one retryable failure, which a client avoids if it enlists the resource
+// before it begins there. The next transfers must commit with XA.
+func (c *trial) expectFallback(bank string) {
+	if o := c.attemptOnly(c.transferThen()); o.Kind != ok {
+		c.awaitFree(banks[:]...)
+		c.expectRollback(o, aborted, refused)
+		c.expectState(o, "40001", true)
+	}
+	for range 3 {
+		c.openAccount()
+		c.expectCommit(c.attemptOnly(c.transferThen()))
+		c.expectMarker(bank, false)
+	}
+	c.openAccount()
+	c.expect(c.attemptOnly(transaction(c.update(bank, 1)).over(bank)), "one database", ok)
+	c.expectSum(1)
+}
+
+// markersNoPrivilege: an account that init markers has not named keeps using XA.
+func markersNoPrivilege(c *trial, bank string) {
+	m, user := c.mysql[bank], newName()
+	c.must(m.Exec(c.t.Context(), append([]string{"CREATE USER " + user,
+		"GRANT ALL ON " + bank + ".* TO " + user}, xabranch.ApplicationGrants(user)...)...))
+	c.settings.Databases[bank] = formatJDBC(m, productOf(m), user, bank)
+	c.expectCommit(c.attempt(c.transferThen()))
+	c.expectMarker(bank, false)
+}
+
+// markersUndone: the operator deletes the opt-in during a transaction, and later restores it.
+func markersUndone(c *trial, bank string) {
+	c.expectDelegation(bank)
+	c.expectCommit(c.attemptOnly(c.transferThen(c.call(func() {
+		c.party.meetOnce(func() {
+			for _, table := range []string{"branch", "touched"} {
+				c.exec(bank, "DELETE FROM gavel."+table+" WHERE name LIKE 'delegate.%'")
+			}
+			// The coordinator learns of the change while the connections still rely on the row.
+			<-time.After(shortTimeout)
+		})
+	}))))
+	c.transferUntil(bank, false, c.expectCommit)
+	c.party.meetOnce(func() { c.must(c.mysql[bank].InitMarkers(c.t.Context())) })
+	c.transferUntil(bank, true, c.expectCommit)
+}
