@@ -130,7 +130,7 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, branch, "self.check_procedures()", "", "test_procedure"),
 		m(sessionsAtMySQL, "_mysql/branch_sql", "|truncate", "", "test_swallowed_ddl"),
 		m(djangoAtMySQL, "django/_backend", "def temporary_", "def unused_", "test_first_block"),
-		m(sessionsAtMySQL, branch, "driver.session.has_next_mode", "False", "test_level"),
+		m(sessionsAtMySQL, branch, "driver.session.next_modes", "False", "test_level"),
 		m(sessionsAtMySQL, "_libraries/mysql", `"_gavel_session" not in fields`, "False",
 			"test_mode_before"),
 		m(sessionsAtMySQL, "_libraries/imports", "name in names", "False", "before_the_client"),

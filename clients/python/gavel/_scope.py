@@ -95,6 +95,8 @@ class Scope:
     has_outage = False
     #: The transaction is open, has no Committer yet, and has not failed.
     is_ordinary = False
+    #: A framework has begun the transaction, and it has not needed the coordinator.
+    follows_framework = False
     #: For an ordinary transaction in the context: creates its Committer.
     adopt: Callable[[], None] | None = None
     #: A branch's driver blocks all greenlets while it waits.

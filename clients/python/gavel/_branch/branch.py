@@ -55,6 +55,8 @@ class Branch(Claim, abc.ABC):
     has_outer_work = False
     #: The branch can be prepared only if it has had its name from the start.
     needs_name = False
+    #: The branch is an ordinary transaction that cannot be prepared. It commits alone, or last and with a marker.
+    is_delegate = False
 
     def is_returned(self) -> bool:
         return (self.check_returned or self.driver.is_returned)()
@@ -85,7 +87,10 @@ class Branch(Claim, abc.ABC):
 
     @abc.abstractmethod
     async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
-        """Returns the vote. With `should_pause`, a blocking driver may call `pause` while the server works."""
+        """Returns the vote, or {} if the branch awaits a grant.
+
+        With `should_pause`, a blocking driver may call `pause` while the server works.
+        """
 
     @abc.abstractmethod
     async def commit(self) -> None:
@@ -121,6 +126,18 @@ class Branch(Claim, abc.ABC):
         """Reports whether `commit` would be unsafe for a branch with a name."""
         return False
 
+    def may_delegate(self) -> bool:
+        """Reports whether `is_delegate` may be set before `begin`. Such a branch has a blocking driver."""
+        return False
+
+    def insert_marker(self, grant: Mapping[str, Any]) -> None:
+        """Must follow `prepare`. After an error, `end` rolls the delegate back."""
+        raise NotImplementedError
+
+    def commit_marker(self) -> dict[str, Any]:
+        """Commits the delegate, which decides the transaction. Returns the vote."""
+        raise NotImplementedError
+
     def is_attached(self) -> bool:
         """Reports whether the prepared branch stays on its connection. Such a branch has a blocking driver."""
         return False
@@ -141,7 +158,7 @@ class Branch(Claim, abc.ABC):
         raise NotImplementedError
 
     async def adopt(self, enlistment: Enlistment) -> None:
-        """Replaces `begin` for a kind of database that has an `OrdinaryBranch`."""
+        """Replaces `begin` after an `OrdinaryBranch`. With `needs_name`, it does so only if it sets `is_delegate`."""
         raise NotImplementedError
 
     def is_idle(self) -> bool:

@@ -85,7 +85,7 @@ class Driver(abc.ABC):
         return False
 
     def set_idle_autocommit(self, is_on: bool) -> None:
-        """Sets the mode of a blocking connection to PostgreSQL that is known to have no transaction."""
+        """Sets the mode of a blocking connection that is known to have no transaction."""
         raise NotImplementedError
 
     def renew(self) -> None:

@@ -23,6 +23,8 @@ class Enlistment:
         self.number: int = description.get("branch", 0)
         self.name: str = description.get("preparedName", "")
         self.read_only = bool(description.get("readOnly"))
+        #: The coordinator can grant the branch the commit.
+        self.may_delegate = bool(description.get("mayDelegate")) and not self.read_only
 
     def restrict_to_reads(self) -> None:
         """Makes the branch a reader of an imported snapshot. It takes no predicate lock, and always rolls back."""

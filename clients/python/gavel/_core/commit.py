@@ -35,6 +35,10 @@ from .source import Source, session_sources
 _MAX_FLUSHES = 100
 # The coordinator's limit, in seconds.
 MAX_TIMEOUT = 86_400
+_NO_GRANT = (
+    "it began without XA, but the coordinator or sidecar cannot grant a delegate the commit (it is too old, or has "
+    "--classic); the next attempt uses XA"
+)
 
 # The last attempt has failed because its branch had no name, so the retry waits for a coordinator.
 _needs_coordinator = ContextVar("gavel_needs_coordinator", default=False)
@@ -45,12 +49,16 @@ class Committer:
 
     With plain commit, a transaction can begin without the coordinator, and then has no id. It is promoted when a second
     database joins. If it still has no id at the end, it skips the prepare step.
+
+    A *delegate* is a branch that cannot be prepared. With an id, the commit step then starts with the coordinator's
+    grant and the delegate's marker. The COMMIT of that marker decides the transaction.
     """
 
     # The only branch needs a name, so only its reservation can promote the transaction.
     _needs_reservation = False
     # The response that has begun the reservation, and when the reservation expires.
     _reservation: tuple[dict[str, Any], float] | None = None
+    _delegate: Branch | None = None
 
     def __init__(
         self,
@@ -182,15 +190,26 @@ class Committer:
         resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
-        begun = list(self._enlistments)
+        begun, self.scope.follows_framework = list(self._enlistments), False
         if self._needs_reservation:
             self._adopt_reservation()
         else:
             await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
         self._check_open()
+        if self._delegate:
+            self._check_grant_possible(self._delegate.resource)
         for branch in self._list_branches():
             if branch.resource in begun:
                 await branch.promote()
+
+    def _check_grant_possible(self, resource: str) -> None:
+        enlistment = self._enlistments[resource]
+        if enlistment.may_delegate:
+            return
+        self._service.xa_resources.add(resource)
+        self._service.delegate_resources.discard(resource)
+        if not enlistment.read_only:
+            raise self.scope.fail(_NO_GRANT, resource=resource, sqlstate="40001", retryable=True)
 
     def require_mode(self, asynchronous: bool) -> None:
         """Raises if blocking code and asyncio code would share the transaction."""
@@ -331,6 +350,10 @@ class Committer:
         self._enlistments[resource] = Enlistment({}, None)
         branch = await adapter.attach(self.scope, resource, None)
         await branch.adopt(self._enlistments[resource])
+        if branch.is_delegate:
+            self._delegate = branch
+        elif branch.needs_name and not self.scope.has_failed():
+            await self._begin_branch(branch, self._enlistments[resource])
 
     def add_adapter(self, adapter: Adapter) -> None:
         """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
@@ -353,13 +376,28 @@ class Committer:
             )
             with self._watch_connect(resource):
                 branch = await adapter.attach(self.scope, resource, bind)
-            if branch.needs_name and not self.scope.id:
-                await self._reserve_name(resource)
-            await branch.begin(enlistment, self._barriers)
+            await self._begin_branch(branch, enlistment)
             await adapter.after_begin()
         except BaseException as error:
             self._fail_join(error, resource)
             raise
+
+    async def _begin_branch(self, branch: Branch, enlistment: Enlistment) -> None:
+        scope = self.scope
+        if branch.needs_name and not (self._delegate or scope.is_part or scope.is_test_mode):
+            self._try_delegate(branch, enlistment)
+        if branch.needs_name and not (scope.id or branch.is_delegate):
+            await self._reserve_name(branch.resource)
+        await branch.begin(enlistment, self._barriers)
+
+    def _try_delegate(self, branch: Branch, enlistment: Enlistment) -> None:
+        service, resource = self._service, branch.resource
+        can_grant = enlistment.may_delegate if enlistment.number else resource not in service.xa_resources
+        if not (can_grant and branch.may_delegate()):
+            service.delegate_resources.discard(resource)
+        elif not self._delegate:  # Another thread may have joined meanwhile.
+            self._delegate, branch.is_delegate = branch, True
+            service.delegate_resources.add(resource)
 
     async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Enlistment:
         """Returns the enlistment of a branch that the program runs itself."""
@@ -439,6 +477,8 @@ class Committer:
         votes: list[Vote] = []
         try:
             await self._prepare(votes)
+            if delegate := self._find_decider():
+                await self.scope.call(self._insert_marker, delegate, votes)
         except BaseException as error:
             # Only this process could ask for the commit, and it does not.
             await self.rollback("a branch could not be prepared", votes, error=error)
@@ -465,8 +505,40 @@ class Committer:
                 raise self._describe_interruption(error) from error
             raise error from self._describe_interruption(error)
 
+    def _find_decider(self) -> Branch | None:
+        """Returns the delegate if its marker decides the transaction."""
+        delegate = self._delegate
+        return delegate if delegate and self.scope.id and not self._enlistments[delegate.resource].read_only else None
+
+    def _insert_marker(self, delegate: Branch, votes: list[Vote]) -> None:
+        """Adds the delegate's vote, which is No until its COMMIT is sent."""
+        scope, others = self.scope, votes + self._list_other_votes()
+        number = self._enlistments[delegate.resource].number
+        votes.append({"branch": number, "vote": "VOTE_NO", "reason": "the delegate has not committed"})
+        try:
+            grant = self._service.request_grant(
+                scope.id, others, self.has_calls, attached=list(self._list_attached()), delegate=number,
+                deadline=scope.deadline,
+            )  # fmt: skip
+            delegate.insert_marker(grant)
+        except Exception as error:
+            raise scope.fail_commit(error, delegate.resource)  # noqa: B904 (it has its cause)
+
     async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
-        votes = votes + self._list_other_votes()
+        delegate = self._find_decider()
+        if delegate:
+            votes[-1] = await self.scope.call(delegate.commit_marker)
+        try:
+            await self._send_votes(votes + self._list_other_votes())
+        except Aborted as error:
+            if not (delegate and votes[-1]["vote"] == "VOTE_COMMITTED"):
+                raise
+            raise Heuristic(
+                f"{delegate.resource} has committed with its marker, but the coordinator reports: {error}",
+                id=self.scope.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_MIXED",
+            ) from error  # fmt: skip
+
+    async def _send_votes(self, votes: list[Vote]) -> None:
         if attached := self._list_attached():
             self.pending = await self.scope.call(self._commit_attached, votes, attached)
             return
@@ -582,7 +654,8 @@ class Committer:
         async def collect(branch: Branch) -> None:
             try:
                 vote = await branch.prepare(should_pause=not scope.asynchronous and branch is not branches[-1])
-                votes.append({**vote, "working": working})
+                if vote:
+                    votes.append({**vote, "working": working})
             except BaseException as error:
                 errors.append((error, branch.resource))
                 if not sqlstate(error):  # After an interrupt, the watchdog cancels the branches that wait.
@@ -703,6 +776,8 @@ class Committer:
                 self._enlistments[branch["resource"]] = Enlistment(branch, self.options.isolation)
             elif not known.number:
                 known.assign(branch)
+            if branch.get("mayDelegate") and not branch.get("readOnly"):
+                self._service.xa_resources.discard(branch["resource"])
         self._needs_slots = self._needs_slots or bool(response.get("ask"))
 
     def _list_other_votes(self) -> list[Vote]:

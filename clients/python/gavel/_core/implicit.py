@@ -47,7 +47,7 @@ class ImplicitCommitter(Committer):
             self.pool_user.leave()
             raise
         if not self.scope.id:
-            self.scope.deadline = self._begun_at + MAX_TIMEOUT
+            self.scope.deadline, self.scope.follows_framework = self._begun_at + MAX_TIMEOUT, True
         self._schedule_suspension()
 
     def lacks_held_lock(self) -> bool:

@@ -23,6 +23,11 @@ def can_be_ordinary(client: Any) -> bool:
     return is_plain and not client._registry.is_test_mode and not held_locks.get()
 
 
+def was_delegate(client: Any, resource: str) -> bool:
+    """Reports whether the last branch at a resource of MySQL has needed no XA. Its next branch is likely the same."""
+    return resource in client._service.delegate_resources
+
+
 class OrdinaryTransaction:
     branch: OrdinaryBranch | None = None
     committed = False
@@ -31,7 +36,7 @@ class OrdinaryTransaction:
         self.client = client
         self.mutex = threading.RLock()
         scope = self.scope = Scope(client._coordinators, (), asynchronous)
-        scope.open = scope.is_ordinary = True
+        scope.open = scope.is_ordinary = scope.follows_framework = True
 
     def native_error(self, aborted: Aborted) -> Exception:
         """Is `Adapter.native_error`."""

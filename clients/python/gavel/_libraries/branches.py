@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from typing import Any
 
 from .._branch.branch import Branch, OrdinaryBranch, WriteDetector
 from .._branch.driver import Driver
 from .._branch.texts import Texts
 from .._mysql import branch as mysql
+from .._mysql import ordinary as mysql_ordinary
 from .._mysql.driver import MysqlDriver
 from .._postgres import writes
 from .._postgres.branch import PostgresBranch
@@ -20,8 +21,10 @@ from .._scope import Scope
 
 TEXTS = Texts(Statements, insert_message, is_stray_commit)
 
-#: Only PostgreSQL can prepare a transaction that has begun as an ordinary one.
-create_ordinary_branch: Callable[..., OrdinaryBranch] = UnguardedBranch
+
+def create_ordinary_branch(scope: Scope, resource: str, driver: Any, *more: Any) -> OrdinaryBranch:
+    create = mysql_ordinary.UnguardedBranch if isinstance(driver, MysqlDriver) else UnguardedBranch
+    return create(scope, resource, driver, *more)
 
 
 def create_branch(scope: Scope, resource: str, driver: Driver) -> Branch:

@@ -12,10 +12,11 @@ from typing import Any
 
 from .._branch.branch import STRAY_ROLLBACK
 from .._branch.driver import Status, await_readable, shut_down, unjoined_checks
-from .._errors import Aborted
+from .._errors import Aborted, log
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
-from .._mysql.text import BEGIN, END, leaves_next_mode, split_text
+from .._mysql.ordinary import UnguardedBranch
+from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, split_text, update_next_modes
 from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
 from .._threads import has_greenlets
@@ -31,6 +32,7 @@ _COM_QUERY = 3
 _LAST_VALUES = ("insert_id", "affected_rows", "warning_count", "info")
 # A connection that never joins must not pay for parsing its long texts.
 _MAX_UNGUARDED_TEXT = 1000
+_CLAIMS = (UnguardedBranch, Guard)
 
 
 class _Driver(MysqlDriver):
@@ -39,7 +41,7 @@ class _Driver(MysqlDriver):
         self._connection, self._cursor_class = connection, sys.modules[f"{package}.cursors"].Cursor
         if not hasattr(connection, "_gavel_base"):
             connection._gavel_session = Session()
-            connection._gavel_session.has_next_mode = vars(connection).pop("_gavel_has_next_mode", False)
+            connection._gavel_session.next_modes = vars(connection).pop("_gavel_next_modes", ())
             connection.__class__ = _derive_guarded_class(connection.__class__)
         self.session = connection._gavel_session
 
@@ -49,15 +51,40 @@ class _Driver(MysqlDriver):
         return Status.OPEN if self.session.may_have_transaction else Status.IDLE
 
     def run(self, statement: str) -> list[str]:
-        connection, base = self._connection, self._connection._gavel_base
-        if self.session.last_values is None:
-            self.session.last_values = {
-                name: getattr(base, name)(connection) for name in _LAST_VALUES if hasattr(base, name)
-            }
-        cursor = self._cursor_class(connection)
+        self._save_last_values()
+        cursor = self._cursor_class(self._connection)
         self.call_unguarded(lambda: cursor.execute(statement))
         values = [value for row in cursor.fetchall() for value in row] if cursor.description else [cursor.lastrowid]
         return [value.decode(errors="replace") if isinstance(value, bytes) else str(value) for value in values]
+
+    def run_command(self, statement: str) -> int:
+        connection, base = self._connection, self._connection._gavel_base
+        self._save_last_values()
+        self.call_unguarded(lambda: base.query(connection, statement))
+        return int(base.affected_rows(connection))
+
+    def _save_last_values(self) -> None:
+        connection = self._connection
+        if self.session.last_values is None:
+            self.session.last_values = {name: read(connection) for name, read in connection._gavel_value_readers}
+
+    def is_autocommit(self) -> bool:
+        return bool(self._connection.get_autocommit())
+
+    def has_backslash_escapes(self) -> bool:
+        return len(self._connection.escape_string("\\")) > 1
+
+    def get_thread_id(self) -> int:
+        return int(self._connection.thread_id())
+
+    def set_idle_autocommit(self, is_on: bool) -> None:
+        try:
+            self.run_command("SET autocommit = 1" if is_on else "SET autocommit = 0")
+        except Exception as error:
+            self.close()
+            if not is_on:
+                raise
+            log.warning("autocommit could not be restored after a commit, so the connection is closed: %r", error)
 
     def close(self) -> None:
         connection, self.session.is_closed = self._connection, True
@@ -191,8 +218,9 @@ def _record_next_mode(base: Any) -> None:
             result, fields = original(connection, *args, **kwargs), vars(connection)
             if "_gavel_session" not in fields:
                 text = args[0] if args else kwargs.get("sql", kwargs.get("query", "COMMIT"))
-                statements = split_text(_decode_text(text[:_MAX_UNGUARDED_TEXT]))
-                fields["_gavel_has_next_mode"] = leaves_next_mode(statements, fields.get("_gavel_has_next_mode", False))
+                text = _decode_text(text[:_MAX_UNGUARDED_TEXT])
+                modes = fields.get("_gavel_next_modes", ())
+                fields["_gavel_next_modes"] = update_next_modes(modes, text, split_text(text))
             return result
 
         return method
@@ -226,15 +254,17 @@ def _send_text(connection: Any, send_text: Send, text: str) -> Any:
         connection._gavel_session.last_values = None
         return send_text()
 
-    if isinstance(guard := find_claim(connection), Guard):
+    if isinstance(guard := find_claim(connection), _CLAIMS):
         return guard.run_text(send, text)
     if check := unjoined_checks.get(connection):
         check(connection)
-    session = _require_open(connection)
-    for statement in split_text(text):
+    session, statements = _require_open(connection), split_text(text)
+    for statement in statements:
+        if DEFINES_PROGRAM.match(statement):
+            break
         is_open = session.may_have_transaction or BEGIN.match(statement) or not connection.get_autocommit()
         session.may_have_transaction = bool(is_open) and not END.match(statement)
-        session.has_next_mode = leaves_next_mode([statement], session.has_next_mode)
+    session.next_modes = update_next_modes(session.next_modes, text, statements)
     return send()
 
 
@@ -271,12 +301,12 @@ def _read_next_result(connection: Any, send: Send, *_: object) -> Any:
 
 def _end_transaction(connection: Any, send: Send, *, commits: bool) -> None:
     has_work = connection._gavel_session.may_have_transaction or get_claim_by_id(id(connection))
-    if not (has_work and isinstance(guard := find_claim(connection), Guard)):
+    if not (has_work and isinstance(guard := find_claim(connection), _CLAIMS)):
         session = _require_open(connection)
-        session.may_have_transaction = session.has_next_mode = False
+        session.may_have_transaction, session.next_modes = False, ()
         send()
-    elif commits or not guard.scope.open:
-        guard.run_text(send, "COMMIT")  # It raises the refusal.
+    elif commits or not guard.scope.open or (guard.is_unchecked() and not guard.scope.has_failed()):
+        guard.run_text(send, "COMMIT" if commits else "ROLLBACK")  # A checked branch raises the refusal.
     else:
         guard.fail(STRAY_ROLLBACK)
 
@@ -285,15 +315,15 @@ def _set_autocommit(connection: Any, send: Send, is_on: object) -> None:
     session = _require_open(connection)
     if bool(is_on) == connection.get_autocommit():
         send()
-    elif isinstance(guard := get_claim_by_id(id(connection)), Guard):
-        guard.run_text(send, "SET autocommit")
+    elif isinstance(guard := get_claim_by_id(id(connection)), _CLAIMS):
+        guard.run_text(send, f"SET autocommit = {int(bool(is_on))}")
     else:
         send()
         session.may_have_transaction &= not is_on
 
 
 def _replace_session(connection: Any, send: Send, *_: object) -> Any:
-    if isinstance(guard := get_claim_by_id(id(connection)), Guard):
+    if isinstance(guard := get_claim_by_id(id(connection)), _CLAIMS):
         raise guard.fail("the block has reconnected, or changed its user")
     if holder := connection._gavel_session.holder:
         holder.result()
@@ -309,8 +339,9 @@ def _ping_server(connection: Any, send: Send, *_: object) -> Any:
 
 
 def _close_connection(connection: Any, send: Send) -> None:
-    if isinstance(guard := get_claim_by_id(id(connection)), Guard):
+    if isinstance(guard := get_claim_by_id(id(connection)), _CLAIMS):
         guard.fail(STRAY_ROLLBACK)
+    if isinstance(guard, Guard):
         run_blocking(guard.end())
     if not connection._gavel_session.is_closed:
         send()
@@ -363,6 +394,7 @@ def _derive_guarded_class(base: Any) -> type:
 
     members: dict[str, Any] = {name: guard(name, call) for name, call in _INTERCEPTORS.items() if hasattr(base, name)}
     members["open"] = property(lambda self: not self._gavel_session.is_closed and base.open.__get__(self))
+    members["_gavel_value_readers"] = [(name, getattr(base, name)) for name in _LAST_VALUES if hasattr(base, name)]
     members["closed"] = property(lambda self: not self.open)
     return type(base.__name__, (base,), {"_gavel_base": base, **members})
 

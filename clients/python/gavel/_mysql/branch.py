@@ -1,11 +1,11 @@
-"""The work of a transaction on one connection, from XA START to its end."""
+"""The work of a transaction on one connection, from its start to its end."""
 
 from __future__ import annotations
 
 import enum
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from .._branch.barrier import Barrier
@@ -19,6 +19,7 @@ from .._transport.responses import seconds
 from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
 from .guard import Guard
+from .ordinary import DelegateTransaction, UnguardedBranch
 from .server import CheckError
 from .transactions import UnnamedTransaction, XaTransaction
 
@@ -26,6 +27,7 @@ T = TypeVar("T")
 
 # The statements of functions and triggers count too.
 _COUNT_WRITES = "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(insert|update|delete|replace|load)'"
+_LOST_GUARD = "the server has rolled the transaction back, probably for a deadlock whose error was caught"
 
 
 class _State(enum.Enum):
@@ -44,6 +46,7 @@ class _State(enum.Enum):
 
 class MysqlBranch(Guard):
     needs_name = True
+    _transaction: XaTransaction | UnnamedTransaction
 
     def __init__(self, scope: Scope, resource: str, driver: MysqlDriver) -> None:
         if scope.asynchronous:
@@ -53,19 +56,32 @@ class MysqlBranch(Guard):
         self._state = _State.CLEAN
         self._xa: XaTransaction | None = None
         self._joined_at = self._prepared_at = time.monotonic()
+        self._evidence: dict[str, Any] = {}
+        self._earlier = scope.claims.get(id(driver.key))
         super().__init__(scope, resource, driver)
         scope.blocks_greenlets |= driver.blocks_greenlets()
         watchdog.add(self)
+
+    def may_delegate(self) -> bool:
+        def inspect() -> bool:
+            self._state = _State.UNKNOWN
+            result, self._state = self.driver.may_delegate(), _State.CLEAN
+            return result
+
+        return not self.is_enclosed and self.run_internal(inspect)
+
+    async def adopt(self, enlistment: Enlistment) -> None:
+        earlier, self._enlistment = self._earlier, enlistment
+        if isinstance(earlier, UnguardedBranch) and earlier.transaction:
+            self._transaction = self.delegate = earlier.transaction
+            self._state, self._last_statements = _State.OPEN, earlier.last_statements
+            self.is_delegate = self.has_begun = True
 
     async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
         scope, driver, self._enlistment = self.scope, self.driver, enlistment
         driver.session.is_streaming = False
         if not self.is_enclosed:
-            if driver.session.has_next_mode:
-                raise ValueError("a SET TRANSACTION before the join would be lost: use gavel's options")
-            if name := f"{uuid.uuid4()}.test" if scope.is_test_mode else enlistment.name:
-                self._xa = XaTransaction(driver, scope, enlistment, name)
-            self._transaction, self.is_unnamed = self._xa or UnnamedTransaction(driver), not name
+            self._transaction = self._create_transaction()
             if not self.run_internal(self._try_start):
                 raise ValueError(
                     f"the connection for {self.resource} has an open transaction, but at MySQL and MariaDB it must "
@@ -76,6 +92,20 @@ class MysqlBranch(Guard):
             if scope.is_isolated:
                 self.barrier = Barrier(scope, self.resource, enlistment, driver, barriers)
         self.has_begun = True
+        if self.delegate and scope.id:
+            await self.promote()
+
+    def _create_transaction(self) -> XaTransaction | UnnamedTransaction:
+        scope, driver = self.scope, self.driver
+        if self.is_delegate:
+            self.delegate = DelegateTransaction(driver)
+            return self.delegate
+        if driver.session.next_modes:
+            raise ValueError("a SET TRANSACTION before the join would be lost: use gavel's options")
+        if name := f"{uuid.uuid4()}.test" if scope.is_test_mode else self._enlistment.name:
+            self._xa = XaTransaction(driver, scope, self._enlistment, name)
+        self.is_unnamed = not name
+        return self._xa or UnnamedTransaction(driver)
 
     def _try_start(self) -> bool:
         """Reports False if the program has an open transaction, which is neither committed nor rolled back."""
@@ -84,9 +114,7 @@ class MysqlBranch(Guard):
         self._state = _State.UNKNOWN
         try:
             self._transaction.check_server()
-            if modes:
-                self.driver.run(f"SET TRANSACTION {', '.join(modes)}")
-            self._transaction.start()
+            self._transaction.start(modes)
         except Exception as error:
             if get_error_number(error) not in (sql.IN_TRANSACTION, sql.OUTSIDE_XA, sql.WRONG_XA_STATE):
                 raise
@@ -117,7 +145,11 @@ class MysqlBranch(Guard):
 
     async def promote(self) -> None:
         """A busy connection gets its lock only before the prepare."""
-        if self._xa and self._state is _State.OPEN and not (self.running_statement() or self.may_have_results()):
+        if self._state is not _State.OPEN or self.running_statement() or self.may_have_results():
+            return
+        if delegate := self.delegate:
+            self.run_internal(lambda: delegate.lock(self.scope, self._enlistment))
+        elif self._xa:
             self.run_internal(self._xa.lock)
 
     async def execute(self, statement: str) -> None:
@@ -136,14 +168,40 @@ class MysqlBranch(Guard):
         return self.has_begun and not (self._enlistment.read_only or self.driver.server.can_commit_in_one_phase)
 
     async def finish_work(self) -> None:
-        if self.is_enclosed:
+        if self.is_enclosed or self.is_unchecked():
             return
         self.discard_results()
+        if self.delegate:
+            self._finish_delegate(self.delegate)
+            return
         self.check_procedures()
         if self.scope.is_test_mode or self._enlistment.read_only:
             self.run_internal(self.driver.refresh_server)
         if not self.scope.id or self._enlistment.read_only:
             self.run_internal(self._transaction.end)
+
+    def _finish_delegate(self, delegate: DelegateTransaction) -> None:
+        if not self.run_internal(delegate.try_end):
+            self._check_hidden_commit()
+            raise self.scope.fail(_LOST_GUARD, resource=self.resource, sqlstate="40001", retryable=True)
+        if self._enlistment.read_only and delegate.may_have_written:  # It has begun before that was known.
+            raise self.scope.fail("the resource is read-only", resource=self.resource, sqlstate="25006")
+
+    def _check_hidden_commit(self) -> None:
+        """Records a hazard unless none of the work of an ordinary transaction can have committed."""
+        delegate, counts = self.delegate, self._end_counts
+        if not delegate or delegate.has_ended or self.is_unchecked() or not (delegate.may_have_committed or counts):
+            return
+
+        def is_clean() -> bool:
+            return delegate.try_end() or not (delegate.may_have_committed or self.driver.run(sql.COUNT_ENDS) != counts)
+
+        try:
+            if self.watch_call(is_clean):
+                return
+        except Exception as error:
+            log.warning("the transaction at %s could not be checked for a hidden commit: %r", self.resource, error)
+        self.scope.note_hazard(self.resource)
 
     async def check_constraints(self) -> None:
         """No constraint is deferred."""
@@ -154,6 +212,9 @@ class MysqlBranch(Guard):
         # The row can wait for a backup that waits for this branch. The answer to that wait must not cancel XA PREPARE,
         # so the watchdog sees two calls.
         self.is_preparing = True
+        if delegate := self.delegate:
+            self._evidence = self.run_internal(lambda: delegate.insert_row(self.scope, self._enlistment))
+            return {}
         evidence = self.run_internal(self._insert_row)
         self.run_internal(self._prepare_xa)
         return {"branch": self._enlistment.number, "vote": "VOTE_YES", "evidence": evidence}
@@ -185,6 +246,29 @@ class MysqlBranch(Guard):
             self.record_error(error)
             raise
         self._state = _State.CLEAN
+
+    def insert_marker(self, grant: Mapping[str, Any]) -> None:
+        delegate, self._prepared_at = self.delegate, time.monotonic()
+        assert delegate
+        self.run_internal(lambda: delegate.insert_marker(self.scope.id, grant))
+
+    def commit_marker(self) -> dict[str, Any]:
+        """The watchdog does not see the COMMIT. A backup can block it, and only its reply keeps the outcome known."""
+        assert self.delegate and self.delegate.name
+        vote = {"branch": self._enlistment.number, "vote": "VOTE_COMMITTED", "evidence": self._evidence}
+        with self.call_mutex:
+            self.is_ending, self._state = True, _State.UNKNOWN
+            try:
+                self.delegate.commit()
+                self.watch_call(self.delegate.name.unlock)  # After a reconnect, COMMIT succeeds without the work.
+            except Exception as error:
+                log.warning("the commit at %s is unconfirmed, so its marker decides: %r", self.resource, error)
+                self.driver.close()
+                return {**vote, "vote": "VOTE_UNKNOWN"}
+            # The adapter may have seen the session with its marker, and its KILL would hit the connection's next user.
+            if time.monotonic() - self._prepared_at < sql.LATE_COMMIT_MILLIS / 1000:
+                self._state = _State.CLEAN
+        return vote
 
     def is_attached(self) -> bool:
         return self._state is _State.ATTACHED
@@ -244,6 +328,11 @@ class MysqlBranch(Guard):
                     self.finish_attached(None if self.scope.may_have_committed else False)
                 elif self._state is _State.OPEN and self.driver.status() is not Status.CLOSED:
                     self._roll_back()
+                elif self.delegate and self._state is not _State.CLEAN and not self.is_ending:
+                    self.driver.close()  # After an interrupt, the next reply could belong to an earlier statement.
+                    self._check_hidden_commit()
+                if self.delegate and self._state is _State.CLEAN:
+                    self._clean_up(self.delegate.restore_session)
             finally:
                 if self._state is not _State.CLEAN:
                     self.driver.close()
@@ -264,7 +353,11 @@ class MysqlBranch(Guard):
         except Exception as error:
             log.debug("an unread statement at %s has failed before the rollback: %r", self.resource, error)
         self.is_ending = True
-        self._clean_up(send)
+        self._check_hidden_commit()
+        self._clean_up(self._roll_back_delegate if self.delegate else send)
+
+    def _roll_back_delegate(self) -> None:
+        self.driver.run_command(sql.ROLLBACK)
 
     def _clean_up(self, end: Callable[[], None] = lambda: None) -> bool:
         """Runs the last step of the server's transaction, and resets the session. Reports whether that succeeded."""

@@ -13,7 +13,7 @@ from typing import TypeVar
 from .._branch.driver import Driver
 from .._branch.enlistment import Enlistment
 from . import branch_sql as sql
-from .server import CheckError, Server
+from .server import OTHER_DATABASE, CheckError, Server
 
 T = TypeVar("T")
 
@@ -28,10 +28,12 @@ class Session:
     """The state that stays with a connection. A reference back would delay the close of a dropped connection."""
 
     server: Server | None = None
+    #: The library's number of the session at the time of IDENTIFY.
+    identified_thread = 0
     #: mysqlclient does not show whether a transaction is open, so the guard follows the calls.
     may_have_transaction = False
-    #: A SET TRANSACTION awaits its transaction. The start of a branch would discard it.
-    has_next_mode = False
+    #: The SET TRANSACTION statements that await their transaction. The start of an XA branch would discard them.
+    next_modes: tuple[str, ...] = ()
     #: The program may still be fetching the rows of its last statement.
     is_streaming = False
     #: gavel has closed the connection, or has taken it from the program.
@@ -50,6 +52,22 @@ class MysqlDriver(Driver):
     @abc.abstractmethod
     def run(self, statement: str) -> list[str]:
         """Runs a statement of this package. Returns the values of all rows, or else the generated key."""
+
+    @abc.abstractmethod
+    def run_command(self, statement: str) -> int:
+        """Is a cheaper `run` for a statement without rows. Returns the number of affected rows."""
+
+    @abc.abstractmethod
+    def is_autocommit(self) -> bool:
+        """Reports the mode in the server's last reply."""
+
+    @abc.abstractmethod
+    def has_backslash_escapes(self) -> bool:
+        """Reports the mode in the server's last reply."""
+
+    @abc.abstractmethod
+    def get_thread_id(self) -> int:
+        """Returns the session's number from the handshake."""
 
     @abc.abstractmethod
     def send(self, statement: str) -> None:
@@ -132,11 +150,62 @@ class MysqlDriver(Driver):
             row = self.run(sql.IDENTIFY if writer else sql.READ_SERVER)
         if not row:
             raise self._create_setup_error("the table gavel.identity is empty")
-        self.session.server = Server(row, read_at)
+        self._record_server(row, read_at)
         if writer and not self.server.is_registered(writer):
-            why = "the connection leads to another database than the one that is registered: correct its address"
-            raise CheckError("3D000", why)
+            raise CheckError("3D000", OTHER_DATABASE)
         self.run(sql.COMMIT)
+
+    def may_delegate(self) -> bool:
+        """Reports whether the next transaction can do without XA. A positive answer is kept for the session."""
+        server = self.session.server
+        if server and server.may_delegate and not self.has_reconnected():
+            return True
+        if server and not server.may_delegate and self.is_identified(None):
+            return False
+        try:
+            self.inspect_server()
+        except Exception as error:
+            if get_error_number(error) not in (sql.IN_TRANSACTION, sql.WRONG_XA_STATE):
+                raise
+            return False  # The start of an XA branch reports the open transaction.
+        return self.server.may_delegate
+
+    def inspect_server(self) -> None:
+        """Is `identify` for a branch that is not enlisted. It keeps the program's pending SET TRANSACTION."""
+        self.run(sql.CHECK_IDLE)
+        read_at = time.monotonic()
+        try:
+            row = self.run(sql.IDENTIFY)
+        except Exception as error:
+            if get_error_number(error) not in sql.NO_ACCESS:
+                raise
+            row = []  # Only a branch that may be prepared needs gavel's tables.
+        self._record_server(row or self.run(sql.READ_SERVER), read_at)
+        self.run(sql.COMMIT)
+        self.session.may_have_transaction = False
+        for statement in self.session.next_modes:
+            self.run(statement)
+
+    def _record_server(self, row: list[str], read_at: float) -> None:
+        session, server = self.session, Server(row, read_at)
+        if server.has_opted_in:
+            is_known = session.server and session.server.may_delegate and session.server.session == server.session
+            server = Server(row + (["1"] if is_known else self.run(sql.CAN_DELEGATE)), read_at)
+        session.server, session.identified_thread = server, self.get_thread_id()
+
+    def has_reconnected(self) -> bool:
+        """Reports whether the library has replaced the session since IDENTIFY."""
+        return self.get_thread_id() != self.session.identified_thread
+
+    def refresh_identity(self) -> None:
+        """Notices a restore, and the end of the opt-in. It must not run within a transaction."""
+        read_at, row = time.monotonic(), self.run(sql.IDENTIFY)
+        self.session.server = self.server.merge(row, read_at) if row else None
+        self.run_command(sql.COMMIT)
+
+    def set_modes(self, modes: Sequence[str]) -> None:
+        if modes:
+            self.run(f"SET TRANSACTION {', '.join(modes)}")
 
     def refresh_server(self) -> None:
         self.session.server = self.server.update(self.run(sql.READ_SERVER))

@@ -17,7 +17,22 @@ from .._scope import Scope
 from .._tasks import run_blocking, run_in_thread
 from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
-from .text import BEGIN, END, PASSES_COUNT, PLAIN, PROGRAM, ROLLBACK_TO, SESSION_MODE, SET, XA, fill_text, split_text
+from .ordinary import DelegateTransaction
+from .text import (
+    BEGIN,
+    COMMITS,
+    END,
+    NEXT_MODE,
+    PASSES_COUNT,
+    PLAIN,
+    PROGRAM,
+    ROLLBACK_TO,
+    SESSION_MODE,
+    SET,
+    XA,
+    fill_text,
+    split_text,
+)
 
 T = TypeVar("T")
 
@@ -50,8 +65,10 @@ class Guard(Branch):
         self.resource, self.driver = resource, driver
         self.barrier: Barrier | None = None
         self.has_begun = False
-        #: The server would not reject an implicit commit.
+        #: The server would not reject an implicit commit, and the branch can only commit alone.
         self.is_unnamed = False
+        #: It is set if the branch needs no XA. The server would not reject an implicit commit.
+        self.delegate: DelegateTransaction | None = None
         #: An error explains why the server no longer has the transaction.
         self.may_be_rolled_back = False
         #: With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT.
@@ -69,6 +86,10 @@ class Guard(Branch):
         self._running: int | None = None
         super().__init__(scope, driver.key)
 
+    def is_unchecked(self) -> bool:
+        """Reports whether the branch must behave as the framework's own transaction."""
+        return self.delegate is not None and self.scope.follows_framework and not self.barrier
+
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Sends statements of the program."""
         with self.call_mutex:
@@ -77,16 +98,19 @@ class Guard(Branch):
             self.scope.check()
             if not self.has_begun:
                 raise self.scope.refuse("a statement came before the end of the join")
+            is_checked = not self.is_unchecked()
             try:
-                self._last_statements = self._admit_text(text)
+                self._last_statements = self._admit_text(text) if is_checked else split_text(text)
             except Error:
                 self.scope.has_refused_work = True
                 raise
             if self.barrier:
                 run_blocking(self.barrier.wait())
             self._end_stream()
-            if not self._end_counts and any(map(PROGRAM.match, self._last_statements)):
+            if is_checked and not self._end_counts and any(map(PROGRAM.match, self._last_statements)):
                 self._end_counts = self._count_ends()
+            if self.delegate:
+                self.delegate.record_text(text, self._last_statements, watches_programs=is_checked)
             return self.continue_text(send)
 
     def continue_text(self, send: Callable[[], T]) -> T:
@@ -94,7 +118,10 @@ class Guard(Branch):
         with self.call_mutex:
             try:
                 with self.barrier.count_statement() if self.barrier else contextlib.nullcontext():
-                    return self.watch_call(lambda: self.driver.call_unguarded(send))
+                    result = self.watch_call(lambda: self.driver.call_unguarded(send))
+                if self.delegate:
+                    self.delegate.record_success()
+                return result
             except UnicodeEncodeError:  # Nothing was sent.
                 raise
             except BaseException as error:
@@ -156,7 +183,7 @@ class Guard(Branch):
 
     def check_rollback_only(self, error: BaseException) -> None:
         """MariaDB has one error number for an implicit commit, and for any statement after a deadlock."""
-        if get_error_number(error) != sql.WRONG_XA_STATE or self.scope.has_failed():
+        if get_error_number(error) != sql.WRONG_XA_STATE or self.scope.has_failed() or self.delegate:
             return
         try:
             self.watch_call(lambda: self.driver.run(sql.SET_GUARD))  # Only an active branch accepts a savepoint.
@@ -209,6 +236,10 @@ class Guard(Branch):
                 raise self.fail(_IMPLICIT_COMMIT)
             if SESSION_MODE.match(statement):  # Without the branch, it could still apply to this transaction.
                 raise self.fail(_LATE_MODE)
+            if self.delegate and COMMITS.match(statement):
+                raise self.fail(_IMPLICIT_COMMIT)
+            if self.delegate and self.barrier and NEXT_MODE.match(statement):  # The server would accept it at first.
+                raise self.fail(OTHER_LEVEL)
             if self.is_unnamed:
                 raise fail_without_name(self.scope, "run a statement that might commit")
         if statements and not self._end_counts and PASSES_COUNT.match(statements[0]):
@@ -221,13 +252,13 @@ class Guard(Branch):
         scope, number = self.scope, get_error_number(error)
         was_rolled_back, self.may_be_rolled_back = self.may_be_rolled_back, True
         self.check_rollback_only(error)
-        if number == sql.WRONG_XA_STATE:
+        if number == sql.WRONG_XA_STATE and not self.delegate:
             self.fail(_IMPLICIT_COMMIT, error)
-        elif number == sql.IN_TRANSACTION:
+        elif number == sql.IN_TRANSACTION and not self.is_unchecked():
             self.fail(OTHER_LEVEL if self.barrier else _LATE_MODE, error)
         had_failed, scope.last_sqlstate = scope.has_failed(), sqlstate(error)
         self.record_error(error)
-        if number and not had_failed and self._has_survived(number):
+        if number and not had_failed and (self.is_unchecked() or self._has_survived(number)):
             self.may_be_rolled_back = was_rolled_back
             scope.database_errors.record_success(self.resource)
             return
@@ -241,6 +272,9 @@ class Guard(Branch):
         # After a failed ROLLBACK TO, the work that the program wants undone would commit.
         if number in sql.FATAL or any(map(ROLLBACK_TO.match, self._last_statements)):
             return False
+        # Until a statement has used a table, CHECK_IDLE would find no transaction. CHECK_GUARD follows in any case.
+        if self.delegate and number not in sql.CONFLICTS:
+            return True
         try:
             return self.is_enclosed or not self.watch_call(
                 lambda: self.driver.try_run(sql.CHECK_IDLE, sql.IN_TRANSACTION)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from .._branch.enlistment import Enlistment
+
+OTHER_DATABASE = "the connection leads to another database than the one that is registered: correct its address"
 
 
 class CheckError(Exception):
@@ -17,7 +20,10 @@ class CheckError(Exception):
 
 
 class Server:
-    """The server, database and session behind a connection, from a row of READ_SERVER or IDENTIFY."""
+    """The server, database and session behind a connection, from a row of READ_SERVER or IDENTIFY.
+
+    If IDENTIFY reports the opt-in, the result of CAN_DELEGATE follows.
+    """
 
     def __init__(self, row: list[str], read_at: float) -> None:
         self._row, self.read_at = row, read_at
@@ -32,10 +38,16 @@ class Server:
         self.is_mariadb = "MariaDB" in row[0]
         #: With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a prepared branch.
         self.can_commit_in_one_phase = not (self.is_mariadb and self._is_on(4))
+        self.has_opted_in = row[18:19] == ["1"]
+        self.may_delegate = row[18:] == ["1", "1"]
+
+    def merge(self, row: list[str], read_at: float) -> Server:
+        """Takes a later row, and keeps the columns that it lacks."""
+        return Server(row + self._row[len(row) :], read_at)
 
     def update(self, row: list[str]) -> Server:
         """Takes a later row of READ_SERVER. Raises if the session or the database has changed."""
-        current = Server(row + self._row[len(row) :], self.read_at)
+        current = self.merge(row, self.read_at)
         if current.session != self.session:
             raise CheckError("55000", "the session behind the connection has changed: connect without a pooler")
         if current.database != self.database:
@@ -47,7 +59,10 @@ class Server:
         if len(self._row) <= 16:
             return False
         registered = enlistment.description.get("at", {}).get("identity", {})
-        return not registered.get("system") or self._build_identity().items() <= registered.items()
+        return not registered.get("system") or self.has_identity(registered)
+
+    def has_identity(self, identity: Mapping[str, Any]) -> bool:
+        return self._build_identity().items() <= identity.items()
 
     def check_can_prepare(self) -> None:
         """Raises if a prepared branch could be lost, or could not be finished."""

@@ -25,12 +25,36 @@ PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
 PASSES_COUNT = re.compile(r"(?:CALL|EXECUTE)\b.*\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I | re.S)
 #: MariaDB's SET STATEMENT can run any statement.
 SET = re.compile(r"SET\b(?!\s+STATEMENT\b)", re.I)
-_NEXT_MODE = re.compile(r"SET\s+(?:TRANSACTION|@@(?:tx|transaction)_(?:isolation|read_only))\b", re.I)
+NEXT_MODE = re.compile(r"SET\s+(?:TRANSACTION|@@(?:tx|transaction)_(?:isolation|read_only))\b", re.I)
 _KEEPS_NEXT_MODE = re.compile(r"(?:SET|USE)\b", re.I)
 SESSION_MODE = re.compile(
     r"SET\s(?:\s*(?:SESSION|LOCAL)\s+TRANSACTION|.*\b(?:tx|transaction)_isolation\s*:?=)", re.I | re.S
 )
 XA = re.compile(r"XA\b", re.I)
+
+_WITH_SETTINGS = r"(?:SET\s+STATEMENT\b.*?\bFOR\s+)?"
+_COMMITTING_SET = r"SET\b(?:\s+(?:PASSWORD|DEFAULT\s+ROLE)\b|.*(?<![\w$])autocommit\s*:?=(?!\s*(?:0|OFF)\b))"
+_SESSION_ONLY = (
+    rf"(?!{_COMMITTING_SET})SET\b(?!\s+STATEMENT\b)|(?:USE|PREPARE|DEALLOCATE|DROP\s+PREPARE|GET)\b|{_ROLLBACK_TO}\b"
+)
+_TEMPORARY_DDL = r"(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?\b"
+#: The statement cannot commit, and only a function that it calls could change rows.
+READ = re.compile(
+    rf"[(\s]*(?!INSERT|UPDATE|DELETE|REPLACE|WITH\b.*\b(?:UPDATE|DELETE)\b)(?:{PLAIN_WORDS})\b|{_SESSION_ONLY}",
+    re.I | re.S,
+)
+CANNOT_COMMIT = re.compile(
+    rf"{_WITH_SETTINGS}(?:[(\s]*(?:{PLAIN_WORDS}|LOAD\s+(?:DATA|XML))\b|{_SESSION_ONLY}|{_TEMPORARY_DDL})", re.I | re.S
+)
+#: Outside XA, the server runs the statement, and commits first.
+COMMITS = re.compile(
+    rf"{_WITH_SETTINGS}(?:{_COMMITTING_SET}|(?!{_TEMPORARY_DDL}|DROP\s+PREPARE\b)(?:ALTER|CREATE|DROP|RENAME|TRUNCATE"
+    r"|GRANT|REVOKE|LOCK|FLUSH|RESET|CHECK|OPTIMIZE|REPAIR|ANALYZE(?:\s+\w+)?\s+TABLES?|(?:UN)?INSTALL|CACHE"
+    r"|LOAD\s+INDEX|BACKUP|CHANGE|START|STOP)\b)",
+    re.I | re.S,
+)
+#: The semicolons after it may belong to the body of a stored program.
+DEFINES_PROGRAM = re.compile(r"(?:CREATE|ALTER)\b[^(]*\b(?:PROCEDURE|FUNCTION|TRIGGER|EVENT|PACKAGE)\b", re.I)
 
 
 def split_text(text: str) -> list[str]:
@@ -56,12 +80,14 @@ def _scan_statements(text: str) -> Iterator[str]:
     yield statement.getvalue().strip()
 
 
-def leaves_next_mode(statements: list[str], has_mode: bool) -> bool:
-    """Reports whether a SET TRANSACTION awaits its transaction after the statements. `has_mode` is the state before."""
+def update_next_modes(modes: tuple[str, ...], text: str, statements: list[str]) -> tuple[str, ...]:
+    """Returns the SET TRANSACTION statements that await their transaction after a text. `modes` is the state before."""
     for statement in statements:
-        is_kept = has_mode and _KEEPS_NEXT_MODE.match(statement) and not SESSION_MODE.match(statement)
-        has_mode = bool(is_kept or _NEXT_MODE.match(statement))
-    return has_mode
+        if NEXT_MODE.match(statement):  # Only the text has the literals. Other assignments must not be repeated.
+            modes = (*modes, text if len(statements) == 1 and "," not in text else statement)
+        elif modes and (not _KEEPS_NEXT_MODE.match(statement) or SESSION_MODE.match(statement)):
+            modes = ()
+    return modes
 
 
 def fill_text(template: str, *literals: object) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Sequence
 from typing import Any
 
 from .._branch.enlistment import Enlistment
@@ -14,39 +15,15 @@ from .server import CheckError
 from .text import fill_text
 
 
-class XaTransaction:
-    """The server rejects COMMIT, ROLLBACK and implicit commits within an XA branch.
+class BranchName:
+    """The statements that make a session's transaction known under the name of its branch."""
 
-        alone     XA START, work, XA END, XA COMMIT ONE PHASE
-        MariaDB   LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, XA COMMIT, UNLOCK
-        MySQL     LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, UNLOCK
-
-    A branch that began alone sends LOCK when a second resource joins. LOCK always precedes the row and XA PREPARE, so
-    a free user lock proves that a prepared branch is not attached.
-    """
-
-    def __init__(self, driver: MysqlDriver, scope: Scope, enlistment: Enlistment, name: str) -> None:
-        parts = re.fullmatch(r"([\w.-]+)\.(\w+)", name, re.ASCII)
-        if parts is None:
+    def __init__(self, driver: MysqlDriver, scope: Scope, name: str) -> None:
+        if not re.fullmatch(r"[\w.-]+\.\w+", name, re.ASCII):
             raise ValueError("the coordinator has sent an invalid prepared name")
-        self._driver, self._scope = driver, scope
-        self._writer = enlistment if enlistment.number and not enlistment.read_only else None
-        self._name, self._xid = f"'{name}'", f"'{parts[1]}','{parts[2]}',{sql.XID_FORMAT}"
+        self._driver, self._scope, self._name = driver, scope, f"'{name}'"
         # The session's wait_timeout before LOCK, for as long as the branch has the lock.
         self._wait_timeout = ""
-        self._has_ended = False
-
-    def check_server(self) -> None:
-        driver, is_global = self._driver, bool(self._scope.id)
-        if not driver.is_identified(self._writer) or (is_global and not self._try_lock()):
-            driver.identify(self._writer)
-        if is_global:
-            self.lock()
-        if is_global and self._writer:
-            driver.server.check_can_prepare()
-
-    def start(self) -> None:
-        self.run("START")
 
     def lock(self) -> None:
         """Takes the user lock, and limits the time for which a paused process keeps its rows. It may be repeated."""
@@ -58,7 +35,7 @@ class XaTransaction:
 
     def unlock(self) -> None:
         if self._wait_timeout:
-            self._driver.run(self._fill_text(sql.UNLOCK, self._wait_timeout))
+            self._driver.run(self.fill_text(sql.UNLOCK, self._wait_timeout))
         self._wait_timeout = ""
 
     def insert_row(self, *, can_retry: bool = True) -> dict[str, Any]:
@@ -67,12 +44,55 @@ class XaTransaction:
         driver.server.check_can_prepare()
         try:
             with driver.explain_setup():
-                return driver.server.build_evidence(*driver.run(self._fill_text(sql.INSERT_ROW)))
+                return driver.server.build_evidence(*driver.run(self.fill_text(sql.INSERT_ROW)))
         except Exception as error:
             if not can_retry or get_error_number(error) not in sql.BAD_SETTINGS:
                 raise
         driver.refresh_server()
         return self.insert_row(can_retry=False)
+
+    def _try_lock(self) -> bool:
+        """Reports False if the facts about the server are stale, or another session has the lock."""
+        wait_timeout = self._driver.server.wait_timeout
+        idle_limit = int(max(self._scope.deadline - time.monotonic(), 0)) + sql.IDLE_MARGIN_SECONDS
+        if self._driver.try_run(self.fill_text(sql.LOCK, wait_timeout, idle_limit), sql.CHECK_FAILED):
+            self._wait_timeout = wait_timeout
+        return bool(self._wait_timeout)
+
+    def fill_text(self, template: str, *more: object) -> str:
+        return fill_text(template, self._name, self._driver.server.fingerprint, *more)
+
+
+class XaTransaction(BranchName):
+    """The server rejects COMMIT, ROLLBACK and implicit commits within an XA branch.
+
+        alone     XA START, work, XA END, XA COMMIT ONE PHASE
+        MariaDB   LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, XA COMMIT, UNLOCK
+        MySQL     LOCK, XA START, work, INSERT_ROW, XA END, XA PREPARE, UNLOCK
+
+    A branch that began alone sends LOCK when a second resource joins. LOCK always precedes the row and XA PREPARE, so
+    a free user lock proves that a prepared branch is not attached.
+    """
+
+    def __init__(self, driver: MysqlDriver, scope: Scope, enlistment: Enlistment, name: str) -> None:
+        super().__init__(driver, scope, name)
+        self._writer = enlistment if enlistment.number and not enlistment.read_only else None
+        transaction, _, branch = name.rpartition(".")
+        self._xid = f"'{transaction}','{branch}',{sql.XID_FORMAT}"
+        self._has_ended = False
+
+    def check_server(self) -> None:
+        driver, is_global = self._driver, bool(self._scope.id)
+        if not driver.is_identified(self._writer) or (is_global and not self._try_lock()):
+            driver.identify(self._writer)
+        if is_global:
+            self.lock()
+        if is_global and self._writer:
+            driver.server.check_can_prepare()
+
+    def start(self, modes: Sequence[str]) -> None:
+        self._driver.set_modes(modes)
+        self.run("START")
 
     def end(self) -> None:
         """Ends the work. Raises unless the open transaction is the whole branch."""
@@ -96,17 +116,6 @@ class XaTransaction:
     def run(self, verb: str) -> None:
         self._driver.run(f"XA {verb} {self._xid}")
 
-    def _try_lock(self) -> bool:
-        """Reports False if the facts about the server are stale, or another session has the lock."""
-        wait_timeout = self._driver.server.wait_timeout
-        idle_limit = int(max(self._scope.deadline - time.monotonic(), 0)) + sql.IDLE_MARGIN_SECONDS
-        if self._driver.try_run(self._fill_text(sql.LOCK, wait_timeout, idle_limit), sql.CHECK_FAILED):
-            self._wait_timeout = wait_timeout
-        return bool(self._wait_timeout)
-
-    def _fill_text(self, template: str, *more: object) -> str:
-        return fill_text(template, self._name, self._driver.server.fingerprint, *more)
-
 
 class UnnamedTransaction:
     """The ordinary transaction of a lone branch that got no name from the coordinator. With an invented name, no
@@ -118,23 +127,30 @@ class UnnamedTransaction:
 
     def __init__(self, driver: MysqlDriver) -> None:
         self._driver = driver
-        self._has_ended = False
+        #: CHECK_GUARD has succeeded.
+        self.has_ended = False
 
     def check_server(self) -> None:
         self._driver.identify(None)  # START TRANSACTION would commit an open transaction.
 
-    def start(self) -> None:
+    def start(self, modes: Sequence[str]) -> None:
+        self._driver.set_modes(modes)
         self._driver.run("START TRANSACTION")
         self._driver.run(sql.SET_GUARD)
 
     def end(self) -> None:
         self._driver.run(sql.CHECK_GUARD)
-        self._has_ended = True
+        self.has_ended = True
+
+    def try_end(self) -> bool:
+        """Reports whether the open transaction is still the one that has started."""
+        self.has_ended = self.has_ended or self._driver.try_run(sql.CHECK_GUARD, sql.UNKNOWN_SAVEPOINT)
+        return self.has_ended
 
     def commit(self) -> None:
-        self._driver.run(sql.COMMIT)
+        self._driver.run_command(sql.COMMIT)
 
     def roll_back(self) -> bool:
-        is_same = self._has_ended or self._driver.try_run(sql.CHECK_GUARD, sql.UNKNOWN_SAVEPOINT)
+        is_same = self.try_end()
         self._driver.run(sql.ROLLBACK)
         return is_same

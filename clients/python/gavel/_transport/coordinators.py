@@ -12,12 +12,13 @@ from .._fork import ProcessMutex
 from .credentials import TLS, TokenSource
 from .http import Attempt, Cancellation, Endpoint
 from .keepalive import KeepAlive
-from .responses import AWAIT_DECISION, ISOLATION_METHODS, LAG_REASONS, CallError, decode_response
+from .responses import AWAIT_DECISION, ISOLATION_METHODS, LAG_REASONS, REQUEST_GRANT, CallError, decode_response
 
 #: The header line of a transaction that may hold rows already.
 HAS_WORK = "Gavel-Has-Work: 1\r\n"
 
 _ENDING_METHODS = ("CommitTransaction", "RollbackTransaction")
+_ALIASES = {AWAIT_DECISION: "EnlistBranch", REQUEST_GRANT: "CommitTransaction"}
 _LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
 # The first and the longest pause between two attempts, in seconds.
 _PAUSE, _MAX_PAUSE = 0.02, 1.0
@@ -149,5 +150,5 @@ class Coordinators:
 
 
 def _get_path(method: str) -> str:
-    method = "EnlistBranch" if method == AWAIT_DECISION else method
+    method = _ALIASES.get(method, method)
     return f"/gavel.v1.{'LockService' if method in _LOCK_METHODS else 'TransactionService'}/{method}"

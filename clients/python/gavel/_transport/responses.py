@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -20,6 +21,8 @@ ISOLATION_METHODS = ("AwaitCommits", "OpenSnapshots")
 LAG_REASONS = ("RESOURCE_UNAVAILABLE", "OVERLOADED", "READ_EXPIRED")
 #: Stands for an EnlistBranch that names attached branches, whose response differs.
 AWAIT_DECISION = "AwaitDecision"
+#: Stands for a CommitTransaction that names a delegate.
+REQUEST_GRANT = "RequestGrant"
 
 TRANSACTION_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -74,7 +77,7 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
     named = _get_field(response.get("transaction"), "transactionId", str) or _get_field(
         info.get("metadata"), "transaction_id", str
     )
-    if method in ("CommitTransaction", AWAIT_DECISION) and named not in ("", id):
+    if method in ("CommitTransaction", AWAIT_DECISION, REQUEST_GRANT) and named not in ("", id):
         raise CallError(f"{url} answered about another transaction")
     if status == 200:
         return response
@@ -123,6 +126,11 @@ def _has_final_outcome(response: Any) -> bool:
     return outcome in ("OUTCOME_COMMITTED", "OUTCOME_ROLLED_BACK") or outcome.startswith("OUTCOME_HEURISTIC")
 
 
+def _has_grant(response: Any) -> bool:
+    grant = response["grant"]
+    return bool(base64.b64decode(grant["decision"], validate=True) and grant["at"]["identity"]["system"])
+
+
 def _has_lease(response: Any) -> bool:
     parse_seconds(response["lock"].get("left", "0s"))
     return int(response["lock"]["token"]) > 0
@@ -135,6 +143,7 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "ExecuteTransaction": _is_committed,
     "GetTransaction": _has_outcome,
     AWAIT_DECISION: _has_final_outcome,
+    REQUEST_GRANT: _has_grant,
     "AwaitCommits": lambda response: response == {},
     "OpenSnapshots": lambda response: response["lease"] and all(s["name"] and s["text"] for s in response["snapshots"]),
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),

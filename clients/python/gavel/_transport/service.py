@@ -14,7 +14,7 @@ from .coordinators import HAS_WORK, Coordinators, Timeouts
 from .failures import FailureReporter
 from .prefetch import TTL, BeginRequest, PrefetchCache, Prefetched, next_begin_header
 from .reservations import Reservations
-from .responses import AWAIT_DECISION, CallError, is_valid, seconds
+from .responses import AWAIT_DECISION, REQUEST_GRANT, CallError, is_valid, seconds
 
 Vote = dict[str, Any]
 
@@ -43,6 +43,9 @@ class TransactionService:
         self.prefetched = PrefetchCache(coordinators)
         self.failures = FailureReporter(coordinators)
         self.reservations = Reservations(coordinators)
+        #: The resources whose last branch was a delegate, and those for which the coordinator cannot grant a commit.
+        self.delegate_resources: set[str] = set()
+        self.xa_resources: set[str] = set()
         self._patience = patience
         self._last_commit_duration = 0.0
 
@@ -156,6 +159,21 @@ class TransactionService:
             log.warning(_NO_DECISION, id, failure)
             return {}
 
+    def request_grant(
+        self, id: str, votes: list[Vote], has_calls: bool, *, attached: list[int], delegate: int, deadline: float
+    ) -> dict[str, Any]:
+        """Returns the grant. Any error allows a rollback, because only this client can write the marker."""
+        request = {**_build_commit(id, votes, has_calls), "attached": attached, "delegate": delegate}
+        patience = min(self._patience, max(deadline - time.monotonic(), 0))
+        timeouts = Timeouts(_APPLY_WAIT + _MARGIN, patience, patience, deadline + _MARGIN)
+        try:
+            return dict(self.coordinators.call(REQUEST_GRANT, request, timeouts)["grant"])
+        except CallError as failure:
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            why = f"the commit was not granted: {failure}"
+            raise Refused(why, id=id, reason=failure.reason, retryable=not failure.is_final) from failure.__cause__
+
     def await_decision(self, request: Mapping[str, Any], left: float) -> dict[str, Any]:
         """Waits for the caller's decision about attached branches of a part. Returns {} without a decision."""
         # The coordinator responds at the transaction's deadline. The margin lets that response arrive.
@@ -195,9 +213,10 @@ class TransactionService:
         `writers` are the numbers of all branches whose resources are not read-only.
         """
         try:
-            if _has_prepared_branch(votes):
+            has_no = any(vote["vote"] == "VOTE_NO" for vote in votes)  # After a grant, only the delegate's no decides.
+            if has_no or _has_prepared_branch(votes):
                 # A writer's missing vote or a no rolls back too, and the coordinator keeps the evidence.
-                if writers <= {vote["branch"] for vote in votes}:
+                if not has_no and writers <= {vote["branch"] for vote in votes}:
                     votes = sorted(votes, key=lambda vote: vote["vote"] == "VOTE_YES")
                     votes[-1] = {**votes[-1], "vote": "VOTE_NO"}
                 request = {"transactionId": id, "votes": votes, "complete": True, "wait": "5s"}

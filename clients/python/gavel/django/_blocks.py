@@ -20,7 +20,7 @@ from django.core.signals import setting_changed
 from django.db import connections, transaction
 
 from .._core.commit import MAX_TIMEOUT
-from .._core.ordinary import can_be_ordinary
+from .._core.ordinary import can_be_ordinary, was_delegate
 from .._libraries.django import (
     Savepoints,
     acting_locally,
@@ -104,11 +104,13 @@ def _enter_ordinary(block: Any, database: Any) -> list[Any] | None:
 
 def _create_ordinary(named: list[Any], exempt: set[str]) -> OrdinaryBlock | None:
     first, methods = named[0], _unwrapped_methods.get((transaction.Atomic.__enter__, transaction.Atomic.__exit__))
-    if methods is None or first.vendor == "mysql" or first.in_atomic_block or current_scope():
+    if methods is None or first.in_atomic_block or current_scope():
         return None
     aliases = list_engine_aliases()
     client = get_client(aliases)
     if not (can_be_ordinary(client) and all(map(is_free, named))):
+        return None
+    if first.vendor == "mysql" and not was_delegate(client, get_resource(first)):
         return None
     timeout = _read_timeout()
     first.close_if_health_check_failed()
@@ -176,7 +178,7 @@ def _open_outermost(databases: list[Any], exempt: set[str], savepoint: bool) -> 
         connect_in_order(client, databases if client._registry.is_test_mode else needed)
         with run_outermost(tx._name_candidates(map(get_resource, needed))) as scope:
             if not scope.id:  # Django has no timeout, so gavel's timeout starts when the block needs the coordinator.
-                scope.deadline = time.monotonic() + MAX_TIMEOUT
+                scope.deadline, scope.follows_framework = time.monotonic() + MAX_TIMEOUT, True
             for database in databases:
                 if savepoint or not database.in_atomic_block:  # Django would log a statement for the block.
                     enter_database(database, scope)

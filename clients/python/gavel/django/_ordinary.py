@@ -89,7 +89,8 @@ class OrdinaryBlock(OrdinaryTransaction):
         self._skips_django = not database.queries_logged and database.gavel_has_plain_blocks
         if self._skips_django:
             database.commit_on_exit, database.needs_rollback = True, False
-            self._driver.set_idle_autocommit(False)
+            with database.wrap_database_errors:
+                self._driver.set_idle_autocommit(False)
             database.autocommit = False
             database.in_atomic_block = True
             database.atomic_blocks.append(self._atomic)
@@ -210,7 +211,7 @@ class OrdinaryBlock(OrdinaryTransaction):
         self._adopted = _AdoptedTransaction(*arguments)
         self._adopted._committer = Committer(*arguments, False, self.scope)
         if self.scope.open:
-            adapter = EngineAdapter(self._database, self.scope)
+            adapter = self._database.gavel_create_adapter(self._database, self.scope)
             adapter.blocks = self.blocks
             adapter.adopt_block(self._driver if self.branch else None)
             for block in self._inner_blocks:

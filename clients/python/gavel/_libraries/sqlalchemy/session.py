@@ -18,7 +18,7 @@ from sqlalchemy.engine import Connection
 from ..._core.commit import Committer
 from ..._core.implicit import ImplicitCommitter
 from ..._core.lock import held_locks
-from ..._core.ordinary import can_be_ordinary
+from ..._core.ordinary import can_be_ordinary, was_delegate
 from ..._core.source import Registry
 from ..._errors import Refused
 from ..._scope import Scope, current_scope, list_entered
@@ -214,7 +214,7 @@ class _Transaction(orm.SessionTransaction):
             return None
         if source is None or isinstance(bind, Connection) or not can_be_ordinary(source.client):
             return None
-        if bind.dialect.name != "postgresql":  # An ordinary transaction cannot become an XA branch.
+        if bind.dialect.name != "postgresql" and not was_delegate(source.client, source.resource):
             return None
         options = _merge_options(bind, session, given)
         if source.allows_hidden_calls or options.get("isolation_level") == "AUTOCOMMIT":

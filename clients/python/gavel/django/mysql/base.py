@@ -11,7 +11,7 @@ from django.core.management.commands import createcachetable
 from django.db import connections, transaction
 from django.db.backends.mysql import base
 
-from ..._branch.driver import unjoined_checks
+from ..._branch.driver import Driver, unjoined_checks
 from ..._libraries.django import fail_as_unjoined
 from ..._libraries.django_engine import EngineAdapter, list_engine_aliases
 from ..._libraries.find_driver import find_driver, unwrap
@@ -34,6 +34,10 @@ class _Adapter(EngineAdapter):
         finally:
             if self._block is None:
                 self._set_driver_autocommit(True)
+
+    def adopt_block(self, driver: Driver | None) -> None:
+        self._set_driver_autocommit(False)
+        super().adopt_block(driver)
 
     def leave(self) -> None:
         try:

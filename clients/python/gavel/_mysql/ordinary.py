@@ -1,0 +1,205 @@
+"""The ordinary transaction at a database that has opted in as a delegate. It needs no XA.
+
+    alone        SET_GUARD, work, CHECK_GUARD, COMMIT
+    delegate     SET_GUARD, work, LOCK, work, CHECK_GUARD, INSERT_ROW, (grant), INSERT_MARKER, COMMIT, UNLOCK
+
+Autocommit is off throughout. After a hidden commit or a deadlock, later statements therefore run in a new transaction,
+which lacks the guard's savepoint. A framework's transaction that stays alone sends no CHECK_GUARD.
+"""
+
+from __future__ import annotations
+
+import base64
+import threading
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import Any, TypeVar, cast
+
+from .._branch.branch import OrdinaryBranch
+from .._branch.driver import Status
+from .._branch.enlistment import Enlistment
+from .._errors import Error, sqlstate
+from .._scope import Claim, Scope
+from .._tasks import run_blocking
+from . import branch_sql as sql
+from .driver import MysqlDriver, get_error_number
+from .server import OTHER_DATABASE, CheckError
+from .text import CANNOT_COMMIT, PROGRAM, READ, split_text
+from .transactions import BranchName, UnnamedTransaction
+
+T = TypeVar("T")
+
+
+class DelegateTransaction(UnnamedTransaction):
+    #: It is set once the coordinator knows the branch.
+    name: BranchName | None = None
+    #: A statement has run that may commit. Stored programs count only if the caller does not watch them.
+    may_have_committed = False
+    may_have_written = False
+    _restores_autocommit = False
+    # A step has failed that relies on the cached facts about the server.
+    _doubts_server = False
+
+    def start(self, modes: Sequence[str]) -> None:
+        """The connection must have passed `MysqlDriver.may_delegate`."""
+        driver, session = self._driver, self._driver.session
+        if session.may_have_transaction:  # The guard would become a part of an open transaction.
+            driver.inspect_server()
+        self._set_guard(modes)
+        if driver.has_reconnected():  # The library has lost the settings.
+            driver.inspect_server()
+            self._set_guard(modes)
+        session.may_have_transaction, session.next_modes = False, ()
+
+    def check_server(self) -> None:
+        """IDENTIFY would consume a pending SET TRANSACTION, so LOCK and INSERT_ROW check the cached facts."""
+
+    def _set_guard(self, modes: Sequence[str]) -> None:
+        driver = self._driver
+        if driver.is_autocommit():
+            self._restores_autocommit = True
+            driver.run_command("SET autocommit = 0")
+        driver.set_modes(modes)
+        driver.run_command(sql.SET_GUARD)
+
+    def record_text(self, text: str, statements: list[str], *, watches_programs: bool) -> None:
+        """Must come before the program's text is sent."""
+        for statement in statements:
+            if not READ.match(statement):
+                self.may_have_written = True
+                is_safe = CANNOT_COMMIT.match(statement) or (watches_programs and PROGRAM.match(statement))
+                self.may_have_committed |= not is_safe
+        if ";" in text and "\\" in text and not self._driver.has_backslash_escapes():  # The statements may be others.
+            self.may_have_written = self.may_have_committed = True
+
+    def record_success(self) -> None:
+        """A procedure, or the library's automatic reconnect, can turn autocommit on."""
+        if self._driver.is_autocommit():
+            self.may_have_committed = True
+
+    def lock(self, scope: Scope, enlistment: Enlistment) -> BranchName:
+        """Takes the user lock within the open transaction. It may be repeated."""
+        self.name = self.name or BranchName(self._driver, scope, enlistment.name)
+        self._doubts_server = True
+        self.name.lock()
+        if not (enlistment.read_only or self._driver.server.is_registered(enlistment)):
+            raise CheckError("3D000", OTHER_DATABASE)
+        self._doubts_server = False
+        return self.name
+
+    def insert_row(self, scope: Scope, enlistment: Enlistment) -> dict[str, Any]:
+        name, self._doubts_server = self.lock(scope, enlistment), True
+        evidence = name.insert_row()
+        self._doubts_server = False
+        return evidence
+
+    def insert_marker(self, id: str, grant: Mapping[str, Any]) -> None:
+        """The marker is sent once. After an error, the transaction must roll back."""
+        assert self.name
+        driver, self._doubts_server = self._driver, True
+        if not driver.server.has_identity(grant["at"]["identity"]):
+            raise CheckError("3D000", OTHER_DATABASE)
+        decision = base64.b64decode(grant["decision"]).hex()
+        try:
+            count = driver.run_command(self.name.fill_text(sql.INSERT_MARKER, f"'{id}'", f"X'{decision}'"))
+        except Exception as error:
+            number = get_error_number(error)
+            if number == sql.DUPLICATE_KEY:
+                raise CheckError("40001", "the coordinator has stopped waiting for the commit") from error
+            if number in sql.BAD_SETTINGS or number in sql.NO_ACCESS:
+                raise CheckError("40001", "the marker was refused: a setting or a privilege has changed") from error
+            raise
+        if count != 1:
+            raise CheckError("55000", f"the INSERT of the marker must affect one row (got {count})")
+        self._doubts_server = False
+
+    def restore_session(self) -> None:
+        """Must come after COMMIT or ROLLBACK, because turning autocommit on commits."""
+        driver = self._driver
+        if self.name:
+            self.name.unlock()
+        if self.name and not self._doubts_server and not driver.is_identified(None):
+            driver.refresh_identity()
+        if self._restores_autocommit:
+            driver.run_command("SET autocommit = 1")
+        if self._doubts_server:
+            driver.session.server = None
+
+
+class UnguardedBranch(OrdinaryBranch):
+    """A framework's transaction while it is alone. It begins with its first statement, whose caller gets any error."""
+
+    driver: MysqlDriver
+    transaction: DelegateTransaction | None = None
+
+    def __init__(
+        self,
+        scope: Scope,
+        resource: str,
+        driver: MysqlDriver,
+        mutex: threading.RLock,
+        adopt: Callable[[], Coroutine[Any, Any, None]],
+    ) -> None:
+        Claim.__init__(self, scope, driver.key)
+        self.resource, self.driver, self._mutex, self._adopt = resource, driver, mutex, adopt
+        self.last_statements: list[str] = []
+
+    def run_text(self, send: Callable[[], T], text: str) -> T:
+        """Is `Guard.run_text`. If the connection needs XA, or the transaction has failed, a Guard takes over."""
+        scope, driver = self.scope, self.driver
+        with self._mutex:
+            try:
+                if scope.is_ordinary and (transaction := self.transaction or self._try_start()):
+                    driver.session.is_streaming, self.last_statements = False, split_text(text)
+                    transaction.record_text(text, self.last_statements, watches_programs=False)
+                    result = driver.call_unguarded(send)
+                    transaction.record_success()
+                    if scope.last_sqlstate:
+                        scope.database_errors.record_success(self.resource)
+                    return result
+            except UnicodeEncodeError:  # Nothing was sent.
+                raise
+            except BaseException as error:
+                self._record_failure(error)
+                raise
+            run_blocking(self._adopt())
+        guard: Any = scope.claims[id(driver.key)]
+        if guard is self:
+            raise scope.error() if scope.has_failed() else scope.late_error()
+        return cast(T, guard.run_text(send, text))
+
+    def _try_start(self) -> DelegateTransaction | None:
+        # The join of a Guard reports an open transaction.
+        if self.driver.may_delegate() and not self.driver.session.may_have_transaction:
+            transaction = DelegateTransaction(self.driver)
+            transaction.start(())
+            self.driver.renew()  # Until the start, the library may reconnect.
+            self.transaction = transaction
+        return self.transaction
+
+    def _record_failure(self, error: BaseException) -> None:
+        scope = self.scope
+        if isinstance(error, Exception) and not scope.has_failed():
+            scope.last_sqlstate = sqlstate(error)
+            scope.database_errors.record(self.resource, scope.last_sqlstate)
+        if not (get_error_number(error) and self.transaction):
+            self.fail(str(error) or repr(error), error)
+            self.driver.close()
+
+    def fail(self, why: str, cause: BaseException | None = None) -> Error:
+        return self.scope.fail(why, resource=self.resource, cause=cause)
+
+    def is_unchecked(self) -> bool:
+        """Is `Guard.is_unchecked`."""
+        return True
+
+    def is_intact(self) -> bool:
+        return self.driver.status() is not Status.CLOSED
+
+    async def commit(self) -> None:
+        try:
+            if self.transaction:
+                self.transaction.commit()
+        except BaseException as error:
+            self.scope.database_errors.record(self.resource, sqlstate(error))
+            self.driver.close()
+            raise
