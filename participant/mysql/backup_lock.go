@@ -14,10 +14,12 @@ import (
 // numLockTimeout is the server's error for a wait that has exceeded its lock timeout.
 const numLockTimeout = 1205
 
+const setShortLockTimeouts = `SET SESSION innodb_lock_wait_timeout = 1, lock_wait_timeout = 1`
+
 // withShortLockWait runs a write that can be postponed. Behind a backup's lock, the write fails
 // with numLockTimeout after one second, which is MySQL's minimum.
 func (s *session) withShortLockWait(ctx context.Context, write func() error) error {
-	if _, err := s.ExecContext(ctx, "SET SESSION lock_wait_timeout = 1"); err != nil {
+	if _, err := s.ExecContext(ctx, setShortLockTimeouts); err != nil {
 		return err
 	}
 	writeErr := write()
@@ -36,7 +38,7 @@ func (s *session) withShortLockWait(ctx context.Context, write func() error) err
 // FLUSH and a change of read_only request that lock, and are listed only until it is granted. The
 // write may wait for the branch through other transactions, so any wait for a row counts.
 const backupCycleSQL = `SELECT id FROM information_schema.processlist
-	WHERE ` + awaitsGlobalLock + ` AND LOCATE('INSERT INTO gavel.branch', info)
+	WHERE ` + awaitsGlobalLock + ` AND LOCATE('INSERT INTO gavel.', info)
 	AND EXISTS (SELECT 1 FROM information_schema.processlist
 		WHERE time >= 1 AND state LIKE 'Waiting%' AND LEFT(info, 4096) RLIKE CONCAT(
 			'FLUSH[[:space:]][^;]*READ[[:space:]]+LOCK|',

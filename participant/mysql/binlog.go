@@ -9,15 +9,29 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// checkBinaryLog checks the durability of the binary log, and warns about the limits of XA. Servers
-// before MariaDB 12.3 lack binlog_storage_engine and always keep the binary log in separate files.
-func checkBinaryLog(ctx context.Context, s *session, place xabranch.Place) []participant.Check {
-	var engine string
-	err := s.QueryRowContext(ctx, "SELECT COALESCE(@@binlog_storage_engine, '')").Scan(&engine)
-	if err != nil && xabranch.Number(err) != numUnknownVariable {
+// readBinaryLogEngine returns the storage engine that holds the binary log, or "". Servers before
+// MariaDB 12.3 lack binlog_storage_engine and always keep the binary log in separate files.
+func readBinaryLogEngine(ctx context.Context, s *session) (engine string, err error) {
+	err = s.QueryRowContext(ctx, "SELECT COALESCE(@@binlog_storage_engine, '')").Scan(&engine)
+	if xabranch.Number(err) == numUnknownVariable {
+		return "", nil
+	}
+	return engine, err
+}
+
+// checkBinaryLog checks the durability of the binary log, and warns about the limits of XA.
+func checkBinaryLog(
+	ctx context.Context, s *session, place xabranch.Place, usesXA bool,
+) []participant.Check {
+	engine, err := readBinaryLogEngine(ctx, s)
+	if err != nil {
 		return []participant.Check{check.Fail(check.RetryFix, "look for the binary log: %v", err)}
 	}
-	return []participant.Check{checkBinaryLogSync(place, engine), checkXALimits(place, engine)}
+	checks := []participant.Check{checkBinaryLogSync(place, engine)}
+	if usesXA {
+		checks = append(checks, checkXALimits(place, engine))
+	}
+	return checks
 }
 
 // checkBinaryLogSync evaluates sync_binlog. That setting has no effect on a binary log inside a
@@ -30,7 +44,12 @@ func checkBinaryLogSync(place xabranch.Place, engine string) participant.Check {
 	return check.OK("the binary log, if there is one, is synced")
 }
 
-const xaLimitsFix = "-- Check your tools and SQL against \"Risks of XA\" in docs/guides/mysql.md"
+const (
+	guide       = "docs/guides/mysql.md"
+	xaLimitsFix = "-- This replaces XA. If the server then fails during a commit, that " +
+		"transaction's rows\n-- at other databases stay locked until it returns. Read " + guide +
+		" first.\n" + optInCommand
+)
 
 // checkXALimits returns one warning with the ways in which XA gives wrong results at this server.
 // No setting that the adapter could check removes them.

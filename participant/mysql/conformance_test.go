@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/conformance"
 	"github.com/gavel-tx/gavel/participant/mysql"
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/participanttest"
@@ -21,16 +22,25 @@ import (
 
 // TestConformance runs the suite as a user's set-up would be run: the application prepares on its
 // own connection, and neither it nor the adapter is root.
-func TestConformance(t *testing.T) { conform(t, srv) }
+func TestConformance(t *testing.T) { conform(t, startServer(t, "conformance")) }
 
 // TestConformanceWithBinaryLog runs it where XA PREPARE and XA COMMIT are written to two logs.
 func TestConformanceWithBinaryLog(t *testing.T) {
-	s := testdb.StartMariaDB(t, mariahost.Config{Name: "binary log",
-		Settings: []string{"log-bin=binlog", "server_id=3", "sync_binlog=1"}})
+	conform(t, startServer(t, "binary log", "log-bin=binlog", "server_id=3", "sync_binlog=1"))
+}
+
+// startServer returns a server whose database bank is a delegate.
+func startServer(t *testing.T, name string, settings ...string) *mariahost.Server {
+	t.Helper()
+	s := testdb.StartMariaDB(t, mariahost.Config{Name: name, Settings: settings})
 	if err := setUp(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	conform(t, s)
+	root := connect(t, s, "root", "bank")
+	for _, statement := range xabranch.MarkerSchema("bank", "app@localhost") {
+		root.run(statement)
+	}
+	return s
 }
 
 func conform(t *testing.T, srv *mariahost.Server) {
@@ -45,7 +55,7 @@ func conform(t *testing.T, srv *mariahost.Server) {
 		Begin: func(t *testing.T, _ participant.Resource, _ txn.Fence, name txn.Name,
 			key string) participanttest.Work {
 			s := connect(t, srv, "app", "bank")
-			return &work{session: s, branch: s.begin(name, key)}
+			return &work{session: s, branch: s.begin(name, key), key: key}
 		},
 		Effect: func(t *testing.T, _ participant.Resource, key string) bool {
 			return effect(t, srv, key)
@@ -64,8 +74,10 @@ func conform(t *testing.T, srv *mariahost.Server) {
 			prepareAs(t, connect(t, srv, "app", "other"), name)
 			return func() { resolve(t, srv, name, false) }
 		},
+		Decide: decideAsClient,
+		Mark:   markAsClient,
 		Traits: participanttest.Traits{Proof: participanttest.ProofEvidence, Shared: true,
-			Undecided: true},
+			Undecided: true, Delegate: true},
 	}))
 }
 
@@ -95,6 +107,45 @@ func xidOf(name txn.Name) string {
 type work struct {
 	*session
 	branch *xabranch.Branch
+	key    string
+}
+
+// becomeDelegate repeats the work in an ordinary transaction. The suite says only at the commit
+// that a branch is a delegate.
+func becomeDelegate(t *testing.T, w participanttest.Work) *delegateClient {
+	t.Helper()
+	own, ok := w.(*work)
+	if !ok {
+		t.Fatalf("work of type %T", w)
+	}
+	if err := own.branch.Rollback(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return beginDelegate(own.session, own.branch.Name(), own.key)
+}
+
+func decideAsClient(t *testing.T, w participanttest.Work, decision []byte) participant.Vote {
+	t.Helper()
+	c := becomeDelegate(t, w)
+	if err := c.insertMarker(decision); err != nil {
+		xabranch.Discard(c.Conn)
+		return participant.Vote{Vote: txn.VoteNo, Reason: err.Error()}
+	}
+	c.run(branchsql.Commit)
+	return participant.Vote{Vote: txn.VoteCommitted, Evidence: c.evidence}
+}
+
+func markAsClient(t *testing.T, w participanttest.Work, decision []byte) func(commit bool) {
+	t.Helper()
+	c := becomeDelegate(t, w)
+	if err := c.insertMarker(decision); err != nil {
+		t.Fatal(err)
+	}
+	// Without its lock the session is not killed, however slow the machine is.
+	c.run("DO RELEASE_ALL_LOCKS()")
+	return func(commit bool) {
+		c.run(map[bool]string{true: branchsql.Commit, false: branchsql.Rollback}[commit])
+	}
 }
 
 func (w *work) Prepare(t *testing.T) participant.Vote {

@@ -68,7 +68,13 @@ func (r *Resource) describeServer(
 	verifyErr := r.connector.verifyServer(known, before)
 	d.Checks = append(d.Checks, checkServer(known, verifyErr), checkFlush(known),
 		checkFormat(known))
-	d.Checks = append(d.Checks, checkBinaryLog(ctx, s, known)...)
+	usesXA := true
+	if known.IsDelegate {
+		var c participant.Check
+		c, d.Delegate, usesXA = checkDelegate(ctx, s, known)
+		d.Checks = append(d.Checks, c)
+	}
+	d.Checks = append(d.Checks, checkBinaryLog(ctx, s, known, usesXA)...)
 	if participant.IsQuickCheck(ctx) {
 		return d, nil
 	}
@@ -99,9 +105,11 @@ func (r *Resource) describeServer(
 	} {
 		d.Checks = append(d.Checks, run(ctx, s))
 	}
-	d.Checks = append(d.Checks, checkPrivileges(ctx, s, known),
-		checkWaits(ctx, s, known), checkMigrations(ctx, s, known),
-		checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
+	d.Checks = append(d.Checks, checkPrivileges(ctx, s, known), checkWaits(ctx, s, known))
+	if usesXA {
+		d.Checks = append(d.Checks, checkMigrations(ctx, s, known))
+	}
+	d.Checks = append(d.Checks, checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
 		checkEncryption(ctx, s, r.config))
 	// Checks that failed because the connection was lost say nothing about the set-up.
 	return d, s.PingContext(ctx)

@@ -11,6 +11,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
+// numKillDenied is the server's error for a KILL without the privilege.
+const numKillDenied = 1095
+
 // runsMigration is a condition on the process list. A comment or SET STATEMENT may precede the
 // statement, so the pattern has no anchor. The pattern does not match its own text.
 const runsMigration = `(state IN ('copy to tmp table', 'altering table') OR LEFT(info, 4096) RLIKE
@@ -50,6 +53,20 @@ func detachBranch(ctx context.Context, s *session, name txn.Name, holder uint64)
 			"because the migration could lose the branch's rows")
 	}
 	return s.trackError(killHolder(ctx, s, name))
+}
+
+// killIdleHolder terminates the session of a delegate's branch if it has been idle for over a
+// second. The server then rolls the branch back, so no migration can lose its rows. The process list
+// counts the starts of seconds, so only a time of 2 proves a whole second.
+func killIdleHolder(ctx context.Context, s *session, name txn.Name) error {
+	var isIdle bool
+	err := s.QueryRowContext(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT 1 FROM
+		information_schema.processlist WHERE id = IS_USED_LOCK('%s') AND command = 'Sleep'
+		AND time >= 2)`, name)).Scan(&isIdle)
+	if err == nil && isIdle {
+		err = killHolder(ctx, s, name)
+	}
+	return s.trackError(err)
 }
 
 // killHolder terminates the session that has a branch's user lock. The KILL looks the session

@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -116,6 +117,13 @@ func (c *finishCall) runRound(
 			settle = max(settle, settleDelay(at, sightTime))
 		case stepFindOutcome:
 			gone = append(gone, i)
+			if !c.Commit && at.Session != 0 && at.Row.Connection == branchsql.DelegateConnection {
+				// The client has stopped before its grant. Without the privilege, wait_timeout applies.
+				err := killIdleHolder(ctx, s, c.Branches[i].Name)
+				if err != nil && xabranch.Number(err) != numKillDenied {
+					return nil, err
+				}
+			}
 		case stepWait:
 			if detach && at.State == xabranch.StateAttached {
 				if err := detachBranch(ctx, s, c.Branches[i].Name, at.Session); err != nil {

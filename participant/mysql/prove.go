@@ -15,8 +15,9 @@ import (
 // proveBatch is the number of transactions per query. A query lists all their possible branches.
 const proveBatch = 16
 
-// Prove implements participant.Prover. A committed row in gavel.branch proves a commit. A missing
-// row proves nothing: the branch may belong to another server, or its row may have been pruned.
+// Prove implements participant.Prover. A committed row in gavel.branch proves a commit, and a
+// marker proves either outcome. A missing row proves nothing: the branch may belong to another
+// server, or its row may have been pruned.
 func (r *Resource) Prove(
 	ctx context.Context, ids []txn.ID,
 ) (proofs []participant.Proof, err error) {
@@ -24,7 +25,9 @@ func (r *Resource) Prove(
 		return nil, sqlresource.ErrBatch
 	}
 	err = r.shared.Use(ctx, func(s *session) error {
-		proofs = nil
+		if proofs, err = proveByMarkers(ctx, s, ids); err != nil {
+			return fmt.Errorf("mysql: look for markers: %w", err)
+		}
 		for some := range slices.Chunk(ids, proveBatch) {
 			more, err := proveCommitted(ctx, s, some)
 			if err != nil {
@@ -59,4 +62,18 @@ func proveCommitted(ctx context.Context, s *session, ids []txn.ID) ([]participan
 		}
 		return txn.StandingUnknown, nil
 	})
+}
+
+func proveByMarkers(ctx context.Context, s *session, ids []txn.ID) ([]participant.Proof, error) {
+	markers, err := readMarkers(ctx, s, readCommitted, ids)
+	if xabranch.Number(err) == numNoTable {
+		return nil, nil // No database of the server has ever been a delegate.
+	}
+	var proofs []participant.Proof
+	for _, id := range ids {
+		if decision, exists := markers[id]; exists {
+			proofs = append(proofs, participant.Proof{ID: id, Committed: decision != nil})
+		}
+	}
+	return proofs, err
 }

@@ -1,7 +1,9 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
+	"math"
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -40,6 +42,9 @@ func (r *Resource) recallBranches(
 		// Clear the position, or Standing would report Held for a restored server.
 		inquiries[i].Evidence.Position = txn.Position{}
 	}
+	if err := addRowNumbers(ctx, s, inquiries); err != nil {
+		return nil, err
+	}
 	answers, err := xabranch.Standing(ctx, s.Conn, place, inquiries)
 	if err != nil {
 		return nil, err
@@ -52,4 +57,20 @@ func (r *Resource) recallBranches(
 		}
 	}
 	return findings, nil
+}
+
+// addRowNumbers completes the evidence of delegates, which the log records before their rows exist.
+// Each committed branch had a row, so a missing row means that the commit is lost.
+func addRowNumbers(ctx context.Context, s *session, inquiries []xabranch.Inquiry) error {
+	names := make([]txn.Name, len(inquiries))
+	for i, q := range inquiries {
+		names[i] = q.Name
+	}
+	rows, err := xabranch.Rows(ctx, s.Conn, names, false)
+	for i := range inquiries {
+		if ev := &inquiries[i].Evidence; !ev.IsZero() && ev.XID == 0 {
+			ev.XID = cmp.Or(rows[inquiries[i].Name].Number, math.MaxUint64)
+		}
+	}
+	return err
 }

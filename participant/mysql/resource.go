@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
@@ -26,13 +27,16 @@ var (
 	ErrTooManyLogs = sqlresource.ErrTooManyLogs
 )
 
-// Resource is one MariaDB or MySQL database. It implements participant.Resource, Describer and
-// Closer, and is safe for concurrent use.
+// Resource is one MariaDB or MySQL database. It implements participant.Resource, Delegate,
+// Describer and Closer, and is safe for concurrent use.
 type Resource struct {
 	config    Config
 	connector *connector
 	shared    *sqlresource.Resource[*session]
 	lockCache lockCache
+	markers   sqlresource.MarkerCursor
+	// hasMarkers is set once the opt-in was seen, so markers are also removed after it is undone.
+	hasMarkers atomic.Bool
 
 	mu sync.Mutex
 	// pruned holds, for each log, the sequence below which pruning is known to be complete.
@@ -156,6 +160,12 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		if l, err = r.listPrepared(ctx, s); err == nil {
 			l.Coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
 		}
+		if err == nil && f.Log != 0 && r.hasMarkers.Load() {
+			if l.Markers, err = r.listMarkers(ctx, s, f.Log); errors.Is(err,
+				participant.ErrNoMarkers) {
+				l.Delegate, err = false, nil // Describe reports the missing table.
+			}
+		}
 		if err == nil && f != (txn.Fence{}) {
 			r.pruneRows(ctx, s, f)
 		}
@@ -239,15 +249,15 @@ func (r *Resource) listPrepared(ctx context.Context, s *session) (participant.Li
 	if err != nil {
 		return participant.Listing{}, err
 	}
-	l.Identity, l.Position = place.Identity, place.Position
+	l.Identity, l.Position, l.Delegate = place.Identity, place.Position, place.IsDelegate
 	for _, name := range names {
 		l.Branches = append(l.Branches, toListed(s, place, name, rows))
 	}
 	return l, nil
 }
 
-// advancePosition raises the server's position to the highest branch number in rows. The returned
-// position is durable.
+// advancePosition raises the server's position to the highest branch number in rows. A delegate's
+// branches are never listed, so its committed rows count too. The returned position is durable.
 func (r *Resource) advancePosition(
 	ctx context.Context, s *session, rows map[txn.Name]xabranch.Row,
 ) (xabranch.Place, error) {
@@ -256,6 +266,13 @@ func (r *Resource) advancePosition(
 		return place, err
 	}
 	var high uint64
+	if place.IsDelegate {
+		r.hasMarkers.Store(true)
+		err := s.QueryRowContext(ctx, "SELECT COALESCE(MAX(number), 0) FROM gavel.branch").Scan(&high)
+		if err != nil {
+			return place, err
+		}
+	}
 	for _, row := range rows {
 		high = max(high, row.Number)
 	}

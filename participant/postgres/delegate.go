@@ -138,16 +138,8 @@ func classifyMarker(m pgbranch.Marker, exists bool, barrierErr error) participan
 			Reason: "its client is committing it at this moment"} // (busy)
 	case barrierErr != nil:
 		return participant.Finding{Reason: barrierErr.Error()} // (waiting)
-	case m.Never:
-		return participant.Finding{Standing: txn.StandingRolledBack,
-			Reason: "its marker says that it never commits"} // (never)
 	}
-	votes, err := txn.ParseDecision(m.Decision)
-	if err != nil {
-		return participant.Finding{Standing: txn.StandingHeld,
-			Reason: "its marker cannot be read: " + err.Error()} // (garbled)
-	}
-	return participant.Finding{Standing: txn.StandingCommitted, Votes: votes} // (committed)
+	return sqlresource.Decided(m.Never, m.Decision) // (garbled), (committed), (never)
 }
 
 // RemoveMarkers deletes commit markers. It keeps abort markers and the markers of other logs.
@@ -158,12 +150,7 @@ func (r *Resource) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID)
 	if err := r.shared.Admit(f, 0); err != nil {
 		return err
 	}
-	var own []txn.ID
-	for _, id := range ids {
-		if id.Log() == f.Log {
-			own = append(own, id)
-		}
-	}
+	own := sqlresource.OfLog(ids, f.Log)
 	return r.shared.Act(ctx, f, func(s *session) error {
 		_, before := r.shared.Past.Known()
 		if _, err := r.inspectServer(ctx, s, before); err != nil {
@@ -220,33 +207,14 @@ func (r *Resource) listMarkers(ctx context.Context, s *session, log txn.LogID) (
 			return nil, nil
 		}
 	}
-	ids, err := pgbranch.ListMarkers(ctx, s.PgConn, log, r.markerCursor(log),
+	ids, err := pgbranch.ListMarkers(ctx, s.PgConn, log, r.markers.Start(log),
 		participant.MaxMarkers)
 	if errors.Is(err, pgbranch.ErrNoMarkers) {
 		s.hasMarkers = false // The table or its grants were removed.
 		return nil, nil
 	}
-	r.advanceMarkerCursor(ids)
+	r.markers.Advance(ids)
 	return ids, err
-}
-
-// markerCursor returns the start of the next listing. It continues after a full previous listing.
-func (r *Resource) markerCursor(log txn.LogID) txn.Seq {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.lastMarker.Log() != log || r.lastMarker.Seq() >= txn.MaxSeq {
-		return 1
-	}
-	return r.lastMarker.Seq() + 1
-}
-
-func (r *Resource) advanceMarkerCursor(ids []txn.ID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lastMarker = txn.ID{}
-	if len(ids) == participant.MaxMarkers {
-		r.lastMarker = ids[len(ids)-1]
-	}
 }
 
 // checkMarkers checks that this database can be a delegate. A missing marker table is not a fault.

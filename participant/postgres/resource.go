@@ -45,11 +45,7 @@ type Resource struct {
 	raised sync.Map
 	// wasIdle is set if the last listing was empty. The next listing then tries listIfIdle.
 	wasIdle atomic.Bool
-
-	mu sync.Mutex
-	// lastMarker is the last marker of the previous listing, if that was full. The next listing
-	// starts after it, so markers that are never removed do not hide the others.
-	lastMarker txn.ID
+	markers sqlresource.MarkerCursor
 }
 
 var (

@@ -85,6 +85,9 @@ const OptInName = `CONCAT('delegate.', ` + databaseNumber + `)`
 // NoSession is an ID that no session has. MariaDB 11.8 can have sessions with the ID 0.
 const NoSession = `4294967295`
 
+// DelegateConnection is NoSession as a number: the column connection of a delegate's row.
+const DelegateConnection = 1<<32 - 1
+
 // The statements of a branch. [Texts] describes each of them.
 const (
 	CheckIdle  = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`

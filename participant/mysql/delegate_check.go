@@ -1,0 +1,49 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/internal/check"
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+const optInCommand = "gavel init markers --resource NAME=ADMIN_URL --application ACCOUNT --apply"
+
+// recentXASQL returns the accounts that have committed XA branches in this database within the last
+// hour, and at least a minute after the opt-in. It reads only the server's newest rows.
+const recentXASQL = `SELECT COALESCE(GROUP_CONCAT(DISTINCT user ORDER BY user SEPARATOR ', '), '')
+	FROM (SELECT db, connection, user, made FROM gavel.branch ORDER BY number DESC LIMIT 10000) AS r
+	WHERE CAST(db AS BINARY) = ` + branchsql.Database + ` AND connection <> ` + branchsql.NoSession + `
+	AND made > NOW() - INTERVAL 1 HOUR
+	AND made > (SELECT made + INTERVAL 1 MINUTE FROM gavel.branch WHERE name = ` +
+	branchsql.OptInName + `)`
+
+// checkDelegate checks a database that has opted in. It reports whether the adapter can use the
+// markers, and whether the database may still get XA branches.
+func checkDelegate(
+	ctx context.Context, s *session, place xabranch.Place,
+) (c participant.Check, isUsable, usesXA bool) {
+	_, err := readMarkers(ctx, s, readCommitted, []txn.ID{{}})
+	if errors.Is(err, participant.ErrNoMarkers) {
+		return check.Warn(optInCommand+"\n"+grantTablesSQL(s), "the database has opted in as a "+
+			"delegate, but clients use XA, because gavel.marker cannot be used: %v", err), false, true
+	}
+	var accounts string
+	if err == nil {
+		err = s.QueryRowContext(ctx, recentXASQL).Scan(&accounts)
+	}
+	switch {
+	case err != nil:
+		return check.Fail(check.RetryFix, "look at the markers: %v", err), false, true
+	case accounts != "":
+		return check.Warn(fmt.Sprintf("-- See \"When a delegate still gets XA\" in %s", guide),
+			"database %s is a delegate, but these accounts have used XA there within the last "+
+				"hour: %s", place.Database, accounts), true, true
+	}
+	return check.OK("the database is a delegate, and has no recent XA branches"), true, false
+}
