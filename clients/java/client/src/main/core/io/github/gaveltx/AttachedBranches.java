@@ -54,10 +54,14 @@ final class AttachedBranches {
     return List.copyOf(held);
   }
 
+  List<String> listNumbers() {
+    return held.stream().map(branch -> branch.slot.number()).toList();
+  }
+
   /** Makes the call, and returns its response. Afterwards, no branch awaits a decision. */
   Json finish(Request request) throws CallFailure {
     try {
-      Json response = request.send(held.stream().map(branch -> branch.slot.number()).toList());
+      Json response = request.send(listNumbers());
       endAll(response.get("transaction"));
       return response;
     } catch (CallFailure failure) {

@@ -115,6 +115,14 @@ abstract class Branch {
   /** Does what the branch could omit while it was alone. */
   void leaveOnePhase() throws SQLException {}
 
+  /** Replaces the slot of a branch that began alone. */
+  void acceptSlot(Slot enlisted) throws SQLException {
+    slot = enlisted;
+  }
+
+  /** Records that a framework's transaction manager has joined the connection. */
+  void noteFramework() {}
+
   /** Reports whether another branch may have this branch's name after a commit in one phase. */
   boolean canReuseName() {
     return false;
@@ -587,7 +595,7 @@ abstract class Branch {
     connection.setAutoCommit(wasAutoCommit);
   }
 
-  void warn(String what, Exception cause) {
+  void warn(String what, Throwable cause) {
     Background.LOG.log(System.Logger.Level.WARNING,
         "the connection for " + slot.resource() + " " + what, cause);
   }

@@ -20,8 +20,8 @@ import java.util.Map;
  * @param evidence has the form of the coordinator's JSON, and may be empty
  */
 record BranchVote(int branch, Kind kind, Map<String, ?> evidence, String reason, String sqlState) {
-  /** The ordinals are part of the format. */
-  enum Kind { UNKNOWN, YES, NO, READ_ONLY }
+  /** The ordinals are part of the format. Only a delegate votes COMMITTED. */
+  enum Kind { UNKNOWN, YES, NO, READ_ONLY, COMMITTED }
 
   private static final int VERSION = 1;
   static final int MAX_BRANCHES = 64;

@@ -53,6 +53,10 @@ final class Enlistment {
   private Coordinators.Epoch prefetchEpoch;
   /** It is set while a lone branch uses a name of the coordinator. The id is "" meanwhile. */
   private Reservations.Reservation reservation;
+  /** The number of the delegate's branch. It is "" until the grant is requested. */
+  private String delegate = "";
+  /** It is null until the delegate has ended. */
+  private BranchVote delegateVote;
 
   Enlistment(
       Gavel gavel, ExtendedOptions options, Deadline deadline, Part part, DatabaseErrors errors) {
@@ -70,6 +74,11 @@ final class Enlistment {
 
   String id() {
     return id;
+  }
+
+  /** Reports whether another service has begun the transaction. */
+  boolean isPart() {
+    return part != null;
   }
 
   /** Reports whether the coordinator obeys the marks of votes. An older one would ignore them. */
@@ -121,7 +130,7 @@ final class Enlistment {
       id = answer.text("transactionId");
     }
     answer.list("branches").stream().map(branch -> Slot.of(branch, readOnly))
-        .forEach(s -> slots.put(s.resource(), s));
+        .forEach(s -> slots.put(s.resource(), noteGrant(s)));
     mustAsk |= answer.flag("ask");
     validatesMarks &= answer.flag("validates");
   }
@@ -130,7 +139,15 @@ final class Enlistment {
   Slot reserve(String resource) throws GavelException {
     reservation =
         gavel.reservations.reserve(new Prefetcher.Key(List.of(resource), timeout), deadline);
-    return reservation == null ? Slot.local(resource, false) : reservation.slot();
+    return reservation == null ? Slot.local(resource, false) : noteGrant(reservation.slot());
+  }
+
+  /** Ends the fallback to XA of a resource that can be a delegate again, and returns the slot. */
+  private Slot noteGrant(Slot slot) {
+    if (slot.mayDelegate()) {
+      gavel.withoutGrant.remove(slot.resource());
+    }
+    return slot;
   }
 
   /** Begins a transaction that may hold rows already. A stopping coordinator still admits it. */
@@ -359,12 +376,42 @@ final class Enlistment {
           vote.put("mark", marks.get(slot.resource()));
         }
         votes.add(vote);
-      } else if (withIdle && !slot.number().isEmpty()) {
+      } else if (withIdle && !slot.number().isEmpty() && !slot.number().equals(delegate)) {
         votes.add(Map.of("branch", slot.number(), "vote", "VOTE_READ_ONLY"));
       }
     }
+    if (delegateVote != null) {
+      votes.add(delegateVote.toJson());
+    }
     remoteVotes.list().forEach(vote -> votes.add(vote.toJson()));
     return Map.of("transactionId", id, "votes", votes, "complete", true, "wait", APPLY);
+  }
+
+  /** Sends the votes of the other branches, and returns the grant that lets a delegate commit. */
+  Json requestGrant(Slot slot) throws CallFailure {
+    delegate = slot.number();
+    Map<String, Object> request = new LinkedHashMap<>(
+        attached.isEmpty() ? commitRequest(true) : attachedRequest(true, attached.listNumbers()));
+    request.put("delegate", delegate);
+    return gavel.coordinators.insist(Rpc.GRANT, "", request, withinTimeout(ATTEMPT),
+        Deadline.after(withinTimeout(gavel.patience))).get("grant");
+  }
+
+  /**
+   * Reports the delegate's COMMIT, and continues like {@link #commit}.
+   *
+   * @param evidence is null if nothing proves that the COMMIT has succeeded
+   */
+  List<String> reportDelegate(Map<String, ?> evidence) throws GavelException {
+    delegateVote = new BranchVote(Integer.parseInt(delegate),
+        evidence == null ? BranchVote.Kind.UNKNOWN : BranchVote.Kind.COMMITTED,
+        evidence == null ? Map.of() : evidence, "", "");
+    try {
+      return commit();
+    } catch (AbortedException e) {
+      throw evidence == null ? e : new HeuristicException("the delegate of transaction " + id
+          + " has committed, but the coordinator reports a rollback", id).causedBy(e);
+    }
   }
 
   /** Asks until the outcome is known, and returns the resources that have yet to commit. */
@@ -500,10 +547,15 @@ final class Enlistment {
       abandon(reason);
       return;
     }
+    if (!delegate.isEmpty()) { // After a grant, only this vote or the marker decides.
+      delegateVote = new BranchVote(Integer.parseInt(delegate), BranchVote.Kind.NO, Map.of(),
+          reason, cause == null ? "" : cause.sqlState());
+    }
     // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
     boolean withVotes = !prepared.isEmpty()
         && slots.values().stream()
-            .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
+            .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()))
+        || delegateVote != null;
     boolean mayHoldRows = !prepared.isEmpty() || remoteVotes.hasCalls();
     String endedBy = "";
     try {

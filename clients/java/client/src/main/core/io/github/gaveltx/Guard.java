@@ -44,6 +44,9 @@ final class Guard implements InvocationHandler {
   private static final Pattern MAY_CHANGE_SESSION =
       Pattern.compile("execute|prepare|createStatement|set(?!Savepoint)");
 
+  /** The JTA module sets this client info after a join. It never reaches the driver. */
+  private static final String FRAMEWORK = "io.github.gaveltx.framework";
+
   private final Transaction transaction;
   private final Branch branch;
   private final Object target;
@@ -111,6 +114,12 @@ final class Guard implements InvocationHandler {
         if ((Boolean) args[0]) {
           transaction.refuseCommit(branch.slot.resource());
         }
+        return null;
+      case "setClientInfo":
+        if (!FRAMEWORK.equals(args[0])) {
+          break;
+        }
+        branch.noteFramework();
         return null;
       case "commit":
         transaction.refuseCommit(branch.slot.resource());

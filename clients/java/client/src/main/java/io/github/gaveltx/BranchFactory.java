@@ -19,6 +19,8 @@ final class BranchFactory {
   private boolean isPlain;
   /** The latest branch, or null. */
   private Branch last;
+  /** It is null unless a branch runs without XA at a database that has opted in. */
+  private DelegateBranch delegate;
 
   BranchFactory(Gavel gavel, Transaction transaction, Enlistment enlistment, PoolUser pools,
       boolean mayStayAlone) {
@@ -32,6 +34,11 @@ final class BranchFactory {
   /** Reports whether one phase is enough so far. Outside tests there is at most one branch then. */
   boolean isPlain() {
     return isPlain;
+  }
+
+  /** Returns the branch that decides the transaction, or null if the coordinator decides. */
+  DelegateBranch findDelegate() {
+    return delegate == null || delegate.slot.readOnly() ? null : delegate;
   }
 
   /** Returns a branch that has not begun. The source is a Connection or a DataSource. */
@@ -58,13 +65,13 @@ final class BranchFactory {
       String resource = last.slot.resource();
       try {
         last.leaveOnePhase();
+        enlistment.enlistAfterWork(Stream.concat(Stream.of(resource), joining.stream()).toList());
+        last.acceptSlot(enlistment.slot(resource));
       } catch (GavelException e) {
         throw e;
       } catch (SQLException e) {
-        throw Outcomes.failedAt("", resource, last.failBy(e));
+        throw Outcomes.failedAt(enlistment.id(), resource, last.failBy(e));
       }
-      enlistment.enlistAfterWork(Stream.concat(Stream.of(resource), joining.stream()).toList());
-      last.slot = enlistment.slot(resource);
     }
     isPlain = false;
   }
@@ -119,14 +126,35 @@ final class BranchFactory {
           : new PostgresBranch(gavel, transaction, slot, source, Session.of(connection, product));
     }
     transaction.snapshots.refuse(Snapshots.NO_MYSQL);
-    Wrapped wrapped = MysqlBranch.admit(connection, transaction.locks);
-    if (!isPlain || gavel.testMode) {
-      return new XaBranch(gavel, transaction, assignSlot(resource), source, wrapped, false);
+    MysqlSession session = new MysqlSession(MysqlBranch.admit(connection, transaction.locks));
+    return newMysqlBranch(resource, source, session);
+  }
+
+  private Branch newMysqlBranch(String resource, Object source, MysqlSession session)
+      throws SQLException {
+    Slot slot = assignSlot(resource);
+    if (canAvoidXa(slot, session)) {
+      delegate = new DelegateBranch(gavel, transaction, slot, source, session, isPlain);
+      return delegate;
     }
-    Slot slot = enlistment.reserve(resource);
+    if (!isPlain || gavel.testMode) {
+      return new XaBranch(gavel, transaction, slot, source, session, false);
+    }
+    slot = enlistment.reserve(resource);
     return slot.number().isEmpty()
-        ? new OrdinaryBranch(gavel, transaction, slot, source, wrapped)
-        : new XaBranch(gavel, transaction, slot, source, wrapped, true);
+        ? new OrdinaryBranch(gavel, transaction, slot, source, session)
+        : new XaBranch(gavel, transaction, slot, source, session, true);
+  }
+
+  private boolean canAvoidXa(Slot slot, MysqlSession session) {
+    if (!gavel.nativeMysql || gavel.testMode || delegate != null || enlistment.isPart()) {
+      return false;
+    }
+    if (transaction.options.readOnly()) {
+      return session.isKnownDelegate(); // A reader may have no access to gavel's tables.
+    }
+    boolean canGrant = isPlain ? !gavel.withoutGrant.contains(slot.resource()) : slot.mayDelegate();
+    return canGrant && DelegateBranch.canBegin(session, gavel.background, transaction.deadline);
   }
 
   private Slot assignSlot(String resource) throws GavelException {

@@ -7,6 +7,8 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BiConsumer;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
@@ -49,6 +51,8 @@ public final class Gavel implements AutoCloseable {
   final FailureReporter reporter;
   final OutcomeLog outcomes = new OutcomeLog();
   final Reservations reservations = new Reservations(this);
+  /** The resources that use XA because the coordinator could not grant them the commit. */
+  final Set<String> withoutGrant = ConcurrentHashMap.newKeySet();
   final boolean plainCommit;
   final boolean nativeMysql;
   final boolean testMode;
@@ -468,7 +472,8 @@ public final class Gavel implements AutoCloseable {
      * itself, unless the server has rolled the transaction back. A transaction that uses one such
      * database commits in one phase, also while no coordinator is reachable. It has no id, and a
      * lost answer leaves its outcome unknown. MariaDB with a binary log still takes two phases if a
-     * coordinator is reachable. Defaults to false.
+     * coordinator is reachable. A database that has opted in with {@code gavel init markers} needs
+     * no XA, neither alone nor together with PostgreSQL. Defaults to false.
      */
     public Builder nativeMysql(boolean nativeMysql) {
       this.nativeMysql = nativeMysql;

@@ -306,17 +306,47 @@ public final class Transaction implements AutoCloseable {
       commitPlainly();
       return;
     }
-    List<Branch> readers = prepareOrRollBack();
+    DelegateBranch delegate = factory.findDelegate();
+    List<Branch> readers = prepareOrRollBack(delegate);
     if (part != null) { // A reader's locks would block the caller's next request.
       readers.forEach(reader -> reader.endReader(true));
       readers.clear();
     }
     try {
-      pending = enlistment.commit();
+      if (delegate == null) {
+        pending = enlistment.commit();
+      } else {
+        pending = enlistment.reportDelegate(commitDelegate(delegate));
+      }
       state = State.COMMITTED;
     } finally {
       readers.forEach(reader -> reader.endReader(isCommitted()));
     }
+  }
+
+  /**
+   * Commits the delegate with its marker. Returns its evidence, or null if the result is unknown.
+   * Only this client can write the marker, so any failure before the COMMIT is a rollback.
+   */
+  private Map<String, ?> commitDelegate(DelegateBranch delegate) throws GavelException {
+    try {
+      delegate.insertMarker(enlistment.requestGrant(delegate.slot));
+      delegate.commitPlainly(deadline.left().plus(patience));
+    } catch (CallFailure refusal) {
+      if (refusal.isOutcome()) {
+        fail(() -> Outcomes.of(refusal));
+      }
+      throw abortCommit("the coordinator", Outcomes.of(refusal));
+    } catch (SQLException | RuntimeException | Error e) {
+      if (!delegate.hasSentCommit()) {
+        recordError(delegate, e);
+        throw abortCommit(delegate.slot.resource(), e);
+      }
+      delegate.warn("is closed, and the coordinator finds the outcome from its marker", e);
+      delegate.disconnect();
+    }
+    delegate.release();
+    return delegate.findProof();
   }
 
   private void commitPlainly() throws GavelException {
@@ -347,13 +377,16 @@ public final class Transaction implements AutoCloseable {
     checkNotFailed();
   }
 
-  /** Returns the branches that only read. They are still open. */
-  private List<Branch> prepareOrRollBack() throws GavelException {
+  /** Returns the branches that only read. They are still open, as is the delegate, if any. */
+  private List<Branch> prepareOrRollBack(DelegateBranch delegate) throws GavelException {
     List<Branch> readers = new ArrayList<>();
     try {
       checkNotFailed();
-      enlistment.awaitRoom(
-          branches.stream().filter(b -> !b.slot.readOnly()).map(b -> b.slot.resource()).toList());
+      if (delegate != null) {
+        delegate.checkContinuity();
+      }
+      enlistment.awaitRoom(branches.stream().filter(b -> !b.slot.readOnly() && b != delegate)
+          .map(b -> b.slot.resource()).toList());
       for (Vote vote : Vote.collectAll(branches, background)) {
         String resource = vote.branch().slot.resource();
         if (vote.branch().isAttached) {
@@ -362,17 +395,22 @@ public final class Transaction implements AutoCloseable {
         if (vote.error() != null) {
           recordError(vote.branch(), vote.error());
           failAt(resource, vote.error());
-        } else if (vote.evidence() != null) {
-          enlistment.notePrepared(resource, vote.evidence(), vote.branch().mark);
-        } else {
+        } else if (vote.evidence() == null) {
           readers.add(vote.branch());
+        } else if (vote.branch() != delegate) {
+          enlistment.notePrepared(resource, vote.evidence(), vote.branch().mark);
         }
       }
-      stopTimer();
+      if (delegate == null) {
+        stopTimer();
+      } else {
+        checkNotFailed(); // The timeout still limits the waits for the grant and the marker.
+      }
     } catch (SQLException | RuntimeException | Error e) {
       throw abortCommit("the coordinator", e);
     }
-    branches.stream().filter(branch -> !readers.contains(branch)).forEach(Branch::release);
+    branches.stream().filter(branch -> !readers.contains(branch) && branch != delegate)
+        .forEach(Branch::release);
     return readers;
   }
 

@@ -3,12 +3,16 @@ package io.github.gaveltx;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /**
- * A branch at MySQL or MariaDB. This class handles the program's statements and the connection. A
- * subclass begins and ends the server's transaction.
+ * A branch at MySQL or MariaDB. This class handles the program's statements, the connection, the
+ * user lock and the branch's row. A subclass begins and ends the server's transaction.
  *
  * <p>The server commits after a failed statement, so this class records the failure. Until a
  * rollback to a savepoint, it rejects further statements. Every savepoint therefore precedes the
@@ -23,6 +27,8 @@ abstract class MysqlBranch extends Branch {
       "org.mariadb.jdbc.MariaDbConnection");
   /** These names admit a connection whose wrappers cannot unwrap. */
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
+  /** The groups are the gtrid and the bqual. Neither needs escaping. */
+  private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
 
   final MysqlSession session;
   final Failover failover;
@@ -30,15 +36,20 @@ abstract class MysqlBranch extends Branch {
   volatile SQLException firstError;
   /** The session has no transaction, user lock or setting of this branch. */
   volatile boolean isClean;
+  /** The session holds the user lock under the branch's name. */
+  boolean isLocked;
+  /** It is null until the first statement for which {@link #needsCount} is true. */
+  Long boundariesBeforeCall;
 
+  private final long joinedAt = System.nanoTime();
   private final PoolStalls poolStalls;
   /** It is null unless the driver replays transactions. */
   private final ReplayGuard replayGuard;
   /** A KILL QUERY may still hit the session's next statement. */
   private volatile boolean wasCancelled;
   private volatile boolean hasSwitchedToReplica;
-  /** It is null until the first CALL with nativeMysql. */
-  private Long boundariesBeforeCall;
+  /** The session's wait_timeout before LOCK. */
+  private long waitTimeout;
 
   static boolean supports(String product) {
     return "MySQL".equalsIgnoreCase(product) || "MariaDB".equalsIgnoreCase(product);
@@ -59,10 +70,10 @@ abstract class MysqlBranch extends Branch {
     return wrapped;
   }
 
-  MysqlBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped)
+  MysqlBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, MysqlSession session)
       throws SQLException {
-    super(transaction, gavel.background, slot, source, wrapped);
-    this.session = new MysqlSession(wrapped);
+    super(transaction, gavel.background, slot, source, session.wrapped);
+    this.session = session;
     this.failover = new Failover(wrapped);
     this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
     this.isNative = gavel.nativeMysql;
@@ -72,9 +83,93 @@ abstract class MysqlBranch extends Branch {
   /** Rolls back the open transaction, and sets {@link #unproven} if it was not the branch. */
   abstract void rollBackOpen() throws SQLException;
 
-  /** Undoes the branch's changes to the session, and sets {@link #isClean} if that succeeds. */
+  /**
+   * Undoes the branch's changes to the session, and sets {@link #isClean} if that succeeds. The
+   * branch has ended, so an error here costs only the connection.
+   */
   void resetSession() {
-    isClean = true;
+    try {
+      if (isLocked) {
+        session.query(bind(MysqlSql.UNLOCK));
+      }
+      isClean = true;
+    } catch (SQLException e) {
+      warn("could not be reset, and is closed", e);
+      disconnect();
+    }
+  }
+
+  Matcher parseName() throws RefusedException {
+    Matcher parts = NAME.matcher(slot.name());
+    if (!parts.matches()) {
+      throw new RefusedException("the coordinator has sent an invalid prepared name");
+    }
+    return parts;
+  }
+
+  /** Returns false if the facts about the server are stale, or another session has the lock. */
+  boolean tryLock() throws SQLException {
+    waitTimeout = session.server().waitTimeout();
+    // The server frees the rows of a paused process at least a second after the timeout.
+    long idleLimit = transaction.deadline.left().toSeconds() + MysqlSql.IDLE_MARGIN_SECONDS;
+    try {
+      session.query(bind(MysqlSql.LOCK).replace("$4", Long.toString(idleLimit)));
+      isLocked = true;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != MysqlSql.CHECK_FAILED) {
+        throw e;
+      }
+    }
+    return isLocked;
+  }
+
+  void ensureLock() throws SQLException {
+    if (!isLocked && !tryLock()) {
+      session.refresh();
+      if (!tryLock()) {
+        throw new SQLException("another session runs the branch " + slot.name(), "XAE08");
+      }
+    }
+  }
+
+  String bind(String sql) throws RefusedException {
+    return sql.replace("$1", "'" + parseName().group() + "'")
+        .replace("$2", Long.toString(session.server().fingerprint()))
+        .replace("$3", Long.toString(waitTimeout));
+  }
+
+  @Override
+  Map<String, ?> lockSession() {
+    MysqlServer server = session.server();
+    return server == null ? null : Map.of("resource", slot.resource(), "session", server.session(),
+        "age", Duration.ofNanos(System.nanoTime() - joinedAt));
+  }
+
+  /** Writes the row that proves the branch's outcome, and returns its number. */
+  String insertRow() throws SQLException {
+    for (boolean isRetry = false; ; isRetry = true) {
+      session.checkRegistered(slot);
+      session.server().checkCanPrepare();
+      try (Statement insert = session.createStatement()) {
+        runCancellably(insert,
+            () -> insert.executeUpdate(bind(MysqlSql.INSERT_ROW), Statement.RETURN_GENERATED_KEYS));
+        return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
+      } catch (SQLException e) {
+        if (isRetry || !MysqlErrors.isCausedBySetting(e)) {
+          throw session.explainSetup(e);
+        }
+      }
+      session.refresh();
+    }
+  }
+
+  /**
+   * Reports whether the adapter may have sent a KILL, which would hit the next borrower. A driver's
+   * connection that the program has passed has no next borrower.
+   */
+  boolean mayBeKilled(long sinceNanos, long limitMillis) {
+    return source != wrapped.driver()
+        && Duration.ofNanos(System.nanoTime() - sinceNanos).toMillis() >= limitMillis;
   }
 
   @Override
@@ -91,6 +186,7 @@ abstract class MysqlBranch extends Branch {
       connection.setReadOnly(true);
     }
     try {
+      session.checkLookUp();
       open();
     } catch (SQLException e) {
       if (!MysqlErrors.isInTransaction(e)) {
@@ -121,7 +217,7 @@ abstract class MysqlBranch extends Branch {
   }
 
   /** MySQL's driver would send a statement even if nothing changes. */
-  private void setAutoCommit(boolean isOn) throws SQLException {
+  void setAutoCommit(boolean isOn) throws SQLException {
     if (connection.getAutoCommit() != isOn) {
       connection.setAutoCommit(isOn);
     }
@@ -158,7 +254,7 @@ abstract class MysqlBranch extends Branch {
     }
     try {
       // The count would change an argument such as ROW_COUNT().
-      if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
+      if (boundariesBeforeCall == null && texts.stream().anyMatch(this::needsCount)
           && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
         boundariesBeforeCall = session.countBoundaries();
       }
@@ -172,6 +268,16 @@ abstract class MysqlBranch extends Branch {
       }
       throw recordFailure(explainStatement(e));
     }
+  }
+
+  /** Reports whether the server's counters must show later what the text has run. */
+  boolean needsCount(String text) {
+    return isNative && MysqlText.mayCall(text);
+  }
+
+  /** Reports whether the transaction can continue after the error of a statement. */
+  boolean hasSurvived(SQLException error) {
+    return session.hasSurvived(error);
   }
 
   /** No savepoint survives a lost session, so the client does not ask the driver's new session. */
@@ -194,7 +300,7 @@ abstract class MysqlBranch extends Branch {
     };
   }
 
-  private GavelException failByStray(String what, SQLException cause) {
+  GavelException failByStray(String what, SQLException cause) {
     transaction.fail(() -> transaction.strayEnd(slot.resource(), what));
     return transaction.strayEnd(slot.resource(), what).causedBy(cause);
   }
@@ -209,7 +315,7 @@ abstract class MysqlBranch extends Branch {
   }
 
   private SQLException recordFailure(SQLException error) {
-    if (!isNative || !session.hasSurvived(error) || mayHaveReplayed(error)) {
+    if (!isNative || !hasSurvived(error) || mayHaveReplayed(error)) {
       firstError = error;
       transaction.recordError(this, error);
     }
@@ -265,7 +371,7 @@ abstract class MysqlBranch extends Branch {
     if (isClean) {
       return;
     }
-    if (state == State.NEW || wasCancelled) {
+    if (state == State.NEW || wasCancelled && !isUnproven()) {
       disconnect();
       return;
     }

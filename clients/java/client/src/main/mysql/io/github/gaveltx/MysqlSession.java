@@ -15,14 +15,24 @@ import java.util.WeakHashMap;
  * physical connection. The statements that rely on the cache verify a fingerprint of those facts.
  */
 final class MysqlSession {
+  /** Flags of the server's status. */
+  static final int IN_TRANSACTION = 1;
+  static final int AUTOCOMMIT = 2;
+
+  /** How the first branch of a transaction may run on the connection. */
+  private enum Mode { UNKNOWN, XA, DELEGATE }
+
   /** System and position are the columns of gavel.identity. The position is null if unread. */
-  private record Facts(MysqlServer server, long system, String position, Deadline expiry) {}
+  private record Facts(
+      MysqlServer server, long system, String position, Mode mode, Deadline expiry) {}
 
   private static final Map<Connection, Facts> CACHE =
       Collections.synchronizedMap(new WeakHashMap<>());
 
-  private final Wrapped wrapped;
+  final Wrapped wrapped;
+
   private volatile Facts facts;
+  private SQLException lookUpError;
 
   MysqlSession(Wrapped wrapped) {
     this.wrapped = wrapped;
@@ -40,20 +50,132 @@ final class MysqlSession {
         && (!mayPrepare(slot) || facts.position != null && isRegistered(slot));
   }
 
+  /** Reports whether the cache says that the connection may be a delegate. That never expires. */
+  boolean isKnownDelegate() {
+    facts = CACHE.get(wrapped.driver());
+    return facts != null && facts.mode == Mode.DELEGATE;
+  }
+
+  /** Reports whether the facts that {@link #isKnownDelegate} has loaded rule a delegate out. */
+  boolean isKnownXa() {
+    return facts != null && facts.mode == Mode.XA && !facts.expiry.hasPassed();
+  }
+
+  /**
+   * Asks whether the connection may be a delegate. No branch exists yet that could dispose of a
+   * broken connection, so {@link #checkLookUp} throws the error later.
+   */
+  boolean lookUpDelegate() {
+    try {
+      query(MysqlSql.CHECK_IDLE);
+      Facts read = readOptIn();
+      if (read.mode == Mode.UNKNOWN) {
+        boolean canDelegate = query(MysqlSql.CAN_DELEGATE).get(0).equals("1");
+        read = new Facts(read.server, read.system, read.position,
+            canDelegate ? Mode.DELEGATE : Mode.XA, read.expiry);
+      }
+      finishIdentify(read);
+      return read.mode == Mode.DELEGATE;
+    } catch (SQLException e) {
+      lookUpError = e;
+      return false;
+    }
+  }
+
+  /** A read-only resource needs no tables. Any other branch reports later that they are missing. */
+  private Facts readOptIn() throws SQLException {
+    try {
+      List<String> row = query(MysqlSql.IDENTIFY);
+      return row.isEmpty() ? readServer(Mode.XA) : parseIdentity(row);
+    } catch (SQLException e) {
+      if (!MysqlErrors.isSetupMissing(e)) {
+        throw e;
+      }
+      return readServer(Mode.XA);
+    }
+  }
+
+  void checkLookUp() throws SQLException {
+    if (lookUpError != null) {
+      throw lookUpError;
+    }
+  }
+
   /** Reads the facts. It fails with {@link MysqlSql#IN_TRANSACTION} within a transaction. */
   void identify(Slot slot) throws SQLException {
     query(MysqlSql.CHECK_IDLE);
-    Deadline expiry = Deadline.after(Duration.ofMillis(MysqlSql.IDENTITY_MILLIS));
     if (mayPrepare(slot)) {
-      List<String> row = readIdentity();
-      facts = new Facts(MysqlServer.parse(row), Long.parseUnsignedLong(row.get(row.size() - 2)),
-          row.get(row.size() - 1), expiry);
+      facts = parseIdentity(readIdentity());
       checkRegistered(slot);
     } else {
-      facts = new Facts(MysqlServer.parse(query(MysqlSql.READ_SERVER)), 0, null, expiry);
+      facts = readServer(Mode.UNKNOWN);
     }
+    finishIdentify(facts);
+  }
+
+  /** Reads a delegate's expired facts again after its transaction, to notice an undone opt-in. */
+  void renewIfExpired() throws SQLException {
+    if (isKnownDelegate() && facts.expiry.hasPassed()) {
+      query(MysqlSql.CHECK_IDLE);
+      finishIdentify(readOptIn());
+    }
+  }
+
+  private void finishIdentify(Facts read) throws SQLException {
     query(MysqlSql.COMMIT);
-    CACHE.put(wrapped.driver(), facts);
+    facts = read;
+    CACHE.put(wrapped.driver(), read);
+  }
+
+  private Facts readServer(Mode mode) throws SQLException {
+    return new Facts(MysqlServer.parse(query(MysqlSql.READ_SERVER)), 0, null, mode, newExpiry());
+  }
+
+  /** CAN_DELEGATE is slow, so its answer holds for the life of the session. */
+  private Facts parseIdentity(List<String> row) {
+    MysqlServer server = MysqlServer.parse(row);
+    Facts cached = CACHE.get(wrapped.driver());
+    boolean wasDelegate = cached != null && cached.mode == Mode.DELEGATE
+        && cached.server.session().equals(server.session());
+    Mode mode = !row.get(18).equals("1") ? Mode.XA : wasDelegate ? Mode.DELEGATE : Mode.UNKNOWN;
+    return new Facts(server, Long.parseUnsignedLong(row.get(16)), row.get(17), mode, newExpiry());
+  }
+
+  private static Deadline newExpiry() {
+    return Deadline.after(Duration.ofMillis(MysqlSql.IDENTITY_MILLIS));
+  }
+
+  /** Makes the next transaction identify the connection again. */
+  void forget() {
+    CACHE.remove(wrapped.driver());
+  }
+
+  /** Fails with {@link MysqlSql#IN_TRANSACTION} within a transaction. */
+  void checkIdle() throws SQLException {
+    query(MysqlSql.CHECK_IDLE);
+    query(MysqlSql.COMMIT);
+  }
+
+  /** Reports whether the server's last reply may have had a flag. It sends no statement. */
+  boolean mayHaveStatus(int flag) {
+    if (wrapped.driverType() == null) {
+      return true;
+    }
+    List<String> getters = wrapped.driverType().getName().startsWith("com.mysql.")
+        ? List.of("getSession", "getServerSession", "getStatusFlags")
+        : List.of("getContext", "getServerStatus");
+    try {
+      Object value = wrapped.driver();
+      Class<?> type = wrapped.driverType();
+      for (String getter : getters) {
+        value = type.getMethod(getter).invoke(value);
+        type = value.getClass();
+      }
+      return ((Integer) value & flag) != 0;
+    } catch (ReflectiveOperationException | RuntimeException e) {
+      Background.LOG.log(System.Logger.Level.DEBUG, "the driver's status is unknown", e);
+      return true;
+    }
   }
 
   /** A branch that is never prepared needs no tables. */
@@ -65,7 +187,11 @@ final class MysqlSession {
   void refresh() throws SQLException {
     MysqlServer current = MysqlServer.parse(query(MysqlSql.READ_SERVER));
     facts.server.checkUnchanged(current);
-    facts = new Facts(current, facts.system, facts.position, facts.expiry);
+    Facts stale = facts;
+    facts = new Facts(current, stale.system, stale.position, stale.mode, stale.expiry);
+    if (stale.mode == Mode.DELEGATE) {
+      CACHE.replace(wrapped.driver(), stale, facts);
+    }
   }
 
   private List<String> readIdentity() throws SQLException {
@@ -102,10 +228,14 @@ final class MysqlSession {
         + "' --apply  # ADMIN_URL: an administrator's URL of that database";
   }
 
-  private boolean isRegistered(Slot slot) {
+  boolean isRegistered(Slot slot) {
     Json registered = slot.identity();
-    return !registered.has("system") || facts.server.identity(facts.system).equals(
-        Map.of("system", registered.text("system"), "database", registered.text("database")));
+    return !registered.has("system") || hasIdentity(registered);
+  }
+
+  boolean hasIdentity(Json identity) {
+    return facts.server.identity(facts.system)
+        .equals(Map.of("system", identity.text("system"), "database", identity.text("database")));
   }
 
   void checkRegistered(Slot slot) throws SQLException {

@@ -13,6 +13,19 @@ final class MysqlText {
       Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
   private static final Pattern PLAIN =
       Pattern.compile(START + "[(\\s]*+(?:" + MysqlSql.PLAIN_WORDS + ")\\b");
+  private static final String TEMPORARY = "\\s++(?:OR\\s++REPLACE\\s++)?TEMPORARY\\b";
+  private static final Pattern ENDING = Pattern.compile(START + "(?:ALTER|BACKUP|CACHE|CHANGE|CHECK"
+      + "|COMMIT|FLUSH|GRANT|INSTALL|LOCK|OPTIMIZE|RENAME|REPAIR|RESET|REVOKE|START|STOP|TRUNCATE"
+      + "|UNINSTALL|ANALYZE\\s++(?:\\w++\\s++)?TABLES?|BEGIN(?!\\s++NOT\\b)|LOAD\\s++INDEX"
+      + "|ROLLBACK(?!\\s++(?:WORK\\s++)?TO\\b)|SET\\s++PASSWORD"
+      + "|(?:CREATE|DROP)(?!" + TEMPORARY + "|\\s++PREPARE\\b))\\b");
+  private static final Pattern SET =
+      Pattern.compile(START + "SET\\b(?!\\s++(?:PASSWORD|STATEMENT|DEFAULT)\\b)");
+  /** A single "@" marks a user variable. */
+  private static final Pattern AUTOCOMMIT =
+      Pattern.compile("(?i)(?<![^@]@)\\bautocommit`?\\s*+:?=");
+  private static final Pattern HARMLESS = Pattern.compile(START + "(?:(?:CREATE|DROP)" + TEMPORARY
+      + "|(?:USE|PREPARE|DEALLOCATE|GET|LOAD\\s++(?:DATA|XML))\\b)");
   private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
   private static final Pattern CALL = Pattern.compile("(?i)(?:CALL|EXECUTE|BEGIN)\\b");
   private static final Pattern LAST_RESULT =
@@ -31,6 +44,23 @@ final class MysqlText {
   /** Reports whether the first statement cannot commit. */
   static boolean isPlain(String text) {
     return PLAIN.matcher(text).lookingAt() || isRollbackToSavepoint(text);
+  }
+
+  /** Reports whether the first statement is known to commit or to end the transaction. */
+  static boolean endsTransaction(String text) {
+    return ENDING.matcher(text).lookingAt()
+        || SET.matcher(text).lookingAt() && setsAutoCommit(text);
+  }
+
+  /** Is like {@link #isPlain}, and also knows statements such as SET and temporary-table DDL. */
+  static boolean keepsTransaction(String text) {
+    return isPlain(text) || HARMLESS.matcher(text).lookingAt()
+        || SET.matcher(text).lookingAt() && !setsAutoCommit(text);
+  }
+
+  /** Reports whether any statement of the text may assign autocommit. */
+  static boolean setsAutoCommit(String text) {
+    return AUTOCOMMIT.matcher(text).find();
   }
 
   static boolean mayHaveSecondStatement(String text) {

@@ -7,25 +7,23 @@ import java.util.Map;
 /**
  * An ordinary transaction at MySQL or MariaDB, for a lone branch that got no name from the
  * coordinator. With an invented name, no coordinator would finish a branch that a crash during its
- * commit has left prepared.
+ * commit has left prepared. {@link DelegateBranch} extends it for a database that has opted in.
  *
  * <p>Outside XA, the server allows implicit commits. So statements that might commit are refused,
  * and a savepoint proves at the end that the transaction is still the same.
  */
-final class OrdinaryBranch extends MysqlBranch {
+class OrdinaryBranch extends MysqlBranch {
   /** A text may have had a COMMIT, so a fatal error does not explain a missing savepoint. */
-  private boolean mayHaveCommitted;
+  volatile boolean mayHaveCommitted;
 
-  OrdinaryBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped)
-      throws SQLException {
-    super(gavel, transaction, slot, source, wrapped);
+  OrdinaryBranch(Gavel gavel, Transaction transaction, Slot slot, Object source,
+      MysqlSession session) throws SQLException {
+    super(gavel, transaction, slot, source, session);
   }
 
   @Override
   void open() throws SQLException {
-    // START TRANSACTION would commit an open transaction.
-    session.query(MysqlSql.CHECK_IDLE);
-    session.query(MysqlSql.COMMIT);
+    session.checkIdle(); // START TRANSACTION would commit an open transaction.
     startTransaction("START TRANSACTION");
     session.query(MysqlSql.SET_GUARD);
   }
@@ -33,12 +31,17 @@ final class OrdinaryBranch extends MysqlBranch {
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
     for (String text : texts) {
-      if (!MysqlText.isPlain(text)) {
-        throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
-      }
-      mayHaveCommitted |= MysqlText.mayHaveSecondStatement(text);
+      admitText(text);
     }
     return super.runStatement(texts, call);
+  }
+
+  /** Refuses a text of the program, or records whether it may commit. */
+  void admitText(String text) throws SQLException {
+    if (!MysqlText.isPlain(text)) {
+      throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
+    }
+    mayHaveCommitted |= MysqlText.mayHaveSecondStatement(text);
   }
 
   @Override
@@ -47,7 +50,7 @@ final class OrdinaryBranch extends MysqlBranch {
   }
 
   @Override
-  Map<String, ?> vote() {
+  Map<String, ?> vote() throws SQLException {
     throw new IllegalStateException("an ordinary transaction cannot be prepared");
   }
 
@@ -55,8 +58,18 @@ final class OrdinaryBranch extends MysqlBranch {
   void sendCommit() throws SQLException {
     checkNoFailure();
     preventReplay();
-    session.query(MysqlSql.CHECK_GUARD);
+    checkGuard();
     commitInOnePhase(MysqlSql.COMMIT);
+  }
+
+  /** Fails if the transaction has ended before. It drops all savepoints. */
+  void checkGuard() throws SQLException {
+    session.query(MysqlSql.CHECK_GUARD);
+  }
+
+  /** Reports whether the savepoint is known to be missing because of a rollback. */
+  boolean wasRolledBack() throws SQLException {
+    return firstError != null && !mayHaveCommitted;
   }
 
   @Override
@@ -67,7 +80,7 @@ final class OrdinaryBranch extends MysqlBranch {
       if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
         throw e;
       }
-      unproven = firstError == null || mayHaveCommitted;
+      unproven = !wasRolledBack();
     }
     session.query(MysqlSql.ROLLBACK);
     resetSession();

@@ -2,10 +2,8 @@ package io.github.gaveltx;
 
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.time.Duration;
 import java.util.Map;
 import java.util.regex.Matcher;
-import java.util.regex.Pattern;
 
 /**
  * An XA branch at MySQL or MariaDB. The Go package participant/mysql/xabranch defines the protocol.
@@ -21,28 +19,15 @@ import java.util.regex.Pattern;
  * and XA PREPARE, so a free user lock proves that a prepared branch is not attached.
  */
 final class XaBranch extends MysqlBranch {
-  /** The groups are the gtrid and the bqual. Neither needs escaping. */
-  private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
-
-  private final long joinedAt = System.nanoTime();
-  /** The prepared name as a literal. It also names the user lock. */
-  private final String name;
   private final String xid;
   private final boolean beganAlone;
 
-  private boolean isLocked;
-  /** The session's wait_timeout before LOCK. */
-  private long waitTimeout;
   private long preparedAt;
 
-  XaBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Wrapped wrapped,
+  XaBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, MysqlSession session,
       boolean isAlone) throws SQLException {
-    super(gavel, transaction, slot, source, wrapped);
-    Matcher parts = NAME.matcher(slot.name());
-    if (!parts.matches()) {
-      throw new RefusedException("the coordinator has sent an invalid prepared name");
-    }
-    this.name = "'" + slot.name() + "'";
+    super(gavel, transaction, slot, source, session);
+    Matcher parts = parseName();
     this.xid = "'" + parts.group(1) + "','" + parts.group(2) + "'," + MysqlSql.XID_FORMAT;
     this.beganAlone = isAlone;
   }
@@ -70,36 +55,6 @@ final class XaBranch extends MysqlBranch {
     return isNative && source != connection && !wrapped.isObserved() && !failover.mayReconnect();
   }
 
-  /** Returns false if the facts about the server are stale, or another session has the lock. */
-  private boolean tryLock() throws SQLException {
-    waitTimeout = session.server().waitTimeout();
-    // The server frees the rows of a paused process at least a second after the timeout.
-    long idleLimit = transaction.deadline.left().toSeconds() + MysqlSql.IDLE_MARGIN_SECONDS;
-    try {
-      session.query(bind(MysqlSql.LOCK).replace("$4", Long.toString(idleLimit)));
-      isLocked = true;
-    } catch (SQLException e) {
-      if (e.getErrorCode() != MysqlSql.CHECK_FAILED) {
-        throw e;
-      }
-    }
-    return isLocked;
-  }
-
-  private void ensureLock() throws SQLException {
-    if (!isLocked && !tryLock()) {
-      session.refresh();
-      if (!tryLock()) {
-        throw new SQLException("another session runs the branch " + name, "XAE08");
-      }
-    }
-  }
-
-  private String bind(String sql) {
-    return sql.replace("$1", name).replace("$2", Long.toString(session.server().fingerprint()))
-        .replace("$3", Long.toString(waitTimeout));
-  }
-
   /**
    * With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a
    * prepared branch, which the coordinator would roll back.
@@ -125,13 +80,6 @@ final class XaBranch extends MysqlBranch {
       ensureLock();
     }
     return super.runCancellably(target, call);
-  }
-
-  @Override
-  Map<String, ?> lockSession() {
-    MysqlServer server = session.server();
-    return server == null ? null : Map.of("resource", slot.resource(), "session", server.session(),
-        "age", Duration.ofNanos(System.nanoTime() - joinedAt));
   }
 
   /** Only a READ ONLY branch is known not to have written. Any other branch is prepared. */
@@ -163,33 +111,12 @@ final class XaBranch extends MysqlBranch {
     return evidence;
   }
 
-  /** Writes the row that proves the branch's outcome, and returns its number. */
-  private String insertRow() throws SQLException {
-    for (boolean isRetry = false; ; isRetry = true) {
-      session.checkRegistered(slot);
-      session.server().checkCanPrepare();
-      try (Statement insert = session.createStatement()) {
-        runCancellably(insert,
-            () -> insert.executeUpdate(bind(MysqlSql.INSERT_ROW), Statement.RETURN_GENERATED_KEYS));
-        return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
-      } catch (SQLException e) {
-        if (isRetry || !MysqlErrors.isCausedBySetting(e)) {
-          throw session.explainSetup(e);
-        }
-      }
-      session.refresh();
-    }
-  }
-
   @Override
   void sendDecision(boolean isCommit) throws SQLException {
     session.query((isCommit ? "XA COMMIT " : "XA ROLLBACK ") + xid);
     resetSession();
-    // The adapter may have seen the user lock, and its KILL would hit the next borrower. A driver's
-    // connection that the program has passed has no next borrower.
     long limit = isCommit ? MysqlSql.LATE_COMMIT_MILLIS : MysqlSql.LATE_ROLLBACK_MILLIS;
-    boolean isLate = source != wrapped.driver()
-        && Duration.ofNanos(System.nanoTime() - preparedAt).toMillis() >= limit;
+    boolean isLate = mayBeKilled(preparedAt, limit);
     // Without the option, a program may create the same temporary table in each transaction.
     if (isLate || isClean && !isNative && session.hasCreatedTemporaryTable()) {
       isClean = false;
@@ -247,19 +174,5 @@ final class XaBranch extends MysqlBranch {
       session.query(MysqlSql.ROLLBACK); // CHECK_IDLE may have set the next transaction's level.
     }
     resetSession();
-  }
-
-  /** The branch has ended, so an error here costs only the connection. */
-  @Override
-  void resetSession() {
-    try {
-      if (isLocked) {
-        session.query(bind(MysqlSql.UNLOCK));
-      }
-      isClean = true;
-    } catch (SQLException e) {
-      warn("could not be reset, and is closed", e);
-      disconnect();
-    }
   }
 }

@@ -352,7 +352,7 @@ final class Coordinators {
   }
 
   private static void checkCommitId(Rpc rpc, Map<String, ?> request, String id) throws IOException {
-    boolean hasDecision = rpc == Rpc.COMMIT || rpc == Rpc.AWAIT_RELEASE;
+    boolean hasDecision = rpc == Rpc.COMMIT || rpc == Rpc.GRANT || rpc == Rpc.AWAIT_RELEASE;
     if (hasDecision && !id.isEmpty() && !id.equals(request.get("transactionId"))) {
       throw new IOException("the response is about transaction " + id);
     }

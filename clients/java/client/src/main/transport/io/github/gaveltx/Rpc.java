@@ -14,6 +14,7 @@ enum Rpc {
   ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
   AWAIT_RELEASE("TransactionService/EnlistBranch", r -> readOutcome(r).startsWith("OUTCOME_")),
   COMMIT("TransactionService/CommitTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),
+  GRANT("TransactionService/CommitTransaction", r -> r.get("grant").has("decision")),
   ROLLBACK("TransactionService/RollbackTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),
   EXECUTE("TransactionService/ExecuteTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),
   GET("TransactionService/GetTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),

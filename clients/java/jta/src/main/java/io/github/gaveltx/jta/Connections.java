@@ -56,6 +56,8 @@ final class Connections {
         source.routes.checkVisible(target);
         joinedTargets.put(source, target);
         connection = transaction.join(source.resource(), source.pool);
+        // While it stays alone, a database that needs no XA then behaves as without gavel.
+        connection.setClientInfo("io.github.gaveltx.framework", "jta");
         // All work at this database is younger than the open savepoints.
         for (Mark mark : marks) {
           addSavepoint(mark, connection);

@@ -1,0 +1,382 @@
+package io.github.gaveltx;
+
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Base64;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+
+/**
+ * An ordinary transaction at a database that has opted in with "gavel init markers". It is never
+ * prepared. If there are other branches, it commits a marker with their votes, and so decides.
+ *
+ * <pre>
+ *   begin      SET autocommit = 0, SET_GUARD
+ *   alone      CHECK_GUARD, COMMIT
+ *   delegate   LOCK, CHECK_GUARD, INSERT_ROW, the grant, INSERT_MARKER, COMMIT, UNLOCK
+ * </pre>
+ *
+ * A statement whose text shows that it commits is refused. The loss of the guard reveals any other
+ * end of the transaction. That loss counts as a rollback only if {@link #wasRolledBack} explains
+ * it. A framework's transaction has neither refusals nor checks while it is alone.
+ */
+final class DelegateBranch extends OrdinaryBranch {
+  private static final String RETRYABLE = "40001";
+
+  private final Set<String> withoutGrant;
+  private volatile boolean isAlone;
+  private volatile boolean isInFramework;
+  /** A procedure or a text of several statements has run. The counters show whether it commits. */
+  private volatile boolean hasUnseenStatements;
+  /** A statement has failed with an error after which the server may have rolled back. */
+  private boolean hasRollbackError;
+  /** No work has been committed, and the program runs no further statements. */
+  private volatile boolean isIntact;
+  /** The last statement with a fetch size, or null. */
+  private Statement streaming;
+
+  private Map<String, ?> evidence;
+  /** It is null until the marker is sent. */
+  private Long markedAt;
+  private boolean hasSentCommit;
+  private boolean isCommitProven;
+
+  DelegateBranch(Gavel gavel, Transaction transaction, Slot slot, Object source,
+      MysqlSession session, boolean isAlone) throws SQLException {
+    super(gavel, transaction, slot, source, session);
+    this.withoutGrant = gavel.withoutGrant;
+    this.isAlone = isAlone;
+  }
+
+  /** Reports whether the connection may be a delegate. The timeout ends a wait for its server. */
+  static boolean canBegin(MysqlSession session, Background background, Deadline deadline) {
+    if (session.isKnownDelegate()) {
+      return true;
+    }
+    if (session.isKnownXa()) {
+      return false;
+    }
+    Background.Task timeout = background.after(deadline.left(), () -> {
+      try {
+        session.wrapped.abortSession();
+      } catch (SQLException e) {
+        Background.LOG.log(System.Logger.Level.WARNING, "a connection could not be closed", e);
+      }
+    });
+    try {
+      return session.lookUpDelegate();
+    } finally {
+      timeout.cancel();
+    }
+  }
+
+  @Override
+  void open() throws SQLException {
+    if (session.mayHaveStatus(MysqlSession.IN_TRANSACTION)) {
+      session.checkIdle();
+    }
+    if (needsLock()) {
+      if (!session.isRegistered(slot) || !tryLock()) {
+        session.forget();
+        session.identify(slot);
+      }
+      ensureLock();
+      if (!slot.readOnly()) {
+        session.server().checkCanPrepare();
+      }
+    }
+    setAutoCommit(false);
+    startTransaction(MysqlSql.SET_GUARD);
+    // MySQL's driver trusts its own flag, which is wrong after a program's SET autocommit = 1.
+    if (session.mayHaveStatus(MysqlSession.AUTOCOMMIT)) {
+      session.query("SET autocommit = 0");
+      startTransaction(MysqlSql.SET_GUARD);
+    }
+  }
+
+  private boolean needsLock() {
+    return !isLocked && !slot.number().isEmpty();
+  }
+
+  @Override
+  void noteFramework() {
+    isInFramework = true;
+  }
+
+  /** Reports whether the transaction must behave as it does without gavel. */
+  private boolean isUnchecked() {
+    return isInFramework && isAlone;
+  }
+
+  @Override
+  void admitText(String text) throws SQLException {
+    if (firstError != null) {
+      return; // The text will not be sent.
+    }
+    if (!isUnchecked() && MysqlText.endsTransaction(text)) {
+      throw failByStray("COMMIT, ROLLBACK or a statement that commits implicitly (such as CREATE, "
+          + "TRUNCATE or LOCK TABLES)", null);
+    }
+    if (needsCount(text)) {
+      hasUnseenStatements = true;
+      // The counters miss autocommit, and they are not read before a text that they would disturb.
+      mayHaveCommitted |= MysqlText.setsAutoCommit(text)
+          || boundariesBeforeCall == null && MysqlText.mayReadLastResult(text);
+    } else {
+      mayHaveCommitted |=
+          !MysqlText.keepsTransaction(text) || MysqlText.mayHaveSecondStatement(text);
+    }
+  }
+
+  @Override
+  boolean needsCount(String text) {
+    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text));
+  }
+
+  /**
+   * Asks the server only after a lock wait. Before the first use of a table, the question would
+   * find no transaction. The guard reveals a rollback by any other error.
+   */
+  @Override
+  boolean hasSurvived(SQLException error) {
+    int number = error.getErrorCode();
+    boolean mayHaveEnded = MysqlSql.FATAL.contains(number) || MysqlSql.CONFLICTS.contains(number);
+    if (isUnchecked()) {
+      hasRollbackError |= mayHaveEnded;
+    }
+    return !MysqlErrors.isDisconnect(error)
+        && (isUnchecked() || !mayHaveEnded || super.hasSurvived(error));
+  }
+
+  @Override
+  void leaveOnePhase() throws SQLException {
+    isAlone = false;
+    checkNoFailure();
+  }
+
+  @Override
+  void acceptSlot(Slot enlisted) throws SQLException {
+    if (!enlisted.mayDelegate()) {
+      withoutGrant.add(slot.resource());
+      throw new SQLException("the transaction began without XA, but the coordinator cannot grant "
+          + "this resource the commit (the coordinator or sidecar is too old, it runs with "
+          + "--classic, or the resource is read-only): retry the transaction, which then uses XA",
+          RETRYABLE);
+    }
+    runExclusively(false, () -> {
+      slot = enlisted;
+      // No statement can be sent while a result streams. The next statement sends LOCK then.
+      if (streaming == null || streaming.isClosed()) {
+        lockIfNeeded();
+      }
+      return null;
+    });
+  }
+
+  @Override
+  <T> T runCancellably(Object target, Call<T> call) throws SQLException {
+    if (target instanceof Statement statement) {
+      lockIfNeeded();
+      streaming = statement.getFetchSize() == 0 ? null : statement;
+    }
+    return super.runCancellably(target, call);
+  }
+
+  private void lockIfNeeded() throws SQLException {
+    if (needsLock()) {
+      forgetOnError(() -> {
+        ensureLock();
+        session.checkRegistered(slot);
+        return null;
+      });
+    }
+  }
+
+  /** The cause of an error may be a new session, another server or an undone opt-in. */
+  private <T> T forgetOnError(Call<T> call) throws SQLException {
+    try {
+      return call.run();
+    } catch (SQLException e) {
+      session.forget();
+      throw e;
+    }
+  }
+
+  @Override
+  void checkGuard() throws SQLException {
+    try {
+      super.checkGuard();
+    } catch (SQLException e) {
+      if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
+        throw e;
+      }
+      unproven = true; // The rollback may still explain the loss.
+      throw new SQLException("the server's transaction has ended before the commit", RETRYABLE, e);
+    }
+    isIntact = true;
+  }
+
+  /** Fails the transaction unless all work is still open here. It must precede every prepare. */
+  void checkContinuity() throws GavelException {
+    try {
+      runExclusively(false, () -> {
+        checkNoFailure();
+        preventReplay();
+        checkGuard();
+        return null;
+      });
+    } catch (SQLException e) {
+      failBy(e);
+    }
+    transaction.checkNotFailed();
+  }
+
+  /** Writes the branch's row, and leaves the transaction open. */
+  @Override
+  Map<String, ?> vote() throws SQLException {
+    if (slot.readOnly()) {
+      checkNoFailure();
+      checkGuard();
+      return null;
+    }
+    lockIfNeeded();
+    evidence = session.buildEvidence(forgetOnError(this::insertRow));
+    return evidence;
+  }
+
+  /** Writes the decision of a grant. It counts only if {@link #sendCommit} commits it. */
+  void insertMarker(Json grant) throws SQLException {
+    byte[] decision = Base64.getDecoder().decode(grant.text("decision"));
+    String sql = bind(MysqlSql.INSERT_MARKER
+        .replace("$3", "'" + UUID.fromString(transaction.id()) + "'")
+        .replace("$4", "X'" + HexFormat.of().formatHex(decision) + "'"));
+    runExclusively(false, () -> forgetOnError(() -> {
+      if (!session.hasIdentity(grant.get("at").get("identity"))) {
+        throw new SQLException("the coordinator has granted the commit at another server or "
+            + "database: retry the transaction", RETRYABLE);
+      }
+      markedAt = System.nanoTime();
+      try (Statement insert = session.createStatement()) {
+        if (runCancellably(insert, () -> insert.executeUpdate(sql)) != 1) {
+          throw new SQLException("the server has not stored the marker", "55000");
+        }
+        return null;
+      } catch (SQLException e) {
+        throw explainMarker(e);
+      }
+    }));
+  }
+
+  private static SQLException explainMarker(SQLException error) {
+    String why;
+    if (error.getErrorCode() == MysqlSql.DUPLICATE_KEY) {
+      why = "the coordinator has stopped waiting for this commit";
+    } else if (MysqlErrors.isCausedBySetting(error)) {
+      why = "the session, the server or its settings have changed";
+    } else if (MysqlErrors.isSetupMissing(error)) {
+      why = "the table gavel.marker is missing, or this account may not use it";
+    } else {
+      return MysqlErrors.markConflict(error);
+    }
+    return new SQLException("the marker was not written, because " + why, RETRYABLE, error);
+  }
+
+  @Override
+  void sendCommit() throws SQLException {
+    if (!isAlone) {
+      commitMarker();
+    } else if (isUnchecked() && (mayHaveCommitted || !failover.mayReconnect())) {
+      checkNoFailure();
+      preventReplay();
+      commitInOnePhase(MysqlSql.COMMIT);
+    } else {
+      isInFramework = false; // A driver that reconnects can lose earlier work without an error.
+      super.sendCommit();
+    }
+  }
+
+  /** After a reconnect, COMMIT succeeds in an empty session. Only UNLOCK proves the session. */
+  private void commitMarker() throws SQLException {
+    hasSentCommit = true;
+    session.query(MysqlSql.COMMIT);
+    session.query(bind(MysqlSql.UNLOCK));
+    isCommitProven = true;
+    isClean = true;
+    prepareForReuse();
+  }
+
+  /** Reports whether the marker may have been committed. */
+  boolean hasSentCommit() {
+    return hasSentCommit;
+  }
+
+  /** Returns the evidence if the marker is known to be committed, and otherwise null. */
+  Map<String, ?> findProof() {
+    return isCommitProven ? evidence : null;
+  }
+
+  @Override
+  void rollBackOpen() throws SQLException {
+    if (isIntact || isUnchecked()) {
+      session.query(MysqlSql.ROLLBACK);
+      resetSession();
+    } else {
+      super.rollBackOpen();
+      isIntact = !unproven;
+    }
+    if (isLocked && isClean) {
+      prepareForReuse();
+    }
+  }
+
+  /** The program may also have committed on the driver's connection, which leaves no trace. */
+  @Override
+  boolean wasRolledBack() throws SQLException {
+    List<String> now = session.query("SELECT CONNECTION_ID(), @@autocommit");
+    if (!now.get(0).equals(session.server().session())) {
+      session.forget();
+      return !mayHaveCommitted && !hasUnseenStatements;
+    }
+    if (mayHaveCommitted || !now.get(1).equals("0")) {
+      return false;
+    }
+    if (!hasUnseenStatements) {
+      return firstError != null || hasRollbackError;
+    }
+    // The counters omit CREATE TABLE and DROP TABLE at a MySQL that does not detach.
+    return (session.server().isMariaDb() || session.server().detaches())
+        && Long.valueOf(session.countBoundaries()).equals(boundariesBeforeCall);
+  }
+
+  /** Without the session, nothing can show that a statement has not committed. */
+  @Override
+  boolean isUnproven() {
+    return unproven || !isIntact && !isUnchecked() && (mayHaveCommitted || hasUnseenStatements);
+  }
+
+  @Override
+  HeuristicException heuristic() {
+    return new HeuristicException("earlier work at " + slot.resource() + " may have been "
+        + "committed, for example by a stored procedure, and changes may remain there; the rest "
+        + "was rolled back", transaction.id());
+  }
+
+  /** The adapter kills a session that has held a marker for too long. */
+  private void prepareForReuse() {
+    if (markedAt != null && mayBeKilled(markedAt, MysqlSql.LATE_COMMIT_MILLIS)) {
+      isClean = false;
+      disconnect();
+      return;
+    }
+    try {
+      session.renewIfExpired();
+    } catch (SQLException e) {
+      isClean = false;
+      warn("could not be identified again, and is closed", e);
+      disconnect();
+    }
+  }
+}
