@@ -3,7 +3,6 @@
 package clients
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +15,7 @@ func TestJavaSessionsAtMySQL(t *testing.T) {
 	t.Parallel()
 	w := newMixedWorld(t, "mariadb-mysql")
 	t.Run("slow", func(t *testing.T) {
-		checks := append(junit(".ReconnectChecks"), "--include-tag=soak")
+		checks := append(junit(".ReconnectChecks", ".StateChecks"), "--include-tag=soak")
 		languages.Output(t, w.javaSessionChecks(t, checks)...)
 	})
 	const reconnect = "ReconnectChecks#"
@@ -31,15 +30,15 @@ func TestJavaSessionsAtMySQL(t *testing.T) {
 		{"OrdinaryBranch", "preventReplay();", "", reconnect + "replayCommitsOnlyOnce"},
 		{"MysqlBranch", "texts.stream().noneMatch(MysqlText::mayReadLastResult)", "true",
 			"StateChecks#statementsSeeThePreviousResult"},
+		{"AttachedBranches", "Eviction.canReplace(branch.source)",
+			"branch.source != branch.connection",
+			"StateChecks#singleConnectionIsIdleAfterASlowCommit"},
 	} {
 		_, method, _ := strings.Cut(m.check, "#")
 		t.Run(method, func(t *testing.T) {
 			classes := compileJavaMutant(t, languages.JavaClient(t, root), m.class, m.old, m.new)
 			line := w.javaSessionChecks(t, append(junit(), "--select-method="+m.check), classes)
-			out, err := exec.CommandContext(t.Context(), line[0], line[1:]...).CombinedOutput()
-			if !hasFailedAssertion(string(out), method) {
-				t.Errorf("the check does not notice the loss of %q (%v)\n%s", m.old, err, out)
-			}
+			expectFailedCheck(t, line, method, m.old)
 		})
 	}
 	t.Run("long-backup", func(t *testing.T) {

@@ -19,3 +19,72 @@ func (w *world) javaSessionChecks(t *testing.T, args []string, first ...string) 
 	return w.withEnv(slices.Concat([]string{"DEAD_URL=http://" + testmain.RefusingAddr(t)},
 		languages.JVM(slices.Concat(first, client, []string{checks})...), args)...)
 }
+
+// javaMarkerMutant changes a class of the client, and names the check that must notice it.
+type javaMarkerMutant struct{ product, class, old, new, check string }
+
+func listJavaMarkerMutants() []javaMarkerMutant {
+	const delegate, checks, reconnect = "DelegateBranch", "MarkerChecks#", "MarkerReconnectChecks#"
+	const hidden, fallback = checks + "hiddenCommitIsReported",
+		checks + "coordinatorWithoutGrantGetsXa"
+	return []javaMarkerMutant{
+		{"mariadb", "BranchFactory", "return session.isKnownDelegate();", "return false;",
+			checks + "transfersNeedNoXa"},
+		{"mariadb", "BranchFactory", "isPlain ? !gavel.withoutGrant.contains(slot.resource())",
+			"isPlain ? false", checks + "loneTransactionCallsNoCoordinator"},
+		{"mariadb", "Guard", "branch.noteFramework();", "",
+			checks + "loneFrameworkBehavesAsWithoutGavel"},
+		{"mariadb", delegate, "MysqlText.endsTransaction(text)", "false",
+			checks + "ownBlockRefusesWhatCommits"},
+		{"mariadb", delegate, "isInFramework && isAlone", "isInFramework",
+			checks + "frameworkRefusesAfterTheSecondJoin"},
+		{"mariadb", delegate, "!MysqlText.keepsTransaction(text) || ", "",
+			checks + "commitBeforeTheSecondJoinIsReported"},
+		{"mariadb", "Transaction", "delegate.checkContinuity();", "", hidden},
+		{"mariadb", delegate, ".equals(boundariesBeforeCall)", " != null", hidden},
+		{"mariadb", delegate, ` || !now.get(1).equals("0")`, "", hidden},
+		{"mariadb", delegate, "MysqlText.setsAutoCommit(text)", "false", hidden},
+		{"mariadb", delegate, "firstError != null || hasRollbackError", "true", hidden},
+		{"mariadb", delegate, "unproven || !isIntact", "unproven || false",
+			checks + "commitBeforeALostSessionIsReported"},
+		{"mariadb", "MysqlBranch", " && !isUnproven()", "",
+			checks + "harmlessProcedureRollsBackCleanly"},
+		{"mariadb", delegate, "!mayHaveEnded || ", "",
+			checks + "errorBeforeTheFirstTableIsHarmless"},
+		{"mariadb", delegate, "session.checkIdle();", "", checks + "openTransactionCannotJoin"},
+		{"mariadb", delegate, "!enlisted.mayDelegate()", "false", fallback},
+		{"mariadb", delegate, "withoutGrant.add(slot.resource());", "", fallback},
+		{"mariadb", "Enlistment", "gavel.withoutGrant.remove(slot.resource());", "", fallback},
+		{"mariadb", delegate, `!session.hasIdentity(grant.get("at").get("identity"))`, "false",
+			checks + "grantForAnotherServerIsRefused"},
+		{"mariadb", "Enlistment", "throw evidence == null ?", "throw true ?",
+			checks + "rollbackAfterTheMarkerIsHeuristic"},
+		{"mariadb", delegate, "session.query(bind(MysqlSql.UNLOCK));", "",
+			reconnect + "commitInANewSessionProvesNothing"},
+		{"mariadb", delegate, "hasSentCommit = true;", "",
+			reconnect + "replayKeepsTransfersAtomic"},
+		{"mariadb", delegate, "isCommitProven ? evidence : null", "evidence",
+			reconnect + "failoverKeepsTransfersAtomic"},
+		{"mariadb", delegate, "preventReplay();\n      commitIn", "commitIn",
+			reconnect + "replayCommitsALoneFrameworkOnlyOnce"},
+		{"mariadb", delegate, "markedAt != null && ", "false && ",
+			reconnect + "sessionIsClosedAfterALateCommit"},
+		{"mysql", delegate, "isCommitProven ? evidence : null", "evidence",
+			reconnect + "autoReconnectKeepsTransfersAtomic"},
+		{"mysql", delegate, "!failover.mayReconnect()", "true",
+			reconnect + "silentReconnectCommitsNoPartOfALoneFramework"},
+		{"mysql", delegate, "session.mayHaveStatus(MysqlSession.AUTOCOMMIT)", "false",
+			checks + "staleAutoCommitFlagCommitsNothing"},
+		{"mysql", delegate, "streaming == null || streaming.isClosed()", "true",
+			checks + "secondDatabaseJoinsWhileAResultStreams"},
+	}
+}
+
+func TestJavaMarkerMutantsFit(t *testing.T) {
+	for _, m := range listJavaMarkerMutants() {
+		edit := mutant{file: findJavaSource("*", m.class), old: m.old, new: m.new}
+		if _, _, err := edit.apply(root + "/clients/java"); err != nil {
+			t.Errorf("%s: %v", m.check, err)
+		}
+	}
+}

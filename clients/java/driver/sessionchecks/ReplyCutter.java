@@ -4,14 +4,20 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Predicate;
 
-/** Relays connections to a server, and can close one in place of passing a reply. */
+/** Relays connections to a server, and can close one in place of passing a message. */
 final class ReplyCutter implements AutoCloseable {
   private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getLoopbackAddress());
   private final AtomicReference<String> doomedText = new AtomicReference<>();
+  private volatile boolean losesRequest;
+  private volatile String delayedText;
+  private volatile Duration delay;
 
   private interface Task {
     void run() throws IOException;
@@ -32,7 +38,25 @@ final class ReplyCutter implements AutoCloseable {
 
   /** Loses the reply to the next statement that contains the text. */
   void cutAfter(String text) {
+    losesRequest = false;
     doomedText.set(text);
+  }
+
+  /** Loses the next statement that contains the text. */
+  void cutBefore(String text) {
+    losesRequest = true;
+    doomedText.set(text);
+  }
+
+  /** Makes the next statement that contains the text slow. */
+  void delay(String text, Duration duration) {
+    delay = duration;
+    delayedText = text;
+  }
+
+  /** Reports whether the slow statement has been passed on. */
+  boolean hasDelayed() {
+    return delayedText == null;
   }
 
   boolean hasCut() {
@@ -43,11 +67,17 @@ final class ReplyCutter implements AutoCloseable {
     AtomicBoolean isDoomed = new AtomicBoolean();
     start(() -> copyWhile(server, client, reply -> !isDoomed.get()));
     start(() -> copyWhile(client, server, request -> {
+      String slow = delayedText;
+      if (slow != null && request.contains(slow)) {
+        new CompletableFuture<>().completeOnTimeout(null, delay.toMillis(), TimeUnit.MILLISECONDS)
+            .join();
+        delayedText = null;
+      }
       String text = doomedText.get();
       if (text != null && request.contains(text) && doomedText.compareAndSet(text, null)) {
         isDoomed.set(true);
       }
-      return true;
+      return !(isDoomed.get() && losesRequest);
     }));
   }
 

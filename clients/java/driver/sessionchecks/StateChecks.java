@@ -1,6 +1,7 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.Gavel;
@@ -8,9 +9,11 @@ import io.github.gaveltx.Options;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
@@ -70,6 +73,24 @@ final class StateChecks {
         }
       }
     }
+  }
+
+  /** With a pool, the call would return after about 15 seconds, and the commit would continue. */
+  @Test
+  @Tag("soak")
+  void singleConnectionIsIdleAfterASlowCommit() throws Exception {
+    Banks bank = Banks.MARIADB;
+    String account = bank.openAccount();
+    try (ReplyCutter relay = new ReplyCutter(bank.host);
+        Connection connection =
+            DriverManager.getConnection(bank.formatUrl("mariadb://" + relay.host(), ""))) {
+      DataSource single = new SingleConnectionDataSource(connection, true);
+      relay.delay("XA COMMIT", Duration.ofSeconds(25));
+      Banks.CLASSIC.transaction(Options.over(bank.resource).withTimeout(Duration.ofMinutes(1)),
+          tx -> Banks.run(tx.join(bank.resource, single), Banks.add(account, 1)));
+      assertTrue(relay.hasDelayed(), "the call has returned before its XA COMMIT");
+    }
+    assertEquals(1, bank.readBalance(account));
   }
 
   /** Both hosts are the same server, but the driver has a session for each. */

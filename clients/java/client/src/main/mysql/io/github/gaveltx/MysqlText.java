@@ -23,7 +23,7 @@ final class MysqlText {
       Pattern.compile(START + "SET\\b(?!\\s++(?:PASSWORD|STATEMENT|DEFAULT)\\b)");
   /** A single "@" marks a user variable. */
   private static final Pattern AUTOCOMMIT =
-      Pattern.compile("(?i)(?<![^@]@)\\bautocommit`?\\s*+:?=");
+      Pattern.compile("(?i)autocommit(?<!\\wautocommit|[^@]@autocommit)`?\\s*+:?=");
   private static final Pattern HARMLESS = Pattern.compile(START + "(?:(?:CREATE|DROP)" + TEMPORARY
       + "|(?:USE|PREPARE|DEALLOCATE|GET|LOAD\\s++(?:DATA|XML))\\b)");
   private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");

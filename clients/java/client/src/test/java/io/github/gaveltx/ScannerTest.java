@@ -39,6 +39,27 @@ class ScannerTest {
   }
 
   @Test
+  void statementsAreClassifiedByTheirEffectOnTheTransaction() {
+    for (String text : List.of("commit", "# a\nBEGIN WORK", "ROLLBACK AND CHAIN", "DROP TABLE t",
+        "CREATE TABLE temporary (n INT)", "ANALYZE LOCAL TABLE t", "SET @a = 1, autocommit=1",
+        "SET @@autocommit := 1", "SET @@session.autocommit = 1", "SET PASSWORD = ''")) {
+      assertTrue(MysqlText.endsTransaction(text), text);
+      assertFalse(MysqlText.keepsTransaction(text), text);
+    }
+    for (String text : List.of("SELECT 'COMMIT'", "ROLLBACK WORK TO s", "SET @a = @@autocommit",
+        "SET @autocommit = 1", "CREATE OR REPLACE TEMPORARY TABLE t (n INT)", "USE other",
+        "DROP TEMPORARY TABLE t", "UPDATE t SET autocommit = 1")) {
+      assertFalse(MysqlText.endsTransaction(text), text);
+      assertTrue(MysqlText.keepsTransaction(text), text);
+    }
+    for (String text : List.of("CALL p()", "BEGIN NOT ATOMIC END", "/*! COMMIT */", "CHECKSUM",
+        "SET STATEMENT a = 1 FOR DROP TABLE t", "ANALYZE SELECT 1", "DROP PREPARE s")) {
+      assertFalse(MysqlText.endsTransaction(text), text);
+      assertFalse(MysqlText.keepsTransaction(text), text);
+    }
+  }
+
+  @Test
   void mysqlScannerHandlesLongValues() {
     for (String value : List.of(JSON, fill(";#{/*", SIZE / 4), fill(";#", SIZE / 8) + "\n"
         + fill("#\n", SIZE / 8), ";" + fill(" ", SIZE / 4))) {
@@ -47,6 +68,7 @@ class ScannerTest {
         assertFalse(MysqlText.mayCall(text));
         assertEquals(value != JSON, MysqlText.mayHaveSecondStatement(text));
         assertTrue(MysqlText.isPlain(text));
+        assertFalse(MysqlText.endsTransaction(text));
       });
     }
   }
