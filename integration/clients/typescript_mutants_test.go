@@ -186,7 +186,7 @@ func typeScriptMutants() []mutant {
 			old: advance, new: "if (!error.isTimeout) " + advance,
 			says: "after a silent coordinator"},
 		{behaviour: "gateway-reply", library: "pg-client", file: "dist/transport/api.js",
-			old: "CommitTransaction: isCommitted", new: "CommitTransaction: () => true",
+			old: ": isCommitted(body)", new: ": true",
 			says: "behind the reply"},
 		{behaviour: "renewed-certificate", library: "pg-client", file: credentials,
 			old: "version === this.#version", new: "true",

@@ -9,9 +9,12 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// listMySQLEnv returns the variables of a program whose banks are both at MySQL or MariaDB.
+// listMySQLEnv returns the variables of a program with a bank at MySQL or MariaDB.
 func (w *world) listMySQLEnv() []string {
 	address := func(bank string) string {
+		if w.mysql[bank] == nil {
+			return dsn(w.direct, bank)
+		}
 		return "mysql://app@" + w.mysql[bank].Addr() + "/" + bank
 	}
 	return []string{"GAVEL_URL=" + w.URL(), "BANK_A=" + address(bankA), "BANK_B=" + address(bankB)}
@@ -46,7 +49,8 @@ func nodeMySQLMutants() []mutant {
 		m("mysql-hidden-commit", branch, "!wasOpen && ", "false && ", "whose update remains"),
 		m("mysql-addresses", "mysql/server", "!registered?.system", "true", "is registered"),
 		m("mysql-refusals", branch, "state.locks.length > 0", "false", moved),
-		m("mysql-session", branch, "this.#xa?.unlock()", "0", "the session after a rollback"),
+		m("mysql-session", branch, "this.#transaction?.resetSession()", "0",
+			"the session after a rollback"),
 		m("mysql-session", xa, "text.INSERT_ROW", `text.INSERT_ROW.replace("@gavel_", "@")`,
 			"22012"),
 		m("mysql-settings", "mysql/server", `this.#readColumn(3) !== "1"`, "false",
@@ -127,7 +131,8 @@ func nodeMySQLProgramMutants() []mutant {
 		m("a procedure", "mysql/session", "text.COUNT_ENDS",
 			`text.COUNT_ENDS.replace("|analyze", "")`, commits),
 		m("a procedure", "mysql/text", "CALL|EXECUTE", "CALL", commits),
-		m("has swallowed", branch, `"40001"`, `"XAE07"`, "validation function"),
+		m("has swallowed", branch, `"40001", hiddenDeadlock`, `"XAE07", hiddenDeadlock`,
+			"validation function"),
 		m("level to SERIALIZABLE", "mysql/text", "/isolation/i", "/other/i", commits),
 		m("pg: REPEATABLE", branch, "this.#isolation = level;", "", commits),
 		m("uncommitted", pool, "if (!this.#isAutocommit", "if (false", commits),

@@ -120,6 +120,7 @@ export class Gavel {
   #hasWarnedOfCopy = false;
   readonly #poolGate = new PoolGate();
   readonly #heldBranches = new HeldBranches();
+  readonly #resourcesWithoutGrant = new Set<string>();
   readonly #registry = new Registry(findRouting);
   #policy = createLegacyPolicy();
   readonly #test = new TestMode(() => {
@@ -397,7 +398,7 @@ export class Gavel {
     return new Attempt(this.#service, begun, {
       timeout, label, isolation: undefined, globalIsolation, locks: [], hasRetries: false,
       findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate,
-      heldBranches: this.#heldBranches, plainCommit: this.#plainCommit, ...settings,
+      heldBranches: this.#heldBranches, resourcesWithoutGrant: this.#resourcesWithoutGrant, plainCommit: this.#plainCommit, ...settings,
       runSeparately: (resource, work, level) => {
         const isolation = isolations.find((name) => name === level?.toLowerCase());
         return this.transaction(needsSnapshots(globalIsolation) ? [...resources, resource] : [resource], work, {

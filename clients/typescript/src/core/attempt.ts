@@ -2,8 +2,8 @@ import { randomUUID } from "node:crypto";
 import { debuglog } from "node:util";
 
 import {
-  AbortedError, CommittedError, describeError, emitWarning, findServerError, HeuristicError, nameOf, reclassifyError,
-  recordRollbackCause, retryable, sqlstate,
+  AbortedError, CommittedError, describeError, emitWarning, findServerError, GavelError, HeuristicError, nameOf,
+  reclassifyError, recordRollbackCause, retryable, sqlstate,
 } from "../base/errors.js";
 import { repairPatches } from "../base/patch.js";
 import { formatDuration } from "../base/time.js";
@@ -11,12 +11,12 @@ import type { Answer, BranchAnswer } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
 import { maxBranches, tooOldForIsolation } from "../transport/service.js";
-import type { Service, Vote } from "../transport/service.js";
+import type { Service, Vote, Votes } from "../transport/service.js";
 import { commitAttached } from "./attached.js";
 import type { Attached } from "./attached.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
-import type { Branch } from "./driver.js";
+import type { Branch, Delegate } from "./driver.js";
 import { warnOfLocalLevel } from "./isolation.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
 import type { PoolGate, PoolUser } from "./pool-gate.js";
@@ -34,6 +34,8 @@ const debug = debuglog("gavel");
 /**
  * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
  * COMMIT, unless a second branch promotes it to a global transaction. A part is the run of a called service: it only votes.
+ *
+ * A run with a delegate gets the grant and inserts the marker before it is sealed. Until then, any failure is a proven rollback.
  */
 export class Attempt {
   readonly state: State;
@@ -71,6 +73,8 @@ export class Attempt {
   // Resources at which the program prepares the work.
   readonly #manual = new Set<string>();
   #mustReserveSlots = false;
+  // The number of the delegate's branch, from the request for the grant on.
+  #delegateNumber: number | undefined;
   #unwindTimer: NodeJS.Timeout | undefined;
 
   constructor(service: Service, begun: Begun | undefined, readonly settings: Settings) {
@@ -280,6 +284,7 @@ export class Attempt {
   #nameBranch(branch: Branch): Promise<unknown> | undefined {
     if (this.state.isTest || this.#enlisted.has(branch.resource)) return undefined;
     const isAlone = !this.state.id && !this.#promotion && this.#joined.size <= 1;
+    if (isAlone && branch.mayDelegate) return undefined;
     if (isAlone && branch.needsName) return (this.#reserving = this.#reserveName(branch));
     return isAlone && this.settings.plainCommit ? undefined : this.#enlistResource(branch.resource);
   }
@@ -438,6 +443,8 @@ export class Attempt {
     if (this.#mustReserveSlots && !state.failure) {
       await this.awaitSlots([...this.#joined.keys()]).catch((error: unknown) => state.failAt("", error));
     }
+    const delegate = state.id ? state.delegate : undefined;
+    await delegate?.checkGuard().catch((error: unknown) => state.failAt(delegate.resource, error));
     // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
     const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
     branches.forEach((branch, i) => {
@@ -446,15 +453,45 @@ export class Attempt {
       this.#recordCommitError(branch, end.reason);
       state.failAt(branch.resource, end.reason);
     });
+    if (delegate && !state.failure) await this.#insertMarker(delegate);
     // No coordinator enforces the timeout of a plain commit.
     if (!state.id) state.expireIfLate();
     if (state.failure) throw state.failure;
     state.seal();
   }
 
+  /** Gets the grant and inserts the marker, or fails the transaction. */
+  async #insertMarker(delegate: Delegate): Promise<void> {
+    const [{ state }, waiting] = [this, new AbortController()];
+    try {
+      this.#delegateNumber = (await this.#enlistResource(delegate.resource)).branch;
+      const branches = { delegate: this.#delegateNumber, attached: [...this.#listAttached().keys()] };
+      const grant = this.#service.requestGrant(state.id, this.#collectVotes(), this.#hasCalls, branches, state.left(), waiting.signal);
+      await delegate.insertMarker(await state.race(grant));
+    } catch (error) {
+      waiting.abort();
+      if (error instanceof GavelError) state.fail(error);
+      else state.failAt(delegate.resource, error);
+    }
+  }
+
   /** Returns the resources that have yet to commit. */
   async #commitGlobally(): Promise<string[]> {
-    const [{ id }, votes, attached] = [this.state, this.#collectVotes(), this.#listAttached()];
+    const { id, delegate } = this.state;
+    if (!delegate || !this.#delegateNumber) return await this.#sendVotes(this.#collectVotes());
+    const vote = { branch: this.#delegateNumber, ...(await delegate.commitWithMarker()) };
+    try {
+      return await this.#sendVotes([...this.#collectVotes(), vote]);
+    } catch (cause) {
+      if (vote.vote !== "VOTE_COMMITTED" || !(cause instanceof AbortedError)) throw cause;
+      throw new HeuristicError(`${delegate.resource} has committed with its marker, but the coordinator has rolled ${nameOf(id)} back; check the data`, {
+        id, cause, outcome: "HEURISTIC_HAZARD",
+      });
+    }
+  }
+
+  async #sendVotes(votes: Votes): Promise<string[]> {
+    const [{ id }, attached] = [this.state, this.#listAttached()];
     if (attached.size === 0) return await this.#service.commit(id, votes, this.#nextBegin, this.#hasCalls);
     const askedAt = performance.now();
     const decision = await this.#service.decide(id, votes, this.#nextBegin, this.#hasCalls, [...attached.keys()]);
@@ -552,7 +589,7 @@ export class Attempt {
     const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
     this.#endReservation(why);
     // Only this process could ask for the commit, so the outcome does not depend on the answer.
-    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#collectRollbackVotes()) : undefined;
+    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#collectRollbackVotes(why)) : undefined;
     return heuristic ?? outcome;
   }
 
@@ -587,9 +624,11 @@ export class Attempt {
   }
 
   /** Returns votes that roll back and keep the evidence, or none if this process has prepared no branch. */
-  #collectRollbackVotes(): Vote[] {
+  #collectRollbackVotes(reason: string): Vote[] {
     const votes = this.#collectVotes();
     for (const vote of votes) delete vote.mark;
+    // The coordinator may have sent the grant. Without this vote, it would have to ask the delegate's database.
+    if (this.#delegateNumber) return [...votes, { branch: this.#delegateNumber, vote: "VOTE_NO", reason }];
     const first = votes.find((vote) => vote.evidence && !this.#remoteVotes.includes(vote));
     // If no vote is missing, one must be no.
     if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length) first.vote = "VOTE_NO";

@@ -1,5 +1,6 @@
 // What the core needs of a database. postgres/branch.ts and mysql/branch.ts implement and explain the steps of a branch.
-import type { BranchAnswer, Evidence } from "../transport/api.js";
+import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
+import type { DelegateVote } from "../transport/service.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
 
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
@@ -17,6 +18,8 @@ export interface Branch {
   readonly statementError: Error | undefined;
   /** The branch can be prepared only if it has had its name from the start. */
   readonly needsName?: boolean;
+  /** The branch can become the delegate, so it needs no name while it is alone. It is set before `begin` enlists the branch. */
+  readonly mayDelegate?: boolean;
   /** The branch has begun, and `commitPlainly` would be unsafe at its server. */
   readonly needsTwoPhases?: boolean;
   /** The prepared branch stays on its connection. `release` rolls it back after a rollback, and detaches it otherwise. */
@@ -45,6 +48,16 @@ export interface Branch {
   commitAttached?(): Promise<boolean>;
   finish(): Promise<void>;
   release(outcome: Outcome): Promise<void>;
+}
+
+/** A branch that is never prepared. It commits with a marker, which decides the transaction: see mysql/delegate.ts. */
+export interface Delegate extends Branch {
+  /** Throws unless the open transaction is the whole branch. It precedes `prepare` at all branches. */
+  checkGuard(): Promise<void>;
+  /** It is called at most once. The branch can still roll back afterwards. */
+  insertMarker(grant: Grant): Promise<void>;
+  /** After this call, only the coordinator can tell the outcome. */
+  commitWithMarker(): Promise<Omit<DelegateVote, "branch">>;
 }
 
 /** Connects the core to the layers above it. */

@@ -7,7 +7,7 @@ import type { Service } from "../transport/service.js";
 import type { HeldBranches } from "./attached.js";
 import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
-import type { Driver } from "./driver.js";
+import type { Delegate, Driver } from "./driver.js";
 import { needsSnapshots } from "./isolation.js";
 import type { GlobalIsolation } from "./isolation.js";
 import type { LockLease } from "./lock.js";
@@ -49,6 +49,8 @@ export interface Settings {
   readonly driver: Driver<State>;
   readonly poolGate: PoolGate;
   readonly heldBranches: HeldBranches;
+  /** The client's resources at which the coordinator could not grant a commit. Their branches do not become delegates. */
+  readonly resourcesWithoutGrant: Set<string>;
   /** The client's option. A branch that `needsName` may commit alone without it. */
   readonly plainCommit: boolean;
   /** The resources that the transaction has named. */
@@ -85,6 +87,9 @@ export class State {
   readonly barriers: Barrier[] = [];
   /** The sessions that the coordinator cannot find by a tag. */
   readonly sessions: { resource: string; session: string; joinedAt: number }[] = [];
+  /** The branch that commits with a marker if the transaction has an id. */
+  delegate: Delegate | undefined;
+  readonly resourcesWithoutGrant: Set<string>;
   /** A retry must begin at the coordinator. */
   needsCoordinator = false;
   readonly hasRetries: boolean;
@@ -119,6 +124,7 @@ export class State {
     this.isTest = settings.isTest;
     this.#findPolicy = settings.findPolicy;
     this.driver = settings.driver;
+    this.resourcesWithoutGrant = settings.resourcesWithoutGrant;
     this.isIsolated = level === "read committed";
     this.snapshots = needsSnapshots(level) ? new Snapshots(service, this, level, resources, readOnly) : undefined;
     // A reader's snapshots are already a prefix of the serial order, so it needs no predicate locks.
@@ -251,10 +257,10 @@ export class State {
     return cause instanceof RefusedError ? cause : failure;
   }
 
-  failHeuristically(resource: string, cause: unknown): Error {
+  failHeuristically(resource: string, cause: unknown, advice = ""): Error {
     const error = new HeuristicError(
       `a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
-        `remains, and the rest of ${nameOf(this.id)} was rolled back`,
+        `remains, and the rest of ${nameOf(this.id)} was rolled back${advice && `; ${advice}`}`,
       { id: this.id, cause, outcome: "HEURISTIC_HAZARD" },
     );
     this.#recordFailure(error);

@@ -7,20 +7,22 @@ import { holdBorrowers } from "../core/borrowers.js";
 import { runOutside } from "../core/context.js";
 import type { Borrower } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
-import type { Branch } from "../core/driver.js";
+import type { Branch, Delegate } from "../core/driver.js";
 import { otherLevel } from "../core/isolation.js";
 import type { Lease, Outcome } from "../core/lease.js";
 import { SavepointTracker } from "../core/savepoints.js";
 import type { State } from "../core/state.js";
-import type { BranchAnswer, Evidence } from "../transport/api.js";
+import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
+import type { DelegateVote } from "../transport/service.js";
 import * as text from "./branch-sql.js";
+import { DelegateTransaction } from "./delegate.js";
 import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, overrideMembers, textOf } from "./mysql2.js";
 import type { Callback, Command, Connection } from "./mysql2.js";
 import { ReadAhead } from "./read-ahead.js";
 import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { isCall, mayCommit, maySetIsolation, parseSavepoint, split } from "./text.js";
+import { endsTransaction, isCall, mayCommit, mayHideStatement, maySetIsolation, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 import { SessionVariables } from "./variables.js";
 
@@ -28,6 +30,10 @@ import { SessionVariables } from "./variables.js";
 const killDelay = 200;
 const strayEnd = "COMMIT, ROLLBACK or a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES)";
 const hiddenDeadlock = "the server has ended the branch, probably for a deadlock whose error a procedure's handler has caught";
+const hiddenEnd = "START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure";
+const unprovenRollback = `the cause is ${hiddenEnd}, or a session that was lost before the client could exclude that; check the data`;
+const noGrant = "the coordinator cannot grant the commit of an ordinary transaction here, for example because it is older or runs with " +
+  "--classic; the next attempt uses XA";
 const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options";
 
 /**
@@ -39,11 +45,12 @@ const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction:
  *
  * The state is "unknown" during each transition. The connection is reused only if it is clean, and is closed otherwise.
  */
-export class MysqlBranch implements Branch, Owner {
+export class MysqlBranch implements Branch, Delegate, Owner {
   readonly needsName = true;
   readonly mark = undefined;
   /** The server does not show whether a branch has written. */
   readonly isReader = false;
+  mayDelegate = false;
   evidence: Evidence | undefined;
   working = "0s";
   statementError: Error | undefined;
@@ -55,6 +62,7 @@ export class MysqlBranch implements Branch, Owner {
   #status: "clean" | "open" | "attached" | "unknown" = "clean";
   #answer: BranchAnswer | undefined;
   #transaction: XaTransaction | OrdinaryTransaction | undefined;
+  #ownsSession = false;
   #barrier: Barrier | undefined;
   #tail: Promise<unknown> = Promise.resolve();
   #queued = 0;
@@ -63,7 +71,7 @@ export class MysqlBranch implements Branch, Owner {
   #preparedAt = 0;
   // An error explains why the server no longer has the transaction.
   #mayBeRolledBack = false;
-  // With NO_BACKSLASH_ESCAPES, a text may have hidden a COMMIT from `split`.
+  // A text of a transaction without a coordinator may have hidden a COMMIT.
   #mayHaveCommitted = false;
   #boundariesBeforeCall: number | undefined;
   #isolation: string | undefined;
@@ -91,6 +99,10 @@ export class MysqlBranch implements Branch, Owner {
         state.check();
         if (state.locks.length > 0) throw new TypeError("MySQL and MariaDB cannot check the token of a lock; lock a row in the transaction");
         if (state.snapshots) throw new TypeError(`MySQL and MariaDB do not support globalIsolation "${state.snapshots.level}"; use "read committed"`);
+        if (this.#session.owner) throw new TypeError("the connection is in a transaction already; join each pool under one name");
+        this.#session.owner = this;
+        this.#ownsSession = true;
+        await this.#probeSession();
         await state.race(Promise.resolve(enlist()));
         await state.watch(this.resource, this.#openTransaction());
       } catch (error) {
@@ -100,8 +112,14 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   assign(answer: BranchAnswer): void {
-    // A second answer promotes a branch that has begun with a reserved name.
-    if (this.#answer) this.#enqueueWork(() => this.#lockAfterPromotion());
+    const { resourcesWithoutGrant } = this.#state;
+    if (isGrantable(answer)) resourcesWithoutGrant.delete(this.resource);
+    else if (this.#delegate) {
+      resourcesWithoutGrant.add(this.resource);
+      this.#state.failAt(this.resource, createError("40001", noGrant));
+    }
+    // This answer promotes a branch that has begun alone.
+    if (this.#answer || this.#delegate) this.#enqueueWork(() => this.#lockAfterPromotion(answer));
     this.#answer ??= answer;
   }
 
@@ -162,7 +180,8 @@ export class MysqlBranch implements Branch, Owner {
       await this.#checkProcedures();
       state.check();
       if (state.isTest || xa?.answer.readOnly) await this.#session.refresh();
-      if (!xa || !state.id) await this.#transaction?.end();
+      if (this.#delegate && state.id) await state.watch(this.resource, this.#delegate.insertRow(), "before prepare");
+      else if (!xa || !state.id) await this.#transaction?.end();
       else if (!xa.answer.readOnly) await this.#prepareXa(xa);
     }).catch((error: unknown) => {
       this.#checkHiddenDeadlock(error);
@@ -173,18 +192,44 @@ export class MysqlBranch implements Branch, Owner {
   async commitPlainly(): Promise<void> {
     const session = this.#session;
     if (session.lost || !this.#transaction) throw abortedBy("", this.resource, session.lost);
-    this.#status = "unknown";
     try {
-      const commit = session.run(this.#transaction.commitStatement);
-      if (!(await endsWithin(this.#state.left() + cleanupTimeout, commit))) throw new Error("the server did not answer");
+      await this.#awaitCommit(session.run(this.#transaction.commitStatement));
     } catch (cause) {
-      session.close();
       throw new InDoubtError(
         `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ${describeError(cause)}; check the data`,
         { id: "", reason: "OUTCOME_UNKNOWN", cause },
       );
     }
-    this.#status = "clean";
+    await this.#cleanUp();
+  }
+
+  checkGuard(): Promise<void> {
+    return this.#enqueueStep(async () => {
+      this.#state.check();
+      await this.#delegate?.end();
+    });
+  }
+
+  insertMarker(grant: Grant): Promise<void> {
+    const state = this.#state;
+    return this.#enqueueStep(async () => {
+      state.check();
+      await state.watch(this.resource, this.#requireDelegate().insertMarker(state.id, grant), "before prepare");
+    });
+  }
+
+  async commitWithMarker(): Promise<Omit<DelegateVote, "branch">> {
+    const delegate = this.#requireDelegate();
+    let evidence: Evidence | undefined;
+    try {
+      evidence = await this.#awaitCommit(delegate.commit());
+    } catch (error) {
+      return { vote: "VOTE_UNKNOWN", reason: `the commit of the marker is not confirmed: ${describeError(error)}` };
+    }
+    // The adapter may have seen the marker's lock, and its KILL would hit the connection's next user.
+    if (performance.now() - (delegate.markedAt ?? 0) >= text.LATE_COMMIT_MILLIS) this.#disconnect();
+    else await this.#cleanUp();
+    return { vote: "VOTE_COMMITTED", ...(evidence && { evidence }) };
   }
 
   async commitAttached(): Promise<boolean> {
@@ -197,9 +242,10 @@ export class MysqlBranch implements Branch, Owner {
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
       while (!(await endsWithin(killDelay, this.#tail))) {
-        if (this.#transaction && this.#session.isBusy && !this.evidence) await this.#session.kill();
+        if (this.#ownsSession && this.#session.isBusy && !this.evidence) await this.#session.kill();
       }
       if (this.#status === "open") await this.#cleanUp(() => this.#rollBack());
+      if (this.#delegate?.mayHaveCommitted) this.#state.failHeuristically(this.resource, this.#state.failure, unprovenRollback);
     })());
   }
 
@@ -209,7 +255,8 @@ export class MysqlBranch implements Branch, Owner {
       // No commit can follow: the coordinator has rolled back, or this process will never ask it for the commit.
       if (this.isAttached && outcome.kind === "rolled back") await this.#endAttached("ROLLBACK", text.LATE_ROLLBACK_MILLIS);
       if (this.#status !== "clean" || (this.#transaction && this.#state.mayHaveSkippedCleanup)) this.#disconnect();
-      if (this.#transaction) this.#session.owner = undefined;
+      if (this.#status === "clean" && this.#delegate?.needsRefresh) await this.#resetSession(() => this.#session.probe());
+      if (this.#ownsSession) this.#session.owner = undefined;
       try {
         await runOutside(() => this.lease.release?.(outcome, this.#status !== "clean"));
       } catch (error) {
@@ -225,6 +272,15 @@ export class MysqlBranch implements Branch, Owner {
 
   get #xa(): XaTransaction | undefined {
     return this.#transaction instanceof XaTransaction ? this.#transaction : undefined;
+  }
+
+  get #delegate(): DelegateTransaction | undefined {
+    return this.#transaction instanceof DelegateTransaction ? this.#transaction : undefined;
+  }
+
+  #requireDelegate(): DelegateTransaction {
+    if (!this.#delegate) throw new Error(`the branch at ${this.resource} is not the delegate`);
+    return this.#delegate;
   }
 
   #enqueueStep<T>(step: () => Promise<T>): Promise<T> {
@@ -265,21 +321,54 @@ export class MysqlBranch implements Branch, Owner {
     });
   }
 
+  /** Precedes the call to the coordinator, which a lone delegate does not need. */
+  async #probeSession(): Promise<void> {
+    const [state, session] = [this.#state, this.#session];
+    if (state.isTest || state.isPart || state.delegate || this.#answer?.readOnly) return;
+    // An older copy of this package may have created the session.
+    if (!("probe" in session)) return;
+    if (!session.mayDelegate) {
+      await state.watch(this.resource, this.#runOutsideTransaction(() => session.probe()));
+      this.#status = "clean";
+      state.check();
+    }
+    this.mayDelegate = session.mayDelegate && !state.resourcesWithoutGrant.has(this.resource);
+  }
+
+  #createTransaction(answer: BranchAnswer | undefined): XaTransaction | OrdinaryTransaction {
+    const [state, session, left] = [this.#state, this.#session, () => this.#state.left()];
+    if (!this.mayDelegate || state.delegate || (answer && !isGrantable(answer))) {
+      return answer ? new XaTransaction(session, answer, left) : new OrdinaryTransaction(session);
+    }
+    state.delegate = this;
+    return new DelegateTransaction(session, answer, left);
+  }
+
   async #openTransaction(): Promise<void> {
     const [state, session] = [this.#state, this.#session];
     const level = state.isolation ?? this.lease.isolation ?? (state.isIsolated ? "read committed" : undefined);
     if (state.isIsolated && level?.toLowerCase() !== "read committed") throw new TypeError(otherLevel);
-    if (session.owner) throw new TypeError("the connection is in a transaction already; join each pool under one name");
     const answer = state.isTest ? { ...this.#answer, branch: 0, resource: this.resource, preparedName: `${randomUUID()}.test` } : this.#answer;
-    const transaction = (this.#transaction = answer ? new XaTransaction(session, answer, () => state.left()) : new OrdinaryTransaction(session));
+    const transaction = (this.#transaction = this.#createTransaction(answer));
     const modes = [level && `ISOLATION LEVEL ${level}`, answer?.readOnly && "READ ONLY"].filter(Boolean);
-    session.owner = this;
     this.#isolation = level;
-    this.#status = "unknown";
-    try {
+    await this.#runOutsideTransaction(async () => {
       await transaction.admit(!state.id);
       if (modes.length > 0) await session.run(`SET TRANSACTION ${modes.join(", ")}`);
       await session.run(transaction.startStatement);
+    });
+    if (!this.#xa) await session.run(text.SET_GUARD);
+    this.#status = "open";
+    if (answer) await this.#delegate?.lock(answer);
+    state.sessions.push({ resource: this.resource, session: session.server.session, joinedAt: this.#joinedAt });
+    if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
+  }
+
+  /** Runs statements that fail if the connection has an open transaction. */
+  async #runOutsideTransaction(step: () => Promise<void>): Promise<void> {
+    this.#status = "unknown";
+    try {
+      await step();
     } catch (cause) {
       if (![text.IN_TRANSACTION, text.OUTSIDE_XA, text.WRONG_XA_STATE].includes(errorNumber(cause))) throw cause;
       // The transaction belongs to the program, so it is neither committed nor rolled back.
@@ -290,16 +379,12 @@ export class MysqlBranch implements Branch, Owner {
         { cause },
       );
     }
-    if (!answer) await session.run(text.SET_GUARD);
-    this.#status = "open";
-    state.sessions.push({ resource: this.resource, session: session.server.session, joinedAt: this.#joinedAt });
-    if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
   }
 
-  async #lockAfterPromotion(): Promise<void> {
+  async #lockAfterPromotion(answer: BranchAnswer): Promise<void> {
     if (this.#status !== "open" || this.#state.failure) return;
     const before = this.#session.server;
-    await this.#xa?.lock();
+    await (this.#xa ?? this.#delegate)?.lock(answer);
     this.#variables.recordOwnStatement(this.#session.server === before ? "assignment" : "query");
   }
 
@@ -317,7 +402,7 @@ export class MysqlBranch implements Branch, Owner {
       this.#checkCommand(command, statements);
       // The branch keeps its level when the session's level changes, and the server shows only the session's level.
       if (statements.some((statement) => isCall(statement) || maySetIsolation(statement))) await this.#loadIsolation();
-      if (!state.failure && statements.some(isCall)) this.#boundariesBeforeCall ??= await this.#countBoundaries();
+      if (!state.failure && (await this.#watchProcedures(statements))) this.#variables.recordOwnStatement("query");
       const replaced = !state.failure && statements.length > 0 && (await this.#variables.enter(usage));
       if (replaced) state.failByReplacedValue(this.resource, replaced);
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
@@ -349,26 +434,28 @@ export class MysqlBranch implements Branch, Owner {
     return insertId;
   }
 
-  #countBoundaries(): Promise<number> {
-    this.#variables.recordOwnStatement("query");
-    return this.#session.countBoundaries();
+  /** Reports whether it has sent a query. */
+  async #watchProcedures(statements: string[]): Promise<boolean> {
+    if (this.#delegate) return await this.#delegate.watchStatements(statements, this.lease.connection as Connection);
+    if (this.#boundariesBeforeCall !== undefined || !statements.some(isCall)) return false;
+    this.#boundariesBeforeCall = await this.#session.countBoundaries();
+    return true;
   }
 
   /** Fails the transaction for a command that could end the branch. */
   #checkCommand(command: Command, statements: string[]): void {
     if (!hasText(command) && !isStatementClose(command) && !("pingResponse" in command)) this.#failByStray("changeUser or reset");
     if (statements.some((statement) => /^XA\b/i.test(statement))) this.#failByStray("an XA statement");
-    if (this.#xa) return;
+    if (this.#delegate && statements.some(endsTransaction)) this.#failByStray(strayEnd);
+    if (this.#xa || this.#delegate) return;
     if (statements.some(mayCommit)) this.#state.failWithoutName("run a statement that might commit");
-    this.#mayHaveCommitted ||= statements.some((statement) => statement.includes(";") && statement.includes("\\"));
+    this.#mayHaveCommitted ||= statements.some(mayHideStatement);
   }
 
   /** A procedure's handler can hide that XA has rejected its BEGIN or ROLLBACK. Its work is then skipped, or is not undone. */
   async #checkProcedures(): Promise<void> {
     if (this.#boundariesBeforeCall === undefined || this.#state.failure) return;
-    if ((await this.#session.countBoundaries()) !== this.#boundariesBeforeCall) {
-      this.#failByStray("START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure");
-    }
+    if ((await this.#session.countBoundaries()) !== this.#boundariesBeforeCall) this.#failByStray(hiddenEnd);
   }
 
   /** MariaDB has one error number for an implicit commit, and for any statement after a deadlock. The caller excludes the first cause. */
@@ -431,6 +518,18 @@ export class MysqlBranch implements Branch, Owner {
     else this.#disconnect(); // No other session can finish the branch while this session exists.
   }
 
+  /** Waits for the statements that commit. After an error, it disconnects. */
+  async #awaitCommit<T>(commit: Promise<T>): Promise<T> {
+    this.#status = "unknown";
+    try {
+      if (!(await endsWithin(this.#state.left() + cleanupTimeout, commit))) throw new Error("the server did not answer");
+      return await commit;
+    } catch (error) {
+      this.#disconnect();
+      throw error;
+    }
+  }
+
   async #endAttached(verb: "COMMIT" | "ROLLBACK", limit: number): Promise<boolean> {
     const ended = this.#xa?.run(verb);
     // A backup can block the commit for long. A disconnect would detach the branch, so this wait has no limit.
@@ -449,10 +548,17 @@ export class MysqlBranch implements Branch, Owner {
   }
 
   /** Runs the last step of the server's transaction, and resets the session. After an error it disconnects, and reports false. */
-  async #cleanUp(end?: () => unknown): Promise<boolean> {
+  #cleanUp(end?: () => unknown): Promise<boolean> {
+    return this.#resetSession(async () => {
+      await end?.();
+      await this.#transaction?.resetSession();
+    });
+  }
+
+  async #resetSession(step: () => Promise<void>): Promise<boolean> {
     this.#status = "unknown";
     try {
-      if (!(await endsWithin(cleanupTimeout, Promise.resolve(end?.()).then(() => this.#xa?.unlock())))) throw new Error("the server did not answer");
+      if (!(await endsWithin(cleanupTimeout, step()))) throw new Error("the server did not answer");
       this.#status = "clean";
       return true;
     } catch (error) {
@@ -466,4 +572,9 @@ export class MysqlBranch implements Branch, Owner {
     this.#status = "unknown";
     this.#session.close();
   }
+}
+
+/** A read-only branch cannot write a marker. */
+function isGrantable({ mayDelegate = false, readOnly }: BranchAnswer): boolean {
+  return mayDelegate && !readOnly;
 }

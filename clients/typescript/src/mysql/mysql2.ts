@@ -11,6 +11,10 @@ export const library = {
   },
 } satisfies Library;
 
+/** The flags in the status of a result. */
+export const serverStatus = { inTransaction: 1, autocommit: 2 };
+const multiStatementsFlag = 0x1_0000;
+
 /** An error of the server has a number. After a fatal error, the connection is unusable. */
 export interface DriverError extends Error {
   errno?: number;
@@ -33,7 +37,7 @@ export interface Command extends EventEmitter {
 /** A connection of the API with callbacks. The API with promises wraps it. */
 export interface Connection extends EventEmitter {
   readonly stream: Socket;
-  readonly config: { readonly stream?: unknown };
+  readonly config: { readonly stream?: unknown; readonly clientFlags: number };
   readonly _command: object | null;
   /** mysql2 replaces it when the connection closes. */
   addCommand: (command: Command) => Command;
@@ -53,6 +57,10 @@ export interface ConnectionClass {
 /** Reports whether an object is a connection or pool of mysql2, or of the packages mysql and mariadb. */
 export function isMysql(value: object): boolean {
   return "escapeId" in value;
+}
+
+export function allowsSeveralStatements({ config }: Connection): boolean {
+  return (config.clientFlags & multiStatementsFlag) !== 0;
 }
 
 export function errorNumber(error: unknown): number {

@@ -21,7 +21,7 @@ export class Server {
   readonly #row: readonly string[];
 
   /** Takes a row of READ_SERVER or IDENTIFY. */
-  constructor(row: readonly string[], readonly readAt: number) {
+  constructor(row: readonly string[]) {
     this.#row = row;
     this.#version = this.#readColumn(0);
     this.id = this.#readColumn(8);
@@ -37,6 +37,16 @@ export class Server {
     return this.#version.includes("MariaDB");
   }
 
+  /** The row is a row of IDENTIFY. */
+  get hasIdentity(): boolean {
+    return this.#readColumn(16) !== "";
+  }
+
+  /** The operator has run `gavel init markers` for the database. */
+  get hasOptedIn(): boolean {
+    return this.#readColumn(18) === "1";
+  }
+
   /** With a binary log, a crash of MariaDB 11.8 turns an acknowledged ONE PHASE commit into a prepared branch. */
   get canCommitInOnePhase(): boolean {
     return !(this.isMariaDb && this.#isOn(4));
@@ -44,17 +54,22 @@ export class Server {
 
   /** Takes a later row of READ_SERVER. Throws if the session or the database has changed. */
   update(row: readonly string[]): Server {
-    const current = new Server([...row, ...this.#row.slice(row.length)], this.readAt);
+    const current = new Server([...row, ...this.#row.slice(row.length)]);
     if (current.session !== this.session) throw createError("55000", "the session behind the connection has changed: connect without a pooler");
     if (current.#database === this.#database) return current;
     throw createError("3D000", "the current database has changed within the transaction: name the database in the pool, and remove USE");
   }
 
   /** Reports whether the identity was read, and is the identity of the branch's resource. */
-  isRegistered({ at }: BranchAnswer): boolean {
-    if (!this.#readColumn(16)) return false;
+  isRegistered({ at }: Pick<BranchAnswer, "at">): boolean {
+    if (!this.hasIdentity) return false;
     const [registered, { system, database }] = [at?.identity, this.#identity];
     return !registered?.system || (registered.system === system && registered.database === database);
+  }
+
+  checkRegistered(branch: BranchAnswer): void {
+    if (this.isRegistered(branch)) return;
+    throw createError("3D000", `the connection for ${branch.resource} leads to another database than the one that is registered: correct its address`);
   }
 
   /** Throws if a prepared branch could be lost, or could not be finished. */

@@ -28,9 +28,14 @@ export class Session {
   lost: Error | undefined;
   /** For a connection of a registered pool: returns the error for a command that must not run without a branch. */
   checkUnjoined: ((command: Command) => Error | undefined) | undefined;
+  /** The database has opted in, and the account can write a durable marker. */
+  mayDelegate = false;
+  /** No transaction is open, and autocommit is on. Any command resets the flag. */
+  isIdle = false;
   readonly #connection: Connection;
   readonly #sent = new WeakSet<Command>();
   #server: Server | undefined;
+  #identifiedAt = -Infinity;
   #abortCommand: ((error: Error) => void) | undefined;
 
   static of(connection: Connection): Session {
@@ -113,21 +118,33 @@ export class Session {
 
   /** Reports whether the cached facts are recent, and fit a branch that may be prepared. */
   isIdentified(branch: BranchAnswer | undefined): boolean {
-    const server = this.#server;
-    return server !== undefined && performance.now() - server.readAt < text.IDENTITY_MILLIS && (!branch || server.isRegistered(branch));
+    return performance.now() - this.#identifiedAt < text.IDENTITY_MILLIS && (!branch || this.server.isRegistered(branch));
   }
 
   /** Reads the facts. Only a branch that may be prepared needs gavel's tables. It fails within a transaction. */
-  async identify(branch: BranchAnswer | undefined): Promise<void> {
-    await this.run(text.CHECK_IDLE);
-    const readAt = performance.now();
-    const row = await this.#readRow(branch ? text.IDENTIFY : text.READ_SERVER).catch((error: unknown) => this.explainSetup(error));
-    if (row.length === 0) throw await this.#createSetupError("the table gavel.identity is empty");
-    this.#server = new Server(row, readAt);
-    if (branch && !this.#server.isRegistered(branch)) {
-      throw createError("3D000", `the connection for ${branch.resource} leads to another database than the one that is registered: correct its address`);
-    }
-    await this.run(text.COMMIT);
+  identify(branch: BranchAnswer | undefined): Promise<void> {
+    return this.#loadFacts(branch, async () => {
+      if (!branch) return await (this.mayDelegate ? this.#readIdentityIfAny() : this.#readRow(text.READ_SERVER));
+      const row = await this.#readRow(text.IDENTIFY).catch((error: unknown) => this.explainSetup(error));
+      if (row.length === 0) throw await this.#createSetupError("the table gavel.identity is empty");
+      return row;
+    });
+  }
+
+  /** Finds out whether the connection may be a delegate, unless the facts are recent or its last branch needed no tables of gavel. */
+  async probe(): Promise<void> {
+    if (!this.isIdentified(undefined) && this.#server?.hasIdentity !== false) await this.#loadFacts(undefined, () => this.#readIdentityIfAny());
+  }
+
+  /** Makes the next branch read all facts again. */
+  forgetIdentity(): void {
+    this.mayDelegate = false;
+    this.#identifiedAt = -Infinity;
+  }
+
+  /** Returns the flags of `serverStatus`. */
+  async readStatus(): Promise<number> {
+    return ((await this.run("DO 0")) as { serverStatus: number }).serverStatus;
   }
 
   /** Reads the settings again within a branch. Throws if the session or the database has changed. */
@@ -178,6 +195,7 @@ export class Session {
 
   /** Gives a statement on the real connection to its branch, or refuses it. Reports false if mysql2 must run the command. */
   #divertCommand(command: Command): boolean {
+    this.isIdle = false;
     if (this.#sent.has(command)) return false;
     if (this.owner && (hasText(command) || isReset(command))) {
       this.owner.accept(command);
@@ -195,6 +213,25 @@ export class Session {
     if (!this.owner) return;
     this.owner.lose(error);
     this.close();
+  }
+
+  async #loadFacts(branch: BranchAnswer | undefined, readRow: () => Promise<string[]>): Promise<void> {
+    await this.run(text.CHECK_IDLE);
+    const readAt = performance.now();
+    const server = (this.#server = new Server(await readRow()));
+    this.#identifiedAt = readAt;
+    if (branch) server.checkRegistered(branch);
+    this.mayDelegate = server.hasOptedIn && (this.mayDelegate || (await this.#readRow(text.CAN_DELEGATE))[0] === "1");
+    await this.run(text.COMMIT);
+  }
+
+  /** Returns a row of IDENTIFY, or a row of READ_SERVER without gavel's tables. A branch that needs them reports that fault. */
+  async #readIdentityIfAny(): Promise<string[]> {
+    const row = await this.#readRow(text.IDENTIFY).catch((error: unknown) => {
+      if (text.NO_ACCESS.includes(errorNumber(error))) return [];
+      throw error;
+    });
+    return row.length > 0 ? row : await this.#readRow(text.READ_SERVER);
   }
 
   async #readRow(sql: string): Promise<string[]> {

@@ -11,6 +11,17 @@ const savepointName = /[^`"]+(?=[`"]$)|[^\s`"]+$/;
 // The search for the name takes quadratic time, so it sees only the end of the statement.
 const maxNameLength = 1024;
 const autocommit = /^\s*SET\s+(?:(?:SESSION|LOCAL)\s+|@@(?:SESSION\.|LOCAL\.)?)?autocommit\s*:?=\s*(?:(1|ON|'ON'|TRUE)|0|OFF|'OFF'|FALSE)[\s;]*$/i;
+// The manuals of both servers list the statements that commit implicitly.
+const endingStart = new RegExp(
+  String.raw`^(?:COMMIT|ROLLBACK|BEGIN(?!\s+NOT\b)|START|STOP|XA|LOCK|CREATE|ALTER|DROP|RENAME|TRUNCATE|IMPORT|GRANT|REVOKE|CHECK|OPTIMIZE|` +
+    String.raw`REPAIR|ANALYZE\s+(?:TABLES?|LOCAL|NO_WRITE_TO_BINLOG)|FLUSH|RESET|(?:UN)?INSTALL|CACHE|LOAD\s+INDEX|CHANGE|BACKUP|SHUTDOWN|` +
+    String.raw`SET\s+(?:PASSWORD|DEFAULT\s+ROLE))\b`,
+  "i",
+);
+const autocommitAssignment = /(?<![\w$@])(?:@@)?autocommit[`"]?\s*:?=/i;
+const temporaryStart = /^(?:(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?|DROP\s+PREPARE)\b/i;
+// These statements run no other statement. MariaDB's SET STATEMENT does.
+const directStart = /^(?:SET(?!\s+STATEMENT\b)|USE|PREPARE|DEALLOCATE|GET|LOAD)\b/i;
 // The content of an executable comment counts as SQL.
 const delimiter = /[;'"`]|\/\*M?!\d*|\/\*.*?(?:\*\/|$)|(?:#|--(?=\s))[^\n]*|$/gs;
 
@@ -56,6 +67,22 @@ export function parseAutocommit(text: string): boolean | undefined {
 
 export function mayCommit(statement: string): boolean {
   return !plainStart.test(statement) && !parseSavepoint(statement);
+}
+
+/** Reports whether the text of a statement shows that it ends an ordinary transaction. */
+export function endsTransaction(statement: string): boolean {
+  if (!mayCommit(statement) || temporaryStart.test(statement)) return false;
+  return endingStart.test(statement) || (/^SET\b/i.test(statement) && autocommitAssignment.test(statement));
+}
+
+/** Reports whether a statement may end the transaction although its text does not show that, as a CALL may. */
+export function mayHideCommit(statement: string): boolean {
+  return mayCommit(statement) && !temporaryStart.test(statement) && !directStart.test(statement);
+}
+
+/** With NO_BACKSLASH_ESCAPES, a text can hide a second statement from `split`. */
+export function mayHideStatement(statement: string): boolean {
+  return statement.includes(";") && statement.includes("\\");
 }
 
 /** Replaces the parameters of a generated text by literals. */

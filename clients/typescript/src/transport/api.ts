@@ -12,6 +12,7 @@ export interface Answer {
   lock?: { token?: string; left?: string; logId?: string };
   transaction?: TransactionAnswer;
   existing?: TransactionAnswer;
+  grant?: Grant;
   next?: unknown;
   absentCalls?: string[];
   pendingResources?: string[];
@@ -25,7 +26,15 @@ export interface BranchAnswer {
   owner?: { role?: string; finisher?: string };
   readOnly?: boolean;
   mayStayAttached?: boolean;
+  mayDelegate?: boolean;
   at?: { identity?: { system?: string; database?: number } };
+}
+
+/** It allows the delegate to commit with a marker. */
+export interface Grant {
+  /** The content of the marker, in Base64. */
+  decision?: string;
+  at: NonNullable<BranchAnswer["at"]>;
 }
 
 /** A snapshot that the coordinator has exported. */
@@ -107,6 +116,7 @@ const asObject = (value: unknown) => (isObject(value) ? value : {});
 const asText = (value: unknown) => (typeof value === "string" ? value : "");
 const isCommitted = ({ transaction }: Json) => asObject(transaction).outcome === "OUTCOME_COMMITTED";
 const hasOutcome = (transaction: unknown) => !["", "OUTCOME_UNKNOWN"].includes(asText(asObject(transaction).outcome));
+const hasGrant = ({ grant }: Json) => asText(asObject(asObject(asObject(grant).at).identity).system) !== "";
 const hasLock = ({ lock }: Json) => isObject(lock);
 const isBranchList = (list: unknown) => Array.isArray(list) && list.every((one) => asText(asObject(one).resource) !== "");
 
@@ -121,7 +131,7 @@ const validators = {
   BeginTransaction: isBegun,
   // An older coordinator ignores `attached`, and returns no transaction.
   EnlistBranch: ({ branches, transaction }: Json, { attached }: Json) => (attached && transaction ? hasOutcome(transaction) : isBranchList(branches)),
-  CommitTransaction: isCommitted,
+  CommitTransaction: (body: Json, { delegate }: Json) => (delegate ? hasGrant(body) : isCommitted(body)),
   ExecuteTransaction: isCommitted,
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
   AwaitCommits: (body: Json) => Object.keys(body).length === 0,

@@ -146,6 +146,7 @@ export class KeepAlive {
   }
 }
 
-function findEndedId(method: Method, request: { transactionId?: string }): string | undefined {
-  return method === "CommitTransaction" || method === "RollbackTransaction" ? request.transactionId : undefined;
+/** A transaction stays open after the request for its grant. */
+function findEndedId(method: Method, request: { transactionId?: string; delegate?: number }): string | undefined {
+  return (method === "CommitTransaction" && !request.delegate) || method === "RollbackTransaction" ? request.transactionId : undefined;
 }

@@ -5,7 +5,7 @@ import { runInBackground } from "../base/background.js";
 import { AbortedError, emitWarning, HeuristicError, InDoubtError, isRetryable, RefusedError, retryable } from "../base/errors.js";
 import { formatDuration, markHandled, parseDuration, sleepUnlessAborted } from "../base/time.js";
 import { CallError, isBegun, isolationRefusals } from "./api.js";
-import type { Answer, Evidence, Method, TransactionAnswer } from "./api.js";
+import type { Answer, Evidence, Grant, Method, TransactionAnswer } from "./api.js";
 import { Availability } from "./availability.js";
 import type { Coordinators, Hints, Limits } from "./coordinators.js";
 import { FailureReporter } from "./failures.js";
@@ -40,6 +40,11 @@ export interface Vote {
   reason?: string;
   sqlstate?: string;
 }
+
+/** The vote of a delegate, which a called service never has. */
+export type DelegateVote = Omit<Vote, "vote"> & { vote: "VOTE_COMMITTED" | "VOTE_UNKNOWN" };
+/** The votes of a request for the commit. */
+export type Votes = readonly (Vote | DelegateVote)[];
 
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 export class Service {
@@ -218,7 +223,7 @@ export class Service {
    * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
    * branch without a vote makes the transaction roll back. The patience counts from `askedAt`, the time of the first request.
    */
-  async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean, askedAt = performance.now()): Promise<string[]> {
+  async commit(id: string, votes: Votes, nextBegin: string | undefined, complete: boolean, askedAt = performance.now()): Promise<string[]> {
     const left = () => Math.max(askedAt + this.#patience - performance.now(), 0);
     try {
       return (await this.#sendCommit(buildCommit(id, votes, complete), left(), nextBegin)).pendingResources ?? [];
@@ -231,8 +236,29 @@ export class Service {
     return [];
   }
 
+  /**
+   * Sends the votes of all other branches, and returns the delegate's grant. Without a grant no marker is written, so each error
+   * is a rollback. `left` is in milliseconds.
+   */
+  async requestGrant(
+    id: string, votes: Vote[], complete: boolean, branches: { delegate: number; attached: number[] }, left: number, signal: AbortSignal,
+  ): Promise<Grant> {
+    const patience = Math.min(left, this.#patience);
+    const limits = { attempt: applyWait + responseMargin, start: patience, total: patience, signal };
+    try {
+      const { grant } = await this.#coordinators.call("CommitTransaction", { ...buildCommit(id, votes, complete), ...branches }, limits);
+      if (!grant) throw new Error("the coordinator did not return a grant");
+      return grant;
+    } catch (error) {
+      const { message, reason, isFinal, cause } = throwIfOutcome(error);
+      throw new AbortedError(`transaction ${id} was rolled back: no coordinator has granted its commit: ${message}; none of its changes remain`, {
+        id, cause, reason: isFinal ? reason : "ROLLED_BACK_BY_CLIENT", retryable: !isFinal,
+      });
+    }
+  }
+
   /** Is `commit` for a transaction with attached branches. Returns undefined after a final refusal, or when the patience is over. */
-  async decide(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean, attached: number[]): Promise<TransactionAnswer | undefined> {
+  async decide(id: string, votes: Votes, nextBegin: string | undefined, complete: boolean, attached: number[]): Promise<TransactionAnswer | undefined> {
     // With this level and plan, a coordinator that ignores the numbers also responds at once.
     const request = { ...buildCommit(id, votes, complete), attached, ackLevel: "ACK_LEVEL_DECIDED", plan: "PLAN_CLASSIC" };
     try {
@@ -328,7 +354,7 @@ export class Service {
   }
 }
 
-function buildCommit(transactionId: string, votes: Vote[], complete: boolean): object {
+function buildCommit(transactionId: string, votes: Votes, complete: boolean): object {
   return { transactionId, votes, wait: formatDuration(applyWait), complete: complete || undefined };
 }
 
