@@ -33,7 +33,9 @@ const faults = {
 async function openBank(t, { name = "pg", intercept = /** @type {Function} */ (() => undefined), size = 1, patience = 60_000 } = {}) {
   const [calls, statements] = /** @type {any[][]} */ ([[], []]);
   const url = await startProxies(t, async (method, body, forward) => {
-    if (method !== "KeepAlive" && method !== "ReportFailures") calls.push({ method, ...body });
+    // The proxy does not pass the end of this call on, so the call would outlast the test.
+    if (method === "AwaitDeadlock") return new Response("", { status: 502 });
+    if (method !== "ReportFailures") calls.push({ method, ...body });
     return (await intercept(method, body, forward)) ?? await forward();
   });
   const [a, b, account] = [await openLibrary(t, "pg", urls[0], 1), await openLibrary(t, name, urls[1], size), await createAccount()];
@@ -215,13 +217,12 @@ test("a connection that is lost before COMMIT rolls back", async (t) => {
 
 test("the marker decides after a connection that is lost at COMMIT", async (t) => {
   const { transfer, after, calls, expect } = await openBank(t);
-  after(insertMarker, commit, faults.request);
-  await assert.rejects(transfer(), (error) => error instanceof AbortedError && retryable(error));
-  await expect(0, 0);
   for (const [step, fault] of [[commit, faults.reply], [unlock, faults.request], [unlock, faults.reply]]) {
     after(insertMarker, step, fault);
     await transfer();
   }
+  after(insertMarker, commit, faults.request);
+  await assert.rejects(transfer(), (error) => error instanceof AbortedError && retryable(error));
   await expect(3, 3);
   assert.ok(!listVotes(calls).includes("VOTE_COMMITTED"));
 });
