@@ -188,7 +188,7 @@ func Fail(ctx context.Context, err error) {
 	}
 }
 
-// discardBranch rolls back a branch that the transaction has not accepted.
+// discardBranch rolls a branch back, even if ctx has ended.
 func discardBranch(ctx context.Context, b Branch) {
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
 	defer cancel()

@@ -85,6 +85,9 @@ func Carry(ctx context.Context) (*Call, error) {
 	if err == nil {
 		err = t.announceCalls(ctx)
 	}
+	if err == nil {
+		err = t.nameOrdinaryBranch(ctx)
+	}
 	if err != nil {
 		return nil, c.Done(nil, err)
 	}

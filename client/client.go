@@ -157,7 +157,7 @@ func (c *Client) runAttempt(
 	}
 	returned = true
 	err = t.annotateDeadlock(t.finish(ctx, context.Cause(fnCtx), err))
-	return t.unreported, err
+	return t.unreported, t.checkHiddenCommit(err)
 }
 
 // Await polls for the outcome of a transaction until it is known, or until ctx or the client's

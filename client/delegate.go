@@ -46,14 +46,21 @@ func (t *transaction) commitByDelegate(
 		v.checkIdentity(t.settings.global.hasBarriers())
 	})
 	if failed := findFailedVoter(others); failed != nil {
-		t.rollBackDelegate(ctx, d, failed)
+		t.rollBackDelegate(ctx, d.voter, failed)
 		return t.rollBackByVote(ctx, t.commitRequest(begun.ID, voters), failed)
 	}
 	d.commitWithMarker(callCtx, begun.ID, others)
+	return t.reportDelegateVote(ctx, begun.ID, d.voter, voters)
+}
+
+// reportDelegateVote sends all votes after the delegate has ended, and returns the outcome.
+func (t *transaction) reportDelegateVote(
+	ctx context.Context, id txn.ID, d *voter, voters []*voter,
+) error {
 	if d.vote.Vote == txn.VoteNo {
-		return t.rollBackByVote(ctx, t.commitRequest(begun.ID, voters), d.voter)
+		return t.rollBackByVote(ctx, t.commitRequest(id, voters), d)
 	}
-	result, err := t.requestDecision(ctx, t.commitRequest(begun.ID, voters))
+	result, err := t.requestDecision(ctx, t.commitRequest(id, voters))
 	if err != nil {
 		return err
 	}
@@ -141,10 +148,8 @@ func findFailedVoter(others []*voter) *voter {
 
 // rollBackDelegate rolls the delegate back because another branch failed. It does so before the
 // votes are sent, because a No means that the branch has ended.
-func (t *transaction) rollBackDelegate(ctx context.Context, d delegate, failed *voter) {
-	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
-	defer cancel()
-	d.branch.Finish(cleanupCtx, false)
+func (t *transaction) rollBackDelegate(ctx context.Context, d, failed *voter) {
+	discardBranch(ctx, d.branch)
 	d.setVote(txn.VoteNo, Ending{Reason: fmt.Sprintf("the client rolled the transaction back, "+
 		"because %s voted %s: %s", failed.resource, failed.vote.Vote, failed.vote.Reason)})
 }
@@ -165,12 +170,16 @@ func (d delegate) commitWithMarker(ctx context.Context, id txn.ID, others []*vot
 	ctx, endSpan := d.startSpan(ctx, SpanCommit)
 	e := d.branch.Decide(ctx, id, d.registeredAt, txn.AppendDecision(nil, votes))
 	endSpan(e)
+	d.setDelegateVote(e)
+}
+
+func (v *voter) setDelegateVote(e Ending) {
 	switch e.Standing {
 	case txn.StandingCommitted:
-		d.setVote(txn.VoteCommitted, e)
+		v.setVote(txn.VoteCommitted, e)
 	case txn.StandingRolledBack:
-		d.setVote(txn.VoteNo, e)
+		v.setVote(txn.VoteNo, e)
 	default:
-		d.setVote(txn.VoteUnknown, e)
+		v.setVote(txn.VoteUnknown, e)
 	}
 }

@@ -183,6 +183,9 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	if err := t.reserveSlots(ctx, begun, writers); err != nil {
 		return t.abort(ctx, entriesOf(voters), t.newRefusedAbort(err))
 	}
+	if d := t.findOrdinaryWriter(writers); d != nil {
+		return t.commitByGrant(ctx, callCtx, begun.ID, d, voters)
+	}
 	if begun.Delegate != 0 {
 		return t.commitByDelegate(ctx, callCtx, begun, voters)
 	}
@@ -240,7 +243,7 @@ func assignNames(voters []*voter, begun txn.Begun) error {
 				"acknowledge the branch at %s", v.resource))
 		}
 		v.branchNo, v.name, v.registeredAt, v.owner = b.Branch, b.Name, b.At, b.Owner
-		v.readOnly = b.ReadOnly
+		v.readOnly, v.mayDelegate = b.ReadOnly, b.MayDelegate
 	}
 	return nil
 }

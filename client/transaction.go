@@ -41,6 +41,8 @@ type transaction struct {
 	callsAnnounced atomic.Bool
 	// groupSize is set by [SetGroupSize].
 	groupSize atomic.Uint32
+	// hasNamedOrdinary is true once the branch of mu.ordinary has its name.
+	hasNamedOrdinary atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -58,6 +60,8 @@ type transaction struct {
 		needsCoordinator bool
 		// isOrdinary is true if the only branch has begun without the coordinator.
 		isOrdinary bool
+		// ordinary is the entry that has claimed xa.Offer, or nil.
+		ordinary *branchEntry
 		// madeCalls is true if another process was called. pendingCalls counts the running calls,
 		// and remoteVotes has the votes of the finished calls.
 		madeCalls    bool
@@ -186,6 +190,9 @@ func (t *transaction) fail(err error) {
 // joinResource finds or opens the branch at a resource. Opening happens outside of the lock:
 // branches at other resources open meanwhile.
 func (t *transaction) joinResource(ctx context.Context, name string, open Opener) (Branch, error) {
+	if name == t.settings.delegate && xa.IsJoin(ctx) {
+		t.registrar.clearDelegate() // A MySQL branch becomes the delegate only at the commit.
+	}
 	e, isNew, err := t.findOrAddEntry(name)
 	if err != nil {
 		t.fail(err)
@@ -195,6 +202,9 @@ func (t *transaction) joinResource(ctx context.Context, name string, open Opener
 		t.openBranch(ctx, e, open)
 	}
 	b, err := e.await(ctx)
+	if err == nil {
+		err = t.nameOrdinaryBranch(ctx)
+	}
 	if err != nil {
 		t.fail(err)
 	}
@@ -267,7 +277,7 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 	o.Marked = o.Watched && t.client.canUseMarks(ctx, e.resource)
 	ctx = xa.NewContext(ctx, func(ctx context.Context, mayCommitAlone bool) (xa.Grant, error) {
 		return t.enlistEarly(ctx, e.resource, mayCommitAlone)
-	})
+	}, func() xa.Offer { return t.offerOrdinary(e) })
 	b, err := t.openWatched(ctx, e.resource, open, o)
 	if err == nil && o.Barrier != nil {
 		err = requireBarrier(ctx, b, e.resource)

@@ -20,9 +20,9 @@ type voter struct {
 	registeredAt txn.Evidence
 	// owner is the role that must own the prepared branch.
 	owner txn.Owner
-	// readOnly is true if the resource is registered as read-only.
-	readOnly bool
-	vote     txn.BranchVote
+	// readOnly and mayDelegate are as in txn.Enlisted.
+	readOnly, mayDelegate bool
+	vote                  txn.BranchVote
 	// workTime and prepareTime are the durations of the work and the vote, shown to operators.
 	workTime, prepareTime time.Duration
 	// err, advice and cause explain a vote other than Yes or ReadOnly.

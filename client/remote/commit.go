@@ -89,13 +89,19 @@ func (c *Client) commitWithRetry(ctx context.Context, r txn.CommitRequest) (txn.
 	}
 }
 
-// commitOnce makes one attempt. An OK response is invalid unless it says that id has committed.
+// commitOnce makes one attempt. An OK response is invalid unless it says that id has committed, or
+// has the grant that was requested.
 func (c *Client) commitOnce(
 	ctx context.Context, id txn.ID, req *gavelv1.CommitTransactionRequest,
 ) (txn.Result, error) {
 	resp, err := c.dispatcher.commit(ctx, req)
 	result, err := decodeResult(id, resp.GetTransaction(), err)
-	if err == nil && result.Outcome != txn.OutcomeCommitted {
+	if err == nil && req.GetDelegate() != 0 {
+		if result.Grant, err = wire.DecodeGrant(resp.GetGrant()); err != nil {
+			return txn.Result{}, &invalidResponse{err}
+		}
+	}
+	if err == nil && result.Outcome != txn.OutcomeCommitted && result.Grant == nil {
 		err = &invalidResponse{fmt.Errorf("OK for a transaction in state %s", result.Outcome)}
 	}
 	return result, err
@@ -157,6 +163,7 @@ func commitRequest(r txn.CommitRequest) *gavelv1.CommitTransactionRequest {
 		Complete:      r.Complete,
 		GroupSize:     r.GroupSize,
 		Attached:      encodeBranchNumbers(r.Attached),
+		Delegate:      uint32(r.Delegate),
 	}
 	if r.Wait != 0 {
 		out.Wait = durationpb.New(r.Wait)

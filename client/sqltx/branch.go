@@ -59,7 +59,7 @@ func (db *DB) openBranch(
 	opts.ReadOnly = o.ReadOnly || db.readOnly
 	var err error
 	if db.dialect.needsNameAtBegin() {
-		opts.grant, err = xa.Enlist(ctx, db.isNative)
+		err = db.enlistBeforeConnecting(ctx, &opts)
 		opts.earlierWaits = db.pool.Stats().WaitCount
 		defer xa.AddWaiter(db.pool, opts.grant.ID)()
 	}
@@ -271,7 +271,7 @@ var (
 // Review implements client.Branch.
 func (b *branch) Review(ctx context.Context) client.Review {
 	b.drainRows(ctx)
-	return b.Branch.Review(ctx)
+	return b.reviewDelegate(ctx, b.Branch.Review(ctx))
 }
 
 // Finish implements client.Branch.

@@ -5,11 +5,13 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -45,6 +47,9 @@ type DB struct {
 	watchers     *serializable.Watchers
 	isNative     bool
 	places       *xabranch.Cache
+	// needsXA is true if the last branch could not be a delegate. The next branch is then enlisted
+	// before it begins, and so learns whether the coordinator can grant the commit.
+	needsXA *atomic.Bool
 }
 
 // Option configures a DB.
@@ -91,6 +96,8 @@ func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true }
 //   - Such a transaction also works while the coordinator is unavailable. A second database then
 //     fails with a retryable error. So do SET, CALL and other statements that might commit.
 //   - Variables, user locks and temporary tables stay on the pooled connection.
+//   - After `gavel init markers`, a transaction's first such database uses no XA. Alone, it needs no
+//     coordinator. If a procedure commits there, the error is client.ErrInDoubt.
 //
 // By default, each failed statement rolls the transaction back, and each commit takes two phases.
 func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
@@ -100,7 +107,7 @@ func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
-		places: &xabranch.Cache{}}
+		places: &xabranch.Cache{}, needsXA: &atomic.Bool{}}
 	for _, o := range opts {
 		o(db)
 	}
@@ -210,6 +217,9 @@ func (c staticConnector) Driver() driver.Driver { return nil }
 func (db *DB) joinBranch(ctx context.Context, next string) (*branch, error) {
 	open := func(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
 		return db.openBranch(ctx, o, next)
+	}
+	if db.dialect.needsNameAtBegin() {
+		ctx = xa.MarkJoin(ctx)
 	}
 	return branches.Join[*branch](ctx, db.resource, open)
 }

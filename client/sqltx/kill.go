@@ -52,6 +52,9 @@ func (s *mariaSession) endSession() {
 // sendKill kills the session or its statement, if the session still holds the branch's lock. The
 // check is needed because a restarted server reuses session ids.
 func (s *mariaSession) sendKill(ctx context.Context, other *sql.Conn, scope string) error {
+	if s.delegate != nil && scope == "CONNECTION" {
+		return s.delegate.Kill(ctx, other) // A lone delegate has no user lock.
+	}
 	sessions, err := xabranch.Holders(ctx, other, []txn.Name{s.xa.Name()})
 	if err != nil || sessions[0] != uint64(s.seat.Session) {
 		return err

@@ -34,6 +34,8 @@ type mariaSession struct {
 	xa        *xabranch.Branch
 	readOnly  bool
 	grant     xa.Grant
+	// delegate is set if xa belongs to a delegate.
+	delegate *delegate
 	// isReusable is true if the branch has ended, and the pool may keep the connection.
 	isReusable bool
 	// isAttached is true while the prepared branch keeps the connection.
@@ -59,12 +61,18 @@ func beginMaria(
 	if err := conn.Raw(checkMySQL); err != nil {
 		return nil, err
 	}
-	b, err := beginXA(ctx, db, conn, o)
+	var b *xabranch.Branch
+	d, err := beginDelegate(ctx, db, conn, o)
+	if d != nil {
+		b = d.Branch
+	} else if err == nil {
+		b, err = beginXA(ctx, db, conn, &o)
+	}
 	if err != nil {
 		return nil, err
 	}
 	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: b, readOnly: o.ReadOnly,
-		grant: o.grant, ctx: context.WithoutCancel(ctx)}
+		delegate: d, grant: o.grant, ctx: context.WithoutCancel(ctx)}
 	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(b.Session()), Since: time.Now(),
 		Cancel: s.cancelStatement}
 	s.proxyPool = sql.OpenDB(staticConnector{conn: s.proxy})
@@ -75,15 +83,23 @@ func beginMaria(
 	return s, nil
 }
 
-func beginXA(
-	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
-) (*xabranch.Branch, error) {
-	options := xabranch.BeginOptions{Isolation: xabranch.Isolation(o.Level), ReadOnly: o.ReadOnly,
+func (o beginOptions) xaOptions(db *DB) xabranch.BeginOptions {
+	return xabranch.BeginOptions{Isolation: xabranch.Isolation(o.Level), ReadOnly: o.ReadOnly,
 		Timeout: o.grant.Timeout, Cache: db.places}
-	if o.grant.IsOrdinary {
-		return xabranch.BeginOrdinary(ctx, conn, options)
+}
+
+func beginXA(
+	ctx context.Context, db *DB, conn *sql.Conn, o *beginOptions,
+) (b *xabranch.Branch, err error) {
+	if !o.isEnlisted {
+		if o.grant, err = xa.Enlist(ctx, db.isNative); err != nil {
+			return nil, fmt.Errorf("begin a branch: %w", err)
+		}
 	}
-	b, err := xabranch.Begin(ctx, conn, o.grant.Name, options)
+	if o.grant.IsOrdinary {
+		return xabranch.BeginOrdinary(ctx, conn, o.xaOptions(db))
+	}
+	b, err = xabranch.Begin(ctx, conn, o.grant.Name, o.xaOptions(db))
 	if err == nil && db.isNative && !o.ReadOnly && !b.CanCommitOnePhase() {
 		_, err = xa.Enlist(ctx, false)
 	}
@@ -153,6 +169,9 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	}
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
+	}
+	if s.delegate != nil {
+		return s.admitToDelegate(ctx, text)
 	}
 	if s.grant.IsOrdinary {
 		if mayEnd, _ := xabranch.Classify(text); mayEnd {
@@ -234,6 +253,9 @@ func (s *mariaSession) Explain(err error) client.Ending {
 		e.Err = errors.Join(err, failed)
 	}
 	e.SQLState = xabranch.SQLState(e.Err)
+	if retryable, ok := errors.AsType[retryableError](e.Err); ok {
+		e.SQLState = retryable.SQLState()
+	}
 	if e.Advice = s.lockWaitAdvice(); e.Advice != "" {
 		e.Reason += ": " + e.Advice
 	}
@@ -267,6 +289,10 @@ func (s *mariaSession) prepare(
 		KeepConnection: true})
 	s.isAttached = s.xa.IsAttached() && s.grant.MayStayAttached
 	s.isReusable = v.Vote == txn.VoteYes && !s.xa.IsAttached() && !s.isChanged
+	return endingOf(v)
+}
+
+func endingOf(v xabranch.Verdict) client.Ending {
 	return postgres.Ending(pgbranch.Verdict{Vote: v.Vote, Evidence: v.Evidence, Reason: v.Reason,
 		SQLState: v.SQLState, Err: v.Err})
 }
@@ -274,7 +300,8 @@ func (s *mariaSession) prepare(
 // Commit implements branches.Ender. For a read-only branch, a rollback is equivalent to a commit.
 func (s *mariaSession) Commit(ctx context.Context, _ bool) client.Ending {
 	standing, err := txn.StandingRolledBack, s.judgeBeforeEnd(ctx)
-	if s.readOnly {
+	if s.readOnly || err != nil && s.delegate != nil {
+		s.settleHiddenCommit(ctx)
 		err = errors.Join(err, s.rollBackXA(ctx))
 	} else {
 		standing, err = s.xa.CommitOnePhase(ctx)
@@ -293,7 +320,10 @@ func (s *mariaSession) Commit(ctx context.Context, _ bool) client.Ending {
 func (s *mariaSession) Ask(_ context.Context, e client.Ending) client.Ending { return e }
 
 // RollBack implements branches.Ender.
-func (s *mariaSession) RollBack(ctx context.Context) { _ = s.rollBackXA(ctx) }
+func (s *mariaSession) RollBack(ctx context.Context) {
+	s.settleHiddenCommit(ctx)
+	_ = s.rollBackXA(ctx)
+}
 
 // rollBackXA rolls the branch back. After an error the connection is closed, which makes the server
 // roll back.

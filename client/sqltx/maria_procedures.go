@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -18,11 +19,12 @@ var errProcedureBoundary = errors.New("sqltx: a procedure has run START TRANSACT
 	"ROLLBACK or DDL, so its work may be incomplete; remove these statements from it")
 
 // mayCallProcedure also matches within literals, which only costs two queries.
-func mayCallProcedure(text string) bool {
+func mayCallProcedure(text string) bool { return containsWord(text, "BEGIN", "CALL", "EXECUTE") }
+
+func containsWord(text string, words ...string) bool {
 	isBoundary := func(r rune) bool { return r != '_' && !unicode.IsLetter(r) }
 	for word := range strings.FieldsFuncSeq(text, isBoundary) {
-		if strings.EqualFold(word, "BEGIN") || strings.EqualFold(word, "CALL") ||
-			strings.EqualFold(word, "EXECUTE") {
+		if slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(word, w) }) {
 			return true
 		}
 	}
@@ -39,7 +41,13 @@ func (s *mariaSession) watchProcedures(ctx context.Context, text string) (err er
 
 // judgeBeforeEnd is judgeError for a branch that has run its last statement.
 func (s *mariaSession) judgeBeforeEnd(ctx context.Context) error {
-	if err := s.judgeError(ctx); err != nil || s.boundaries == "" {
+	err := s.judgeError(ctx)
+	if err == nil && s.delegate != nil {
+		err = s.checkGuard(ctx)
+		s.xa.Fail(err)
+		return err
+	}
+	if err != nil || s.boundaries == "" {
 		return err
 	}
 	now, err := s.readBoundaries(ctx)

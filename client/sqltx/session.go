@@ -46,9 +46,11 @@ type preparer interface {
 // beginOptions configure a new session.
 type beginOptions struct {
 	client.OpenOptions
-	// grant is set if the dialect needs the prepared name at the start. earlierWaits is then the
-	// pool's WaitCount before the request for the connection.
+	// These fields are for MySQL. grant is set if isEnlisted is true. earlierWaits is the pool's
+	// WaitCount before the request for the connection.
+	offer        xa.Offer
 	grant        xa.Grant
+	isEnlisted   bool
 	earlierWaits int64
 	// fence has the lock tokens that the branch must check, or is nil.
 	fence *pgbranch.Fence

@@ -28,16 +28,45 @@ var ErrOrdinary = txn.Refusef(txn.ReasonNotReady, "", "the coordinator was unava
 // commit without the coordinator.
 type EnlistFunc func(ctx context.Context, mayCommitAlone bool) (Grant, error)
 
-type enlistKey struct{}
+// Offer lets a branch begin as an ordinary transaction, which becomes the delegate at the commit.
+// It is zero if the transaction allows only XA.
+type Offer struct {
+	// IsAlone is true if the transaction does not need the coordinator yet.
+	IsAlone bool
+	// Claim reports whether the branch is the transaction's only ordinary branch.
+	Claim func() bool
+}
+
+// opening connects a branch that is being opened with its transaction.
+type opening struct {
+	enlist EnlistFunc
+	offer  func() Offer
+}
+
+type (
+	openingKey struct{}
+	joinKey    struct{}
+)
+
+// MarkJoin returns the context with which a MySQL database joins a transaction.
+func MarkJoin(ctx context.Context) context.Context {
+	return context.WithValue(ctx, joinKey{}, true)
+}
+
+// IsJoin reports whether ctx comes from [MarkJoin].
+func IsJoin(ctx context.Context) bool { return ctx.Value(joinKey{}) != nil }
 
 // NewContext returns the context for a client.Opener.
-func NewContext(ctx context.Context, f EnlistFunc) context.Context {
-	return context.WithValue(ctx, enlistKey{}, f)
+func NewContext(ctx context.Context, f EnlistFunc, offer func() Offer) context.Context {
+	return context.WithValue(ctx, openingKey{}, opening{f, offer})
 }
+
+// OfferFrom returns the offer for the branch that is being opened.
+func OfferFrom(ctx context.Context) Offer { return ctx.Value(openingKey{}).(opening).offer() }
 
 // Enlist calls the function that [NewContext] has stored.
 func Enlist(ctx context.Context, mayCommitAlone bool) (Grant, error) {
-	return ctx.Value(enlistKey{}).(EnlistFunc)(ctx, mayCommitAlone)
+	return ctx.Value(openingKey{}).(opening).enlist(ctx, mayCommitAlone)
 }
 
 // Attached is a prepared branch that still has its connection. Calls must not overlap.

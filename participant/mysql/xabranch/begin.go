@@ -76,8 +76,13 @@ func BeginOrdinary(ctx context.Context, conn *sql.Conn, o BeginOptions) (*Branch
 	b := &Branch{conn: conn, name: txn.Name{Seq: txn.Seq(rand.Uint64())}, isOrdinary: true}
 	// START TRANSACTION would commit an open transaction, which only an uncached check finds.
 	o.Cache = nil
-	// With autocommit, each statement after an unnoticed end of the transaction would commit.
-	return start(ctx, b, o, "SET autocommit = 0", "START TRANSACTION", branchsql.SetGuard)
+	return start(ctx, b, o, beginOrdinary()...)
+}
+
+// With autocommit, each statement after an unnoticed end of the transaction would commit. Without
+// START TRANSACTION, [Branch.FailIfEnded] would find no transaction after a failed first statement.
+func beginOrdinary() []string {
+	return []string{"SET autocommit = 0", "START TRANSACTION", branchsql.SetGuard}
 }
 
 func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string) (*Branch, error) {
@@ -104,6 +109,9 @@ func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string)
 }
 
 func (b *Branch) identifyAndLock(ctx context.Context, o BeginOptions) error {
+	if b.isUnnamed {
+		return nil // BeginDelegate has identified the server.
+	}
 	var isCached bool
 	if b.place, isCached = o.Cache.load(b.conn); isCached {
 		if err := b.lockSession(ctx, o.Timeout); Number(err) != branchsql.CheckFailed {

@@ -25,11 +25,13 @@ type Branch struct {
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
-	// isOrdinary is true for a transaction without XA.
-	isOrdinary bool
+	// isOrdinary is true for a transaction without XA. A [Delegate] is unnamed until it has its
+	// user lock, and has passed its guard once that savepoint is released.
+	isOrdinary, isUnnamed, hasPassedGuard bool
 	// hasPendingLevel is true if FailIfEnded has set the level of the session's next transaction.
 	hasPendingLevel bool
-	// preparedAt is when XA PREPARE was sent. isAttached is true until FinishAttached.
+	// preparedAt is when XA PREPARE or the marker was sent. isAttached is true until
+	// FinishAttached.
 	preparedAt time.Time
 	isAttached bool
 }
@@ -185,6 +187,21 @@ type Verdict struct {
 // rollback. The caller must return the connection to its pool in every case. Cancelling ctx during
 // a statement closes the connection, but the server may still prepare the branch.
 func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
+	v := b.writeRow(ctx, o)
+	if v.Vote != txn.VoteYes {
+		return v
+	}
+	if err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name)); err != nil {
+		return b.voteNoAfterError(ctx, err)
+	}
+	if ctx.Err() != nil {
+		return b.voteNoAfterError(ctx, context.Cause(ctx))
+	}
+	return b.sendPrepare(ctx, v.Evidence, o.KeepConnection)
+}
+
+// writeRow returns Yes with the branch's evidence, or ends the branch and returns No.
+func (b *Branch) writeRow(ctx context.Context, o PrepareOptions) Verdict {
 	if b.ended {
 		return Verdict{Vote: txn.VoteNo, Reason: "the branch has ended before"}
 	}
@@ -204,13 +221,7 @@ func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
 		return b.voteNoAfterError(ctx, err)
 	}
 	ev := txn.Evidence{XID: number, Identity: b.place.Identity, Position: b.place.Position}
-	if err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name)); err != nil {
-		return b.voteNoAfterError(ctx, err)
-	}
-	if ctx.Err() != nil {
-		return b.voteNoAfterError(ctx, context.Cause(ctx))
-	}
-	return b.sendPrepare(ctx, ev, o.KeepConnection)
+	return Verdict{Vote: txn.VoteYes, Evidence: ev}
 }
 
 // insertRowIfFit writes the branch's row, or returns why the branch must not be prepared here. It
@@ -274,9 +285,13 @@ func (b *Branch) discardAndVoteNo(err error) Verdict {
 
 // insertRow writes the branch's row, and returns its number.
 func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
+	insert := branchsql.InsertRow
+	if b.isOrdinary {
+		insert = branchsql.InsertDelegateRow
+	}
 	var r sql.Result
 	err := rowwatch.Run(ctx, func(ctx context.Context) (err error) {
-		r, err = b.conn.ExecContext(ctx, b.fillSQL(branchsql.InsertRow))
+		r, err = b.conn.ExecContext(ctx, b.fillSQL(insert))
 		return err
 	})
 	if err != nil {
@@ -331,7 +346,7 @@ func (b *Branch) voteNoAfterError(ctx context.Context, err error) Verdict {
 		b.ended = true
 		Discard(b.conn)
 		return Verdict{Vote: txn.VoteNo, Err: err, Reason: "the session was lost, or its " +
-			"context ended, before XA PREPARE, so the server rolls the branch back"} // (unsent)
+			"context ended, before its vote, so the server rolls the branch back"} // (unsent)
 	}
 	if errors.Is(err, ErrNoSetup) {
 		return b.rollbackAndVoteNo(ctx, err, b.explainNoSetup(ctx, err))

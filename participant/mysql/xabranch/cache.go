@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
@@ -20,6 +21,31 @@ type Cache struct {
 	// places is keyed by the driver's connection.
 	places   map[any]cachedPlace
 	prunedAt time.Time
+	// markerCheck is shared by the connections, because the query is slow and they have one account.
+	markerCheck atomic.Pointer[markerCheck]
+}
+
+// markerCheck is the result of branchsql.CanDelegate. The marker's INSERT checks the same again.
+type markerCheck struct {
+	canWrite bool
+	readAt   time.Time
+}
+
+const markerCheckTTL = 10 * time.Second
+
+func (c *Cache) loadMarkerCheck() (canWrite, isChecked bool) {
+	if m := c.markerCheck.Load(); m != nil && time.Since(m.readAt) < markerCheckTTL {
+		return m.canWrite, true
+	}
+	return false, false
+}
+
+// clear makes each connection identify its server again.
+func (c *Cache) clear() {
+	c.markerCheck.Store(nil)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.places)
 }
 
 type cachedPlace struct {

@@ -72,13 +72,10 @@ func (b *Branch) CommitOnePhase(ctx context.Context) (txn.Standing, error) {
 	if b.failed != nil {
 		return txn.StandingRolledBack, errors.Join(b.failed, b.Rollback(ctx))
 	}
-	if err := exec(ctx, b.conn, end); err != nil {
-		standing := txn.StandingRolledBack
-		if b.isOrdinary && !Broken(err) {
-			standing, err = txn.StandingUnknown, fmt.Errorf("xabranch: a statement has committed "+
-				"or rolled back the earlier work, and the later work was rolled back: %w", err)
+	if !b.hasPassedGuard {
+		if err := exec(ctx, b.conn, end); err != nil {
+			return b.rollBackUnended(ctx, err)
 		}
-		return standing, errors.Join(err, b.Rollback(ctx))
 	}
 	b.ended = true
 	err := exec(ctx, b.conn, commit)
@@ -86,6 +83,16 @@ func (b *Branch) CommitOnePhase(ctx context.Context) (txn.Standing, error) {
 		Discard(b.conn)
 	}
 	return classifyCommit(err), err
+}
+
+// rollBackUnended handles an error of the statement that precedes a commit in one phase.
+func (b *Branch) rollBackUnended(ctx context.Context, err error) (txn.Standing, error) {
+	standing := txn.StandingRolledBack
+	if b.isOrdinary && !Broken(err) {
+		standing, err = txn.StandingUnknown, fmt.Errorf("xabranch: a statement has committed or "+
+			"rolled back the earlier work, and the later work was rolled back: %w", err)
+	}
+	return standing, errors.Join(err, b.Rollback(ctx))
 }
 
 func classifyCommit(err error) txn.Standing {

@@ -42,6 +42,7 @@ const (
 	numKilled        = 1927
 	numShutdown      = 1053
 	numNoThread      = 1094
+	numNoSavepoint   = 1305
 )
 
 // ErrNoSetup is returned if the tables of [Schema] are missing, or the account may not use them.

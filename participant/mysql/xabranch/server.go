@@ -42,6 +42,8 @@ type Place struct {
 	detaches, autocommit bool
 	// waitTimeout is in seconds. fingerprint covers the session and the settings that can change.
 	waitTimeout, fingerprint uint64
+	// runMark identifies the server's current run; see branchsql.KillSession.
+	runMark uint64
 }
 
 // MariaDB reports whether the version string identifies the server as MariaDB.
@@ -110,7 +112,8 @@ func (p *Place) scan(row *sql.Row, more ...any) error {
 	var unused any
 	err := row.Scan(append([]any{&p.Version, &p.Database, &readOnly, &p.Flush, &p.BinaryLog,
 		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.serverID, &p.session,
-		&p.detaches, &p.waitTimeout, &p.autocommit, &p.fingerprint, &unused, &unused}, more...)...)
+		&p.detaches, &p.waitTimeout, &p.autocommit, &p.fingerprint, &unused, &p.runMark},
+		more...)...)
 	p.ReadOnly = isOn(readOnly)
 	return err
 }

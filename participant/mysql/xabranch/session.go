@@ -31,10 +31,8 @@ func (b *Branch) lockSession(ctx context.Context, timeout time.Duration) error {
 
 // unlockSession undoes the changes of Begin, and checks that session and database are unchanged.
 func (b *Branch) unlockSession(ctx context.Context) error {
-	if b.isOrdinary && b.place.autocommit {
-		if err := exec(ctx, b.conn, "SET autocommit = 1"); err != nil {
-			return err
-		}
+	if err := b.restoreAutocommit(ctx); err != nil || b.isUnnamed {
+		return err
 	}
 	err := exec(ctx, b.conn, b.fillSQL(branchsql.Unlock))
 	if Number(err) != branchsql.CheckFailed {
@@ -50,6 +48,13 @@ func (b *Branch) unlockSession(ctx context.Context) error {
 	// Only a setting has changed, or the application has released the lock.
 	return exec(ctx, b.conn, b.fillSQL("SET SESSION wait_timeout = IF(RELEASE_LOCK($1), $3, $3), "+
 		branchsql.RestoreSession))
+}
+
+func (b *Branch) restoreAutocommit(ctx context.Context) error {
+	if !b.isOrdinary || !b.place.autocommit {
+		return nil
+	}
+	return exec(ctx, b.conn, "SET autocommit = 1")
 }
 
 // checkSameSession returns ErrPooled or ErrMoved if the session or its database has changed.

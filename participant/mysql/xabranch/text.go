@@ -74,3 +74,73 @@ func measureToken(s string) int {
 func isWordByte(c byte) bool {
 	return 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z' || c == '_' || c == '$' || c >= 0x80
 }
+
+// splitStatements returns the words of each statement in upper case. "@" and "=" count as words.
+func splitStatements(text string) [][]string {
+	all := [][]string{nil}
+	for text != "" {
+		token := text[:measureToken(text)]
+		text = text[len(token):]
+		if token == ";" {
+			all = append(all, nil)
+		} else if token == "@" || token == "=" || isWordByte(token[0]) {
+			all[len(all)-1] = append(all[len(all)-1], strings.ToUpper(token))
+		}
+	}
+	return all
+}
+
+// effect is what a statement does to an ordinary transaction.
+type effect uint8
+
+const (
+	effectNone effect = iota
+	effectEnds
+	effectUnknown
+)
+
+func findEffect(words []string) effect {
+	if len(words) == 0 || slices.Contains(plainWords, words[0]) {
+		return effectNone
+	}
+	follows := func(next ...string) bool {
+		return len(words) > len(next) && slices.Equal(words[1:1+len(next)], next)
+	}
+	isHarmless := false
+	switch words[0] {
+	case "USE", "GET", "PREPARE", "DEALLOCATE", "LOAD":
+		isHarmless = !follows("INDEX")
+	case "ROLLBACK":
+		isHarmless = slices.Contains(words, "TO")
+	case "CREATE", "DROP":
+		isHarmless = follows("TEMPORARY") || follows("OR", "REPLACE", "TEMPORARY") ||
+			follows("PREPARE")
+	case "SET":
+		if i := slices.Index(words, "FOR"); follows("STATEMENT") && i > 0 {
+			return findEffect(words[i+1:])
+		}
+		isHarmless = !setsAutocommit(words) && !follows("PASSWORD") && !follows("DEFAULT", "ROLE")
+	case "BEGIN", "ANALYZE": // MariaDB also has BEGIN NOT ATOMIC and ANALYZE SELECT.
+		if len(words) > 1 && !follows("WORK") && !follows("TABLE") {
+			return effectUnknown
+		}
+	case "COMMIT", "START", "XA", "ALTER", "RENAME", "TRUNCATE", "LOCK", "GRANT", "REVOKE", "FLUSH",
+		"CHECK", "OPTIMIZE", "REPAIR", "RESET", "INSTALL", "UNINSTALL", "CACHE", "STOP", "CHANGE",
+		"BACKUP":
+	default:
+		return effectUnknown
+	}
+	if isHarmless {
+		return effectNone
+	}
+	return effectEnds
+}
+
+func setsAutocommit(words []string) bool {
+	for i := 1; i+1 < len(words); i++ {
+		if words[i] == "AUTOCOMMIT" && words[i-1] != "@" && words[i+1] == "=" {
+			return true
+		}
+	}
+	return false
+}

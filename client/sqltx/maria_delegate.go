@@ -1,0 +1,240 @@
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// delegate is a branch without XA, at a database with markers. client/grant.go has its protocol.
+//
+// The server does not refuse a commit within an ordinary transaction. The client refuses what the
+// text shows, and a savepoint, the guard, reveals the rest. The session's counters then show whether
+// a lost guard is a rollback:
+//
+//	the guard           after CALL and the like         the transaction
+//	holds               any                             commits, or rolls back cleanly
+//	is lost, or unread  the counters are unchanged      rolls back cleanly
+//	is lost, or unread  they have changed, or unread    may have committed in part
+//	is lost             no such statement has run       may have committed in part
+type delegate struct {
+	*xabranch.Delegate
+	// mayHaveCommitted is true from a statement that can hide a commit until the counters or the
+	// guard rule a commit out.
+	mayHaveCommitted atomic.Bool
+	// needsRecount is true if such a statement has run since the counters were read.
+	needsRecount bool
+}
+
+// retryableError is an error with the SQLSTATE of a conflict.
+type retryableError string
+
+func (e retryableError) Error() string { return string(e) }
+
+// SQLState makes the transaction retryable.
+func (retryableError) SQLState() string { return txn.SerializationFailure }
+
+const (
+	errNoGrant retryableError = "sqltx: the coordinator cannot let this database decide the " +
+		"transaction: the coordinator or its sidecar is too old, runs with --classic, or has not " +
+		"found the markers; further transactions use XA until it can"
+	errHiddenRollback retryableError = "sqltx: the server has rolled the transaction back, " +
+		"probably after a deadlock that a procedure's handler has hidden"
+)
+
+var errGuardLost = errors.New("sqltx: a statement has ended the transaction; remove START " +
+	"TRANSACTION, COMMIT, ROLLBACK, SET autocommit and DDL from the procedures that it calls")
+
+// enlistBeforeConnecting enlists a MySQL branch, unless it will probably need no coordinator.
+func (db *DB) enlistBeforeConnecting(ctx context.Context, o *beginOptions) (err error) {
+	if db.isNative {
+		o.offer = xa.OfferFrom(ctx)
+	}
+	if !o.offer.IsAlone || db.needsXA.Load() {
+		o.isEnlisted = true
+		o.grant, err = xa.Enlist(ctx, db.isNative)
+	}
+	return err
+}
+
+// beginDelegate returns nil if the branch must begin in another way.
+func beginDelegate(
+	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
+) (*delegate, error) {
+	lacksGrant := o.isEnlisted && !o.grant.MayDelegate
+	if o.offer.Claim == nil || o.grant.IsOrdinary || lacksGrant && !o.ReadOnly {
+		return nil, nil
+	}
+	hasMarkers := false
+	d, err := xabranch.BeginDelegate(ctx, conn, o.xaOptions(db), func() bool {
+		hasMarkers = true
+		return o.offer.Claim()
+	})
+	if err != nil {
+		return nil, err
+	}
+	if db.needsXA.Store(!hasMarkers || lacksGrant && db.needsXA.Load()); d == nil {
+		return nil, nil
+	}
+	return &delegate{Delegate: d}, nil
+}
+
+// admitToDelegate refuses a statement that would end the transaction, and watches one that might.
+func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err error) {
+	d := s.delegate
+	ends, mayHideEnd := d.Inspect(text)
+	switch {
+	case ends:
+		return xabranch.ErrCommits
+	case mayHideEnd && s.boundaries == "":
+		s.boundaries, err = s.readDelegateCounters(ctx)
+	case !mayHideEnd && d.needsRecount &&
+		!containsWord(text, "FOUND_ROWS", "ROW_COUNT", "DIAGNOSTICS"):
+		// Without this check, each later loss of the connection would leave the outcome unknown.
+		err = s.recount(ctx)
+	}
+	if err == nil && mayHideEnd {
+		d.needsRecount = true
+		d.mayHaveCommitted.Store(true)
+	}
+	return err
+}
+
+// readDelegateCounters includes autocommit, because turning it on commits and is not counted.
+func (s *mariaSession) readDelegateCounters(ctx context.Context) (string, error) {
+	counters, err := s.readBoundaries(ctx)
+	if err != nil {
+		return "", err
+	}
+	ctx, end := s.proxy.withStop(ctx)
+	defer end()
+	var autocommit string
+	if err := s.conn.QueryRowContext(ctx, "SELECT @@autocommit").Scan(&autocommit); err != nil {
+		return "", fmt.Errorf("sqltx: read autocommit: %w", err)
+	}
+	return counters + "," + autocommit, nil
+}
+
+func (s *mariaSession) recount(ctx context.Context) error {
+	now, err := s.readDelegateCounters(ctx)
+	if s.delegate.needsRecount = err != nil; err == nil && now == s.boundaries {
+		s.delegate.mayHaveCommitted.Store(false)
+	}
+	return err
+}
+
+// checkGuard returns an error unless the transaction is whole. It follows the last statement.
+func (s *mariaSession) checkGuard(ctx context.Context) error {
+	d := s.delegate
+	isOpen, err := d.CheckGuard(ctx)
+	switch {
+	case err != nil:
+		return err
+	case isOpen:
+		d.mayHaveCommitted.Store(false)
+		return nil
+	}
+	if d.mayHaveCommitted.Store(true); s.boundaries != "" {
+		err = s.recount(ctx)
+	}
+	if d.mayHaveCommitted.Load() {
+		return errors.Join(errGuardLost, err)
+	}
+	return errHiddenRollback
+}
+
+// settleHiddenCommit tries to prove that the following rollback undoes all of the work.
+func (s *mariaSession) settleHiddenCommit(ctx context.Context) {
+	if s.delegate != nil && s.delegate.mayHaveCommitted.Load() {
+		_ = s.checkGuard(ctx) // After an error mayHaveCommitted stays true.
+	}
+}
+
+// delegateSession returns nil unless the branch is a delegate.
+func (b *branch) delegateSession() *mariaSession {
+	if s, ok := b.session.(*mariaSession); ok && s.delegate != nil {
+		return s
+	}
+	return nil
+}
+
+// reviewDelegate checks the guard, so no other branch is prepared after a hidden commit.
+func (b *branch) reviewDelegate(ctx context.Context, r client.Review) client.Review {
+	s := b.delegateSession()
+	if s == nil || r.Finding == client.FoundFailed {
+		return r
+	}
+	if err := s.judgeBeforeEnd(ctx); err != nil {
+		e := s.Explain(err)
+		return client.Review{Finding: client.FoundFailed, Reason: e.Reason, SQLState: e.SQLState,
+			Err: e.Err}
+	}
+	return r
+}
+
+// MayHaveCommitted reports whether a branch that was rolled back may have committed a part before.
+func (b *branch) MayHaveCommitted() bool {
+	s := b.delegateSession()
+	return s != nil && s.delegate.mayHaveCommitted.Load()
+}
+
+// checkGrantable fails if the branch needs a grant that the coordinator cannot give.
+func (s *mariaSession) checkGrantable(g xa.Grant) error {
+	if g.MayDelegate || s.readOnly {
+		return nil
+	}
+	s.db.needsXA.Store(true)
+	return errNoGrant
+}
+
+// TakeName takes the user lock of a delegate, if its connection is idle.
+func (b *branch) TakeName(ctx context.Context, g xa.Grant) (isDone bool, err error) {
+	s := b.delegateSession()
+	if err := s.checkGrantable(g); err != nil {
+		return false, err
+	}
+	b.RunIfIdle(func() { isDone, err = true, s.delegate.Lock(ctx, g.Name, g.Timeout) })
+	return isDone, err
+}
+
+// WriteRow writes the row of a delegate, and keeps its transaction open.
+func (b *branch) WriteRow(ctx context.Context, g xa.Grant) client.Ending {
+	s := b.delegateSession()
+	err := s.checkGrantable(g)
+	if err == nil {
+		err = s.delegate.Lock(ctx, g.Name, g.Timeout)
+	}
+	if err != nil {
+		b.Finish(ctx, false)
+		return s.Explain(err)
+	}
+	write := func(expect txn.Identity) client.Ending {
+		v := s.delegate.WriteRow(rowwatch.NewContext(ctx, s.watchRowInsert),
+			xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental})
+		if v.Vote != txn.VoteYes {
+			b.ReleaseSession(true)
+		}
+		return endingOf(v)
+	}
+	return b.PrepareAtRegistered(ctx, b.db.expect, s.identityError(), write)
+}
+
+// CommitMarker commits a delegate with the marker of its grant.
+func (b *branch) CommitMarker(
+	ctx context.Context, id txn.ID, at txn.Evidence, decision []byte,
+) client.Ending {
+	s := b.delegateSession()
+	return b.End(ctx, func() client.Ending {
+		v := s.delegate.Decide(rowwatch.NewContext(ctx, s.watchRowInsert), id, at, decision)
+		s.isReusable = v.Vote == txn.VoteCommitted
+		return endingOf(v)
+	})
+}
