@@ -281,7 +281,8 @@ func (g *Gavel) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 
 // Commit implements client.Decider.
 func (g *Gavel) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
-	branches := g.branchesOf(r.ID, !r.Intent)
+	isLast := !r.Intent && r.Delegate == 0
+	branches := g.branchesOf(r.ID, isLast)
 	if r.Intent && g.hasPrepareFault(branches) {
 		// With a logged intent, the prepared branches could commit before the injected No arrives.
 		return txn.Result{}, fmt.Errorf("%w: gaveltest: FailNext makes a branch vote No",
@@ -299,10 +300,15 @@ func (g *Gavel) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, er
 			v.Vote, v.Reason, v.SQLState = txn.VoteNo, injectedReason, sqlStateSerialization
 		}
 	}
+	if r.Delegate != 0 && g.faults.consume(Prepare, resourceOf(branches, r.Delegate)) {
+		r.Votes = append(r.Votes, txn.BranchVote{Branch: r.Delegate, Vote: txn.VoteNo,
+			Reason: injectedReason, SQLState: sqlStateSerialization})
+		r.Delegate = 0
+	}
 	result, err := callCoordinator(g, func(c *coordinator.Coordinator) (txn.Result, error) {
 		return c.Commit(ctx, r)
 	})
-	if err == nil && !r.Intent && g.faults.consumeAny(Answer, branches) {
+	if err == nil && isLast && g.faults.consumeAny(Answer, branches) {
 		return txn.Result{}, fmt.Errorf("%w: gaveltest: FailNext loses the answer", txn.ErrUnknown)
 	}
 	return result, err

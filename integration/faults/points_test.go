@@ -10,9 +10,9 @@ import "github.com/gavel-tx/gavel/internal/testutil/overlay"
 func pointEdits() overlay.Edits {
 	return overlay.Edits{
 		"client/delegate.go": {
-			{`switch e.Standing {`,
+			{`d.setDelegateVote(e)`,
 				`point.Hit(point.AfterVote, id)
-	switch e.Standing {`},
+	d.setDelegateVote(e)`},
 		},
 		"client/voter.go": {
 			{`v.prepare(ctx)
