@@ -96,8 +96,8 @@ func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true }
 //   - Such a transaction also works while the coordinator is unavailable. A second database then
 //     fails with a retryable error. So do SET, CALL and other statements that might commit.
 //   - Variables, user locks and temporary tables stay on the pooled connection.
-//   - After `gavel init markers`, a transaction's first such database uses no XA. Alone, it needs no
-//     coordinator. If a procedure commits there, the error is client.ErrInDoubt.
+//   - After `gavel init markers`, a transaction's first such database uses no XA. Alone, it needs
+//     no coordinator. If a procedure commits there, the error is client.ErrInDoubt.
 //
 // By default, each failed statement rolls the transaction back, and each commit takes two phases.
 func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }

@@ -17,8 +17,8 @@ import (
 // delegate is a branch without XA, at a database with markers. client/grant.go has its protocol.
 //
 // The server does not refuse a commit within an ordinary transaction. The client refuses what the
-// text shows, and a savepoint, the guard, reveals the rest. The session's counters then show whether
-// a lost guard is a rollback:
+// text shows, and a savepoint, the guard, reveals the rest. The session's counters then show
+// whether a lost guard is a rollback:
 //
 //	the guard           after CALL and the like         the transaction
 //	holds               any                             commits, or rolls back cleanly

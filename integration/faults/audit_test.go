@@ -38,8 +38,12 @@ func (s *scenario) awaitFinalState() *rig.State {
 
 // listMarkers returns the transactions that the delegate has committed, and the log has not ended.
 func (s *scenario) listMarkers() []string {
-	markers, err := rig.QueryColumn[string](s.ctx, s.Databases[0],
-		"SELECT 'marker of ' || txid FROM gavel.marker WHERE decision IS NOT NULL")
+	d := s.Databases[0]
+	if s.layout.name == withoutXA {
+		d = s.Databases[1]
+	}
+	markers, err := rig.QueryColumn[string](s.ctx, d,
+		"SELECT concat('marker of ', txid) FROM gavel.marker WHERE decision IS NOT NULL")
 	s.must(err)
 	return markers
 }
@@ -54,7 +58,11 @@ func (s *scenario) readState(transfers []rig.Transfer) *rig.State {
 	state.WantChange, state.Other = s.wantChange, s.verifyLog()
 	if s.ring != nil {
 		s.addRingState(state)
-	} else if difference := compareCounters(s.readCounter(0), s.readCounter(1)); difference != "" {
+	}
+	if s.Databases[1].MariaDB != nil {
+		return state // Only two PostgreSQL databases have counters.
+	}
+	if difference := compareCounters(s.readCounter(0), s.readCounter(1)); difference != "" {
 		state.Other = append(state.Other, rig.Violation{Kind: orderDiffers, Detail: difference})
 	}
 	return state

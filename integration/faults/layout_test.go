@@ -18,6 +18,7 @@ const (
 	inProcess = "in-process"
 	sidecars  = "sidecars"
 	ring      = "ring"
+	withoutXA = "delegate"
 )
 
 var bankLayouts = []string{inProcess, sidecars}
@@ -59,6 +60,9 @@ func (l layout) listDatabases() []rig.DatabaseConfig {
 		d.Settings = map[string]string{"recovery_init_sync_method": "syncfs", "autovacuum": "off",
 			"shared_buffers": "16MB"}
 	}
+	if l.name == withoutXA {
+		return []rig.DatabaseConfig{d, {Markers: true, Socket: true, Schema: rig.MariaDBSchema()}}
+	}
 	first := d
 	if first.Standby = l.standby; l.name != ring {
 		return []rig.DatabaseConfig{first, d}
@@ -90,6 +94,9 @@ func startLayout(t *testing.T, l layout) *scenario {
 	s.must(err)
 	s.layout.workload.Coordinator = p.GRPC
 	s.layout.workload.Databases = []string{s.Databases[0].AppURL(), s.Databases[1].AppURL()}
+	if d := s.Databases[1]; d.MariaDB != nil {
+		s.layout.workload.Databases[1] = d.MariaDB.DSN(rig.AppRole, d.Database)
+	}
 	resources := s.Names()
 	if l.name == ring {
 		resources = append(resources, s.startRingResources()...)

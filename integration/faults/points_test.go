@@ -14,6 +14,22 @@ func pointEdits() overlay.Edits {
 				`point.Hit(point.AfterVote, id)
 	d.setDelegateVote(e)`},
 		},
+		"internal/testutil/point/hit.go": {{`func Hit(s Step,`, `func Hit(s any,`}},
+		"client/grant.go": {
+			{`d.commitGranted(callCtx, id, result.Grant)
+	return t.reportDelegateVote(ctx, id, d, voters)`,
+				`point.Hit("afterGrant", id)
+	d.commitGranted(callCtx, id, result.Grant)
+	point.Hit("beforeReport", id)
+	defer point.Hit("afterReport", id)
+	return t.reportDelegateVote(ctx, id, d, voters)`},
+		},
+		"participant/mysql/xabranch/delegate.go": {
+			{`err := exec(ctx, d.conn, branchsql.Commit)`,
+				`point.Hit("afterMarker", id)
+	err := exec(ctx, d.conn, branchsql.Commit)
+	point.Hit("afterCommit", id)`},
+		},
 		"client/voter.go": {
 			{`v.prepare(ctx)
 }`,

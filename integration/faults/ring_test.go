@@ -33,8 +33,7 @@ func (s *scenario) startRingResources() []string {
 	kv, err := s.NewServer("kv", "participant", "--name", "kv", "--log-format", "json",
 		"--kv", filepath.Join(s.Dir, "kv"))
 	s.must(err)
-	config, d := &s.layout.workload, s.Databases[workload.MariaDB]
-	config.Databases[workload.MariaDB] = d.MariaDB.DSN(rig.AppRole, d.Database)
+	config := &s.layout.workload
 	config.KV, config.ServiceDir = kv.GRPC, s.Dir
 	config.ServiceGRPC, config.ServiceHTTP = testmain.ReservedAddr(s.t), testmain.ReservedAddr(s.t)
 	store, err := workload.DialStore(kv.GRPC)

@@ -87,7 +87,7 @@ func (s *scenario) holdDecidedTransfer() (id txn.ID, release func()) {
 }
 
 // holdAt waits until a process is held at a step.
-func (s *scenario) holdAt(step point.Step) (release func()) {
+func (s *scenario) holdAt(step fmt.Stringer) (release func()) {
 	s.t.Helper()
 	// Hits of frequent steps are skipped, so the fault does not always meet the first transaction.
 	skip := s.random.IntN(8)
@@ -136,7 +136,7 @@ func (s *scenario) runHealthyRound() *rig.State {
 }
 
 // runRound injects a fault while a process is held at a step, and heals it after the release.
-func (s *scenario) runRound(step point.Step, f fault) *rig.State {
+func (s *scenario) runRound(step fmt.Stringer, f fault) *rig.State {
 	s.t.Helper()
 	s.t.Logf("%s/%s/%s", s.layout.name, step, f.name)
 	s.startRound()

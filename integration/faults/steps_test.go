@@ -44,7 +44,7 @@ type stepServer struct {
 	mu sync.Mutex
 	// The breakpoint is set while caught is not nil.
 	caught chan stepHit
-	step   point.Step
+	step   fmt.Stringer
 	skip   int
 	// A late report of a killed process must not use up the breakpoint.
 	isDead map[int]bool
@@ -101,7 +101,7 @@ func (s *stepServer) handleHit(hit stepHit) {
 }
 
 // setBreakpoint holds one process at a step, after skip other hits of that step.
-func (s *stepServer) setBreakpoint(step point.Step, skip int) <-chan stepHit {
+func (s *stepServer) setBreakpoint(step fmt.Stringer, skip int) <-chan stepHit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.caught, s.step, s.skip = make(chan stepHit, 1), step, skip

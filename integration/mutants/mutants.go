@@ -54,7 +54,8 @@ func allMutants() []mutant {
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,
-		adoptionMutants, sessionMutants)
+		adoptionMutants, sessionMutants,
+		ordinaryMutants)
 }
 
 // allEdits puts every mutant into the source.

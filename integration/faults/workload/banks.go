@@ -2,9 +2,11 @@ package workload
 
 import (
 	"context"
+	"database/sql"
 	"math/rand/v2"
 	"time"
 
+	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -64,6 +66,27 @@ func (a *application) moveBetweenBanks(ctx context.Context, n int64, random *ran
 		if err == nil && a.config.IsStorm && variant.Counts {
 			_, err = db.Exec(ctx, countSQL, n, credit)
 		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *application) connectDelegate() error {
+	pool, err := sql.Open("mysql", a.config.Databases[1])
+	a.mariaDB = sqltx.New(rig.BankB, pool, sqltx.MySQL, sqltx.NativeMySQL())
+	return err
+}
+
+// moveToDelegate begins odd transfers at the delegate. They use only odd accounts, so the two
+// orders cannot deadlock.
+func (a *application) moveToDelegate(ctx context.Context, n int64, random *rand.Rand) error {
+	writers := []func(context.Context, Work) error{a.writePostgres, a.writeMariaDB}
+	credit, first := 1+random.Int64N(9), int(n%2)
+	for i, amount := range []int64{-credit, credit} {
+		changes := []Change{{2*random.IntN(rig.Accounts/2) + first, amount}}
+		err := writers[(first+i)%2](ctx, Work{N: n, Amount: amount, Changes: changes})
 		if err != nil {
 			return err
 		}

@@ -43,6 +43,8 @@ type Config struct {
 	Databases []string
 	// IsStorm makes odd transfers update the counters, and some callers cancel early.
 	IsStorm bool
+	// HasDelegate is true if the second database is MySQL or MariaDB with markers.
+	HasDelegate bool
 
 	// The other fields are set only for the ring. The first three are addresses.
 	KV, ServiceGRPC, ServiceHTTP string
@@ -130,6 +132,12 @@ func (a *application) connect(ctx context.Context) error {
 			return err
 		}
 	}
+	if a.config.HasDelegate {
+		names = names[:1]
+		if err := a.connectDelegate(); err != nil {
+			return err
+		}
+	}
 	for i, name := range names {
 		pool, err := pgxpool.New(ctx, a.config.Databases[i])
 		if err != nil {
@@ -144,6 +152,8 @@ func (a *application) transfer(ctx context.Context, n int64, timeout time.Durati
 	variant, work, isPlain := VariantOf(n), a.moveBetweenBanks, false
 	if a.kv != nil {
 		variant.Delegate, work, isPlain = "", a.moveInRing, SpecOf(n).IsPlain()
+	} else if a.config.HasDelegate {
+		variant.Plan, variant.Delegate, work = txn.PlanUnset, "", a.moveToDelegate
 	} else if a.config.IsStorm && variant.CancelsEarly {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cancelAfter)

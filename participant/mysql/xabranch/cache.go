@@ -21,7 +21,7 @@ type Cache struct {
 	// places is keyed by the driver's connection.
 	places   map[any]cachedPlace
 	prunedAt time.Time
-	// markerCheck is shared by the connections, because the query is slow and they have one account.
+	// markerCheck is shared, because the query is slow and the connections have one account.
 	markerCheck atomic.Pointer[markerCheck]
 }
 

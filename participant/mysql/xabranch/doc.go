@@ -10,6 +10,8 @@
 //	… v.Vote and v.Evidence go to the coordinator; after its decision, on any connection …
 //	xabranch.Finish(ctx, other, true, []txn.Name{name})
 //
+// At a database with markers, a [Delegate] replaces the XA branch.
+//
 // # MariaDB pitfalls (measured at 10.11.19)
 //
 //   - A failed statement does not abort the transaction, and XA PREPARE still succeeds. So a

@@ -1,0 +1,86 @@
+package mutants
+
+// sqltxTest is a subtest of the Go SDK at a MariaDB with markers.
+func sqltxTest(promise, name, says string) []test {
+	return []test{{promise, "TestDelegateAtMariaDB/" + name, says}}
+}
+
+const (
+	delegateSession = "client/sqltx/maria_delegate.go"
+	delegateBranch  = "participant/mysql/xabranch/delegate.go"
+)
+
+// ordinaryMutants break the rules by which the Go SDK decides with an ordinary MySQL transaction.
+var ordinaryMutants = []mutant{{
+	name: "GO_TRUSTS_PLAIN_COMMIT", fault: "votes Committed without a proof of the session",
+	edits: []edit{{delegateBranch, `if err == nil {
+		err = exec(ctx, d.conn, d.fillSQL`, `if err == nil && !mutant.On() {
+		err = exec(ctx, d.conn, d.fillSQL`}},
+	tests: sqltxTest("S1", "unproven", "want an AbortedError"),
+}, {
+	name: "GO_LOST_MARKER_COMMIT_IS_NO", fault: "votes No after the response to COMMIT was lost",
+	edits: []edit{{delegateBranch, `return Verdict{Err: err, SQLState: SQLState(err),`,
+		`if mutant.On() {
+			return Verdict{Vote: txn.VoteNo, Err: err}
+		}
+		return Verdict{Err: err, SQLState: SQLState(err),`}},
+	tests: sqltxTest("S1", "unproven", "none of its changes remain"),
+}, {
+	name: "GO_COMMITS_WITHOUT_MARKER", fault: "commits although the marker's INSERT has failed",
+	edits: []edit{{delegateBranch, `at, decision); err != nil {`,
+		`at, decision); err != nil && (!mutant.On() || Number(err) != numDuplicate) {`}},
+	tests: sqltxTest("S1", "no marker", "want a conflict"),
+}, {
+	name: "GO_MARKER_ROWS_IGNORED", fault: "commits although the marker's INSERT wrote no row",
+	edits: []edit{{delegateBranch, `n != 1 {`, `n != 1 && !mutant.On() {`}},
+	tests: sqltxTest("S1", "no marker", "the marker has no row"),
+}, {
+	name: "GO_MARKER_ANYWHERE", fault: "commits the marker at another database than the grant's",
+	edits: []edit{{delegateBranch, `at.Identity != d.evidence.Identity {`,
+		`at.Identity != d.evidence.Identity && !mutant.On() {`}},
+	tests: sqltxTest("S1", "no marker", "the grant is for another database"),
+}, {
+	name: "GO_KEEPS_LATE_DELEGATE", fault: "reuses a connection that the adapter may kill",
+	edits: []edit{{delegateBranch, `> lateCommit {`, `> lateCommit && !mutant.On() {`}},
+	tests: sqltxTest("S4", "late", "the pool has kept"),
+}, {
+	name: "GO_DELEGATE_UNGUARDED", fault: "commits the rest of a delegate that has ended",
+	edits: []edit{{delegateSession, `case isOpen:`, `case isOpen || mutant.On():`}},
+	tests: append(sqltxTest("S1", "hidden commit", "has voted after a hidden commit"),
+		sqltxTest("S1", "hidden deadlock", "want a conflict")...),
+}, {
+	name: "GO_GUARD_AFTER_PREPARE", fault: "prepares the other branches before the guard's check",
+	edits: []edit{{delegateSession, `if s == nil || r.Finding`,
+		`if mutant.On() || s == nil || r.Finding`}},
+	tests: sqltxTest("S1", "hidden commit", "has voted after a hidden commit"),
+}, {
+	name: "GO_HIDDEN_COMMIT_IS_ROLLBACK", fault: "reports a rollback after a procedure's COMMIT",
+	edits: []edit{{"client/grant.go", `if !ok || !b.MayHaveCommitted() {`,
+		`if !ok || !b.MayHaveCommitted() || mutant.On() {`}},
+	tests: sqltxTest("S17", "hidden commit", "the hidden commit was not reported"),
+}, {
+	name: "GO_AUTOCOMMIT_UNNOTICED", fault: "reports a rollback after a procedure's SET autocommit",
+	edits: []edit{{delegateSession, `return counters + "," + autocommit, nil`, `if mutant.On() {
+		return counters, nil
+	}
+	return counters + "," + autocommit, nil`}},
+	tests: sqltxTest("S17", "hidden commit", "CALL autocommits(), ending 0"),
+}, {
+	name: "GO_DELEGATE_RUNS_DDL", fault: "lets a statement commit a part of a delegate",
+	edits: []edit{{delegateSession, `case ends:`, `case ends && !mutant.On():`}},
+	tests: sqltxTest("S1", "statements", "was not refused"),
+}, {
+	name: "GO_DELEGATE_UNNAMED", fault: "hides a delegate from deadlock detection until its commit",
+	edits: []edit{{"client/grant.go", `if !isDue ||`, `if !isDue || mutant.On() ||`}},
+	tests: sqltxTest("S4", "across databases", "want one that gives way"),
+}, {
+	name: "GO_ASSUMES_GRANT", fault: "names a delegate to a coordinator that cannot grant",
+	edits: []edit{{delegateSession, `if g.MayDelegate || s.readOnly {`,
+		`if g.MayDelegate || s.readOnly || mutant.On() {`}},
+	tests: sqltxTest("S1", "cannot grant", "want a conflict"),
+}, {
+	name: "GO_LONE_DELEGATE_SURVIVES", fault: "leaves the locks of a cancelled statement's session",
+	edits: []edit{{"client/sqltx/kill.go", `if s.delegate != nil &&`,
+		`if s.delegate != nil && !mutant.On() &&`}},
+	tests: sqltxTest("S4", "kill", "the row is free"),
+}}
