@@ -94,7 +94,7 @@ slow_first = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
 
 GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
-	kafka kubernetes $(addprefix postgresql-,14 15 16 17 18)
+	gh-ost kafka kubernetes $(addprefix postgresql-,14 15 16 17 18)
 
 .PHONY: test tools test-gate test-race test-release
 test: ## the quick tests, on real PostgreSQL; needs no root

@@ -79,10 +79,10 @@ func TestMySQL(t *testing.T) {
 	r.replace("bank_b", "stock", "//b/bank", "//127.0.0.1:"+port+"/stock",
 		"//a/bank", "//"+r.parseURL("BANK_A").Host+"/postgres")
 	r.env["A"], r.env["B"] = "secret", "secret"
-	r.writeSpringProgram("{{java-mysql.md: jdbc:mysql}}")
+	r.writeSpringProgram("{{mysql.md: jdbc:mysql}}")
 	r.buildJava("boot4")
 	r.expectAtomic("$JAVA bank.Main"+withoutUnusedLibraries, "alice -30",
-		"{{java-mysql.md: alice has 940}}")
+		"{{mysql.md: alice has 940}}")
 	// The constraint is refused unless bob has received exactly two transfers.
 	r.must(stock.Exec(t.Context(), "ALTER TABLE stock.acct ADD CHECK (bal = 60)"))
 }

@@ -35,7 +35,7 @@ func TestLoneBranchesSurviveServerCrashes(t *testing.T) {
 			s := newInsertLoad(t, startMySQLPrimary(t, c.tool, c.hasLog))
 			var replica mysqlSession
 			if c.hasLog {
-				replica = startMySQLReplica(t, s.primary)
+				_, replica = startMySQLReplica(t, s.primary)
 			}
 			testmain.Await(t, "the first commits", func() bool {
 				return s.insert() == nil && s.root.readCounter("Com_xa_commit") >= 10
@@ -152,8 +152,8 @@ func (s *insertLoad) checkReplica(replica mysqlSession) {
 	}
 }
 
-// startMySQLReplica returns a connection to a new replica of a server of [startMySQLPrimary].
-func startMySQLReplica(t *testing.T, primary *mariahost.Server) mysqlSession {
+// startMySQLReplica returns a new replica of a server of [startMySQLPrimary], and a connection.
+func startMySQLReplica(t *testing.T, primary *mariahost.Server) (*mariahost.Server, mysqlSession) {
 	root := connectMySQL(t, primary, "root")
 	root.want(0, "CREATE USER copier", "GRANT REPLICATION SLAVE ON *.* TO copier")
 	follow := "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'copier', " +
@@ -168,7 +168,7 @@ func startMySQLReplica(t *testing.T, primary *mariahost.Server) mysqlSession {
 	createEffects(t, s)
 	replica := connectMySQL(t, s, "root")
 	replica.want(0, follow+root.list("SELECT @@port", 0)[0], "START REPLICA")
-	return replica
+	return s, replica
 }
 
 func (c mysqlSession) readEffects() map[string]bool {

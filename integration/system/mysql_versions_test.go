@@ -21,8 +21,8 @@ const longTerm = "8.4"
 // The tests that hold at MySQL. Those left out are about what MariaDB alone has: its syntax, its
 // settings, and the faults that it has with XA.
 const (
-	mysqlTests = "^Test(Conformance|Describe|DescribeFindsFaults|AnotherServerIsHeld|Unsynced|" +
-		"SettingsReplaceThoseOfApplications|ManyBranches|TakeoverEndsTheWholeCrew|" +
+	mysqlTests = "^Test(Conformance|Delegate|Describe|DescribeFindsFaults|AnotherServerIsHeld|" +
+		"Unsynced|SettingsReplaceThoseOfApplications|ManyBranches|TakeoverEndsTheWholeCrew|" +
 		"AHangingApplication|WithoutARow|AnotherDatabase|WaitingSessions|WaitingBehindAMigration)$"
 	mysqlSlow     = "|^Test(KillUnderLoad|AdviceCanBePasted)$"
 	mysqlTransfer = "^TestMaria(Commits|Alone|Reader|KilledBefore|LostAnswer)$"

@@ -13,8 +13,8 @@
 //
 // Each server needs the tables of xabranch.Schema and the grants of xabranch.Grants. Tables must
 // use InnoDB, innodb_flush_log_at_trx_commit must be 1, and Galera must be off. Connect directly,
-// because user locks do not work through a pooler. [Resource.Describe] checks the setup with a real
-// XA PREPARE, and returns the SQL that fixes each problem.
+// because user locks do not work through a pooler. [Resource.Describe] checks the setup, and
+// returns the SQL that fixes each problem.
 //
 // # Several databases on one server
 //
@@ -42,6 +42,12 @@
 // evidence that the row ever existed. If a branch is still attached to its session, the adapter
 // gives the client a second to finish the branch, and then kills the session. At MariaDB it kills
 // no session while a statement waits for a metadata lock.
+//
+// # Delegates
+//
+// After xabranch.MarkerSchema, clients run ordinary transactions in the database, and commit them
+// together with a row of gavel.marker. [Resource.Decide] reads these markers, or writes an abort
+// marker. Such a branch also writes its row to gavel.branch, which reveals a restore.
 //
 // # Row retention
 //

@@ -4,6 +4,7 @@ package initialize_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	adapter "github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -117,4 +119,48 @@ func TestMariaDBLogsNoPassword(t *testing.T) {
 	if bytes.Contains(text, []byte("Gv1-")) {
 		t.Error("the server has logged the password")
 	}
+}
+
+func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
+	s := newSite(t, "10")
+	srv, urlAs := startMariaDB(t)
+	stock := "--resource=stock=" + urlAs("root", "my_stock")
+	optIn := func(args ...string) clitest.Result {
+		return clitest.Run(t, append([]string{"init", "markers", "--apply"}, args...)...)
+	}
+	wantDelegate := func(database string, want bool) {
+		t.Helper()
+		r, err := adapter.Open(t.Context(), adapter.Config{Name: "s", DSN: srv.DSN("root", database)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := r.Describe(t.Context())
+		if err := errors.Join(err, r.Close()); err != nil || d.Delegate != want {
+			t.Errorf("%s is a delegate: %v, %v", database, d.Delegate, err)
+		}
+	}
+	optIn(stock).Want(t, exit.Refused, "Run gavel init for this database first")
+	mustExec(t, srv, "CREATE DATABASE gavel", "CREATE TABLE gavel.marker (mine int)")
+	s.init(s.resource("orders"), stock, "--resource=depot="+urlAs("root", "depot"),
+		"--application=app", "--apply").Want(t, exit.OK, "gavel init markers --resource")
+	optIn(stock).Want(t, exit.Failure, "cannot be used")
+	mustExec(t, srv, "DROP TABLE gavel.marker")
+	clitest.Run(t, "init", "markers", "--config", s.config).
+		Want(t, exit.OK, "resource stock is left out")
+	optIn("--resource=stock="+urlAs("root", "my_stok")).Want(t, exit.Refused, "my_stok")
+	optIn(stock, "--application=app").Want(t, exit.Usage, "Name accounts that exist")
+	wantDelegate("my_stock", false)
+
+	for range 2 {
+		optIn(stock, "--application=app@localhost").Want(t, exit.OK, "stay locked")
+	}
+	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed)
+	wantDelegate("my_stock", true)
+	wantDelegate("depot", false)
+
+	s.removeGavel(stock, "--sql").Want(t, exit.OK, "DELETE FROM gavel.branch WHERE name = ")
+	both := []string{stock, "--resource=depot=" + urlAs("root", "depot")}
+	s.removeGavel(both...).Want(t, exit.OK, "gavel.marker")
+	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, X'0100')")
+	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions")
 }

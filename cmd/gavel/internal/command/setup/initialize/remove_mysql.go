@@ -37,6 +37,8 @@ const (
 		UNION SELECT Db FROM mysql.tables_priv
 			WHERE User = ? AND Db NOT IN ('gavel', 'performance_schema')`
 
+	decidedSQL = `SELECT txid FROM gavel.marker WHERE decision IS NOT NULL LIMIT 1`
+
 	mysqlContentsSQL = `SELECT table_name FROM information_schema.tables
 			WHERE table_schema = 'gavel' AND NOT FIND_IN_SET(table_name, ?)
 		UNION SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'gavel'
@@ -115,6 +117,13 @@ func (m mysqlRemoval) findActivity(
 		return usedByCoordinator + ". " + m.describeDetaching(m.d), err
 	case hasBranches:
 		return "branches are prepared. " + m.describeRecovery(), err
+	case err != nil || !isServerWide || !slices.Contains(m.d.inventory.Own, "marker"):
+		return "", err
+	}
+	decided, err := queryTexts(ctx, conn, decidedSQL)
+	if len(decided) > 0 {
+		return "gavel.marker has decisions that other databases may need. " + m.describeRecovery(),
+			err
 	}
 	return "", err
 }
@@ -159,6 +168,17 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 	if slices.Contains(resolved, m.d.database) {
 		statements = append(statements, "DELETE FROM gavel.resolver WHERE db = "+
 			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)))
+	}
+	if slices.Contains(m.d.inventory.Own, "marker") {
+		optIn := "gavel.branch WHERE name = CONCAT('delegate.', " +
+			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)) + ")"
+		rows, err := queryTexts(ctx, m.conn, "SELECT name FROM "+optIn)
+		if err != nil {
+			return nil, err
+		}
+		if len(rows) > 0 {
+			statements = append(statements, "DELETE FROM "+optIn)
+		}
 	}
 	if len(statements) > 0 {
 		m.addStep("revoke", "the coordinator's use of "+m.d.database, false, statements...)
