@@ -207,8 +207,8 @@ func groupByLog(batch []*item) [][]*item {
 func (rq *resourceQueue) sendBatch(batch []*item) {
 	branches := make([]participant.Branch, len(batch))
 	for i, it := range batch {
-		branches[i] = participant.Branch{Name: it.msg.Name, Evidence: it.msg.Evidence,
-			Trace: rq.c.traceOf(it.msg.ID)}
+		branches[i] = participant.Branch{Name: it.msg.Name,
+			Evidence: rq.c.machine.Expected(it.msg), Trace: rq.c.traceOf(it.msg.ID)}
 	}
 	rq.runningCalls++
 	call := rq.c.startCall(rq.name, What(batch[0].msg.Act))

@@ -103,3 +103,19 @@ func (t *transaction) buildGrant() *txn.Grant {
 	}
 	return g
 }
+
+// kindWithoutTimelines is the kind of resource whose promoted replica has another identity.
+const kindWithoutTimelines = "mysql"
+
+// Expected returns the evidence that a resource must match when a message is sent to it.
+//
+// A delegate without timelines fails over to another identity. Its successor is asked for the
+// marker only after an operator has accepted it, which an adapter cannot know. A missing marker is
+// then a hazard, because the branch keeps the old identity: see explainMarkerLoss.
+func (m *Machine) Expected(msg Message) txn.Evidence {
+	if r := m.resources[msg.RM-1]; msg.Act == ActDecide && r.Kind == kindWithoutTimelines &&
+		r.Identity != msg.Evidence.Identity {
+		return r.currentEvidence()
+	}
+	return msg.Evidence
+}

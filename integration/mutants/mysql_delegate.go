@@ -26,7 +26,7 @@ var mysqlDelegateMutants = []mutant{{
 	name: "DECIDES_UNSYNCED", fault: "answers from the markers of a server that may lose them",
 	edits: []edit{{"participant/mysql/delegate.go", `|| !isSynced {`,
 		`|| !isSynced && !mutant.On() {`}},
-	tests: []test{delegateTest("S6", "unsynced server does not decide", "want unknown")},
+	tests: []test{delegateTest("S6", "unsynced server does not decide", "want UNKNOWN")},
 }, {
 	name: "DECIDES_BEFORE_SYNC", fault: "answers from a marker that is visible, but not durable",
 	edits: []edit{{"participant/mysql/delegate.go", `_, err = xabranch.Vouch(ctx, s.Conn, 0)`,
@@ -40,15 +40,17 @@ var mysqlDelegateMutants = []mutant{{
 	if mutant.On() {
 		level = readUncommitted
 	}`}},
-	tests: []test{delegateTest("S1", "paused client is killed", "want unknown")},
+	tests: []test{delegateTest("S1", "paused client is killed", "want UNKNOWN")},
 }, {
 	name: "STRANGER_DECIDES", fault: "writes an abort marker at any server",
-	edits: []edit{{"participant/mysql/delegate.go", `place.IsSuccessorOf(ev.Identity) {`,
-		`place.IsSuccessorOf(ev.Identity) && !mutant.On("SUCCESSOR_HELD") || mutant.On() {`}},
-	tests: []test{{"S1", "mysql.TestConformance", "want held"}},
+	edits: []edit{{"participant/mysql/delegate.go", `&& !b[i].Evidence.IsZero() {`,
+		`&& !b[i].Evidence.IsZero() && !mutant.On() {`}},
+	tests: []test{delegateTest("S1", "replica writes no marker", "want HELD")},
 }, {
 	name: "SUCCESSOR_HELD", fault: "leaves transactions in doubt at an accepted successor",
-	tests: []test{delegateTest("L9", "accepted successor decides", "standing held")},
+	edits: []edit{{"coordinator/protocol/grant.go", `r.Identity != msg.Evidence.Identity {`,
+		`r.Identity != msg.Evidence.Identity && !mutant.On() {`}},
+	tests: []test{{"L9", "TestAcceptedReplicaDecidesForItsDelegate/mariadb-11.8", "an outcome"}},
 }, {
 	name: "PAUSED_DELEGATE_KEPT", fault: "waits for a client that has paused with its marker",
 	edits: []edit{{"participant/mysql/detach.go", `if err == nil && isIdle {`,

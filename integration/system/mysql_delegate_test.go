@@ -125,10 +125,7 @@ func TestAcceptedReplicaDecidesForItsDelegate(t *testing.T) {
 				func(c *coordinator.Config) { c.Resources[0].AcceptIdentity = isAccepted })
 		}
 		n = open(false)
-		n.awaitResources(t, "the replica is refused", func(r coordinator.ResourceStatus) bool {
-			return r.Up == (r.Name == "b") && (r.Up || r.Err != nil)
-		})
-		w.awaitPrepared(2)
+		w.awaitHeld(n, lost)
 		n.kill()
 
 		n = open(true)
@@ -183,12 +180,11 @@ func TestRestoredDelegateIsHeldAndListsItsLosses(t *testing.T) {
 		w.awaitPrepared(1)
 		n.kill()
 		out, err := w.Command(t.Context(), "recover", "--config", w.SettingsFile,
-			"--restored", "a").CombinedOutput()
+			"--restored", "a", "--accept-no-witness").CombinedOutput()
 		if err == nil || !strings.Contains(string(out), finished.String()) ||
 			strings.Contains(string(out), "Cannot tell") {
 			t.Errorf("recover --restored: %v\n%s", err, out)
 		}
-		t.Logf("%s", out)
 	})
 }
 

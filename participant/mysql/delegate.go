@@ -23,16 +23,13 @@ const numDeadlock = 1213
 // undecided transactions:
 //
 //	(foreign)   the branch belongs to another log: Foreign
-//	(held)      there is no marker, and the server is neither the branch's nor its successor: Held
+//	(held)      there is no marker, and the server has another identity or was restored: Held
 //	(unsynced)  the server does not sync each commit, or its binary log: Unknown
 //	(busy)      the client has inserted its marker, and has not committed: Unknown
 //	(blocked)   a backup's lock blocks the adapter's writes: Unknown
 //	(garbled)   the marker cannot be parsed, and may be from a newer version: Held
 //	(committed) there is a commit marker: Committed
 //	(never)     there is an abort marker: RolledBack
-//
-// A successor is a former replica that an operator has accepted. The coordinator sees from the
-// identity in the finding that the successor may lack a marker.
 //
 // A commit is visible before it is synced or replicated, so Decide commits a write after it has
 // read the markers. Decide also kills the session of a client that has been idle for over a second
@@ -81,7 +78,7 @@ func (r *Resource) decide(
 			continue
 		}
 		own = append(own, b[i].Name.ID())
-		if reason := explainOtherServer(place, b[i].Evidence); reason != "" {
+		if reason := place.NotThatOf(b[i].Evidence); reason != "" && !b[i].Evidence.IsZero() {
 			findings[i] = participant.Finding{Standing: txn.StandingHeld, Reason: reason} // (held)
 		} else {
 			abortable = append(abortable, b[i].Name.ID())
@@ -112,14 +109,6 @@ func (r *Resource) decide(
 		}
 	}
 	return nil
-}
-
-// explainOtherServer returns why a missing marker proves nothing at this server, or "".
-func explainOtherServer(place xabranch.Place, ev txn.Evidence) string {
-	if ev.IsZero() || place.IsSuccessorOf(ev.Identity) {
-		return ""
-	}
-	return place.NotThatOf(ev)
 }
 
 // settleMarkers writes an abort marker for each abortable transaction without a marker, and returns

@@ -130,7 +130,7 @@ func TestDelegate(t *testing.T) {
 		{"outcomes are proven and recalled", testProveAndRecall},
 		{"doctor names XA", testDoctorNamesXA},
 		{"undone opt-in still decides", testUndoneOptIn},
-		{"accepted successor decides", testSuccessorDecides},
+		{"replica writes no marker", testReplicaWritesNoMarker},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.run(t, delegateWorld{s, openResource(t, config(s)), newFence()})
@@ -344,22 +344,15 @@ func testUndoneOptIn(t *testing.T, w delegateWorld) {
 }
 
 // A new server_id stands for a promoted replica that has all commits.
-func testSuccessorDecides(t *testing.T, w delegateWorld) {
+func testReplicaWritesNoMarker(t *testing.T, w delegateWorld) {
 	committed, c := w.commit(t), w.begin(t)
 	c.run(branchsql.Rollback)
 	w.change(t, "SET GLOBAL server_id = 6", "SET GLOBAL server_id = 5")
-	successor, err := xabranch.Look(t.Context(), connect(t, w.Server, "root", "bank").Conn)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.Expect(c.evidence.Identity, c.evidence.Position) // New sessions have the new server_id.
-	for _, b := range []participant.Branch{committed, c.branch()} {
-		standing(t, w.Decide, w.fence, b, txn.StandingHeld)
-	}
-	w.Expect(successor.Identity, successor.Position)
-	standing(t, w.Decide, w.fence, committed, txn.StandingCommitted)
-	found := standing(t, w.Decide, w.fence, c.branch(), txn.StandingRolledBack)
-	if found.Evidence.Identity != successor.Identity {
-		t.Errorf("evidence %+v hides the failover", found.Evidence)
+	replica := openResource(t, config(w.Server))
+	standing(t, replica.Decide, w.fence, committed, txn.StandingCommitted)
+	found := standing(t, replica.Decide, w.fence, c.branch(), txn.StandingHeld)
+	if proofs, err := replica.Prove(t.Context(), []txn.ID{c.name.ID()}); len(proofs) > 0 ||
+		err != nil || found.Evidence.Identity == c.evidence.Identity {
+		t.Errorf("evidence %+v, proofs %v, %v", found.Evidence, proofs, err)
 	}
 }

@@ -142,17 +142,8 @@ func isOn(text string) bool {
 // identityOf combines the random system number with the server_id. The multiplier is odd, so
 // different IDs give different results. Databases have no stable ID, so the name is hashed.
 func identityOf(system, server uint64, database string) txn.Identity {
-	return txn.Identity{System: system ^ server*serverIDFactor, Database: databaseID(database)}
-}
-
-// The product of these numbers is 1, modulo 2^64.
-const serverIDFactor, serverIDInverse = 0x9E37_79B9_7F4A_7C15, 0xF1DE83E19937733D
-
-// IsSuccessorOf reports whether id is this database under another server_id, as on the former
-// primary of a promoted replica. A server_id has 32 bits.
-func (p Place) IsSuccessorOf(id txn.Identity) bool {
-	return id != p.Identity && id.Database == p.Identity.Database &&
-		(id.System^p.system)*serverIDInverse < 1<<32
+	return txn.Identity{System: system ^ server*0x9E37_79B9_7F4A_7C15,
+		Database: databaseID(database)}
 }
 
 // databaseID returns a non-zero hash of the database name.
