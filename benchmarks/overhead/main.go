@@ -4,8 +4,8 @@
 //
 // It starts two workers for each framework, with the last argument "own" or "gavel", and measures
 // them in turn. For each input line, "write" or "read", a worker runs a batch of transactions. It
-// prints the CPU time of one transaction in microseconds, first its own and then its PostgreSQL
-// backend's. The program needs Linux.
+// prints the CPU time of one transaction in microseconds, first its own and then its database
+// session's. The program needs Linux.
 package main
 
 import (
@@ -26,13 +26,21 @@ import (
 )
 
 // framework has a command line that is relative to the folder of the workers.
-type framework struct{ name, command string }
+type framework struct {
+	name, command string
+	// isAtMariaDB is true if the database that the framework uses is a MariaDB with markers.
+	isAtMariaDB bool
+}
 
 var frameworks = []framework{
-	{"Django", "python django"},
-	{"SQLAlchemy", "python sqlalchemy"},
-	{"SQLAlchemy, two binds", "python sqlalchemy-binds"},
-	{"Spring with JPA", "spring/run"},
+	{"Django", "python django", false},
+	{"SQLAlchemy", "python sqlalchemy", false},
+	{"SQLAlchemy, two binds", "python sqlalchemy-binds", false},
+	{"Spring with JPA", "spring/run", false},
+	{"MariaDB, Django on mysqlclient", "python django mysqldb", true},
+	{"MariaDB, Django on PyMySQL", "python django pymysql", true},
+	{"MariaDB, SQLAlchemy on mysqlclient", "python sqlalchemy mysqldb", true},
+	{"MariaDB, SQLAlchemy on PyMySQL", "python sqlalchemy pymysql", true},
 }
 
 func main() { section.Main(run) }
@@ -40,6 +48,8 @@ func main() { section.Main(run) }
 type benchmark struct {
 	section.Section
 	workers, only string
+	// atMariaDB starts with the first framework that needs it.
+	atMariaDB *rig.Rig
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -53,6 +63,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if b.Rounds <= 0 {
 		return errors.New("-rounds must be positive")
 	}
+	return b.Run(ctx, b.measureAll, newConfig())
+}
+
+func newConfig() rig.Config {
 	config := section.NewConfig(rig.BankA, rig.BankB)
 	for i := range config.Databases {
 		config.Databases[i].Socket = false
@@ -60,7 +74,20 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	config.Coordinators = 1
 	config.Schema = []string{"CREATE TABLE acct (id int PRIMARY KEY, bal bigint)",
 		"INSERT INTO acct VALUES (1, 0)", "GRANT ALL ON acct TO " + rig.AppRole}
-	return b.Run(ctx, b.measureAll, config)
+	return config
+}
+
+func (b *benchmark) getRig(ctx context.Context, f framework) (_ *rig.Rig, err error) {
+	if !f.isAtMariaDB {
+		return b.Rigs[0], nil
+	}
+	if b.atMariaDB == nil {
+		config := newConfig()
+		config.Databases[0] = rig.DatabaseConfig{Name: rig.BankA, Markers: true,
+			Schema: config.Schema}
+		b.atMariaDB, err = b.StartRig(ctx, config)
+	}
+	return b.atMariaDB, err
 }
 
 const introduction = `
@@ -68,15 +95,15 @@ const introduction = `
 
 The table has the CPU time of one transaction with gavel, as a multiple of the time with the
 framework's own engine, session class or JpaTransactionManager. **Above 1, gavel costs more.** Plain
-commit is on, and one caller uses one PostgreSQL. Each figure is the median of %d rounds in which
-both programs ran in turn, with minimum and maximum in brackets. Python uses psycopg 3;
-psycopg2 costs more, because gavel guards each of its transactions.
+commit is on, and one caller uses one PostgreSQL, or one MariaDB with markers. Each figure is the
+median of %d rounds in which both programs ran in turn, with minimum and maximum in brackets. At
+PostgreSQL, Python uses psycopg 3; psycopg2 costs more, because gavel guards each transaction.
 
 `
 
 func (b *benchmark) measureAll(ctx context.Context) error {
 	fmt.Fprintf(b.Report, introduction, b.Rounds)
-	b.AddRow("one database", "application", "without gavel", "PostgreSQL", "without gavel")
+	b.AddRow("one database", "application", "without gavel", "server", "without gavel")
 	b.AddRow("---", "---", "---", "---", "---")
 	for _, f := range frameworks {
 		if !strings.Contains(f.name, b.only) {
@@ -90,10 +117,13 @@ func (b *benchmark) measureAll(ctx context.Context) error {
 }
 
 func (b *benchmark) measureFramework(ctx context.Context, f framework) error {
+	r, err := b.getRig(ctx, f)
+	if err != nil {
+		return err
+	}
 	var workers [2]worker
 	for i, engine := range []string{"own", "gavel"} {
-		var err error
-		if workers[i], err = b.startWorker(ctx, f.command+" "+engine); err != nil {
+		if workers[i], err = b.startWorker(ctx, r, f.command+" "+engine); err != nil {
 			return err
 		}
 	}
@@ -124,8 +154,8 @@ type worker struct {
 }
 
 // startWorker starts a process that ends with the run.
-func (b *benchmark) startWorker(ctx context.Context, command string) (worker, error) {
-	words, r := strings.Fields(command), b.Rigs[0]
+func (b *benchmark) startWorker(ctx context.Context, r *rig.Rig, command string) (worker, error) {
+	words := strings.Fields(command)
 	cmd := exec.CommandContext(ctx, filepath.Join(b.workers, words[0]), words[1:]...)
 	cmd.Env = append(os.Environ(), "BANK_A="+r.Databases[0].AppURL(),
 		"BANK_B="+r.Databases[1].AppURL(), "GAVEL_URL=http://"+r.Coordinators[0].HTTP)

@@ -1,4 +1,7 @@
-"""Runs transactions at one of two configured databases: worker.py django|sqlalchemy|sqlalchemy-binds own|gavel."""
+"""Runs transactions at one of two configured databases.
+
+worker.py django|sqlalchemy|sqlalchemy-binds [mysqldb|pymysql] own|gavel
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,12 @@ from urllib.parse import urlsplit
 
 URLS = {name: os.environ[name.upper()] for name in ("bank_a", "bank_b")}
 RUNS = 200
+DRIVER = sys.argv[2] if len(sys.argv) > 3 else "psycopg"
+BACKEND_SQL = (
+    "SELECT pg_backend_pid()"
+    if DRIVER == "psycopg"
+    else "SELECT tid FROM information_schema.processlist WHERE id = CONNECTION_ID()"
+)
 
 #: Runs one transaction. The argument says whether it writes.
 Workload = Callable[[bool], None]
@@ -25,12 +34,17 @@ def start_django(uses_gavel: bool) -> tuple[Workload, int]:
 
     def describe(name: str) -> dict[str, Any]:
         url = urlsplit(URLS[name])
+        vendor = "mysql" if url.scheme == "mysql" else "postgresql"
         return {
-            "ENGINE": "gavel.django.postgresql" if uses_gavel else "django.db.backends.postgresql",
+            "ENGINE": f"gavel.django.{vendor}" if uses_gavel else f"django.db.backends.{vendor}",
             "GAVEL_RESOURCE": name, "NAME": url.path[1:], "HOST": url.hostname, "PORT": url.port,
-            "USER": url.username, "PASSWORD": url.password,
+            "USER": url.username, "PASSWORD": url.password or "",
         }  # fmt: skip
 
+    if DRIVER == "pymysql":
+        import pymysql
+
+        pymysql.install_as_MySQLdb()
     settings.configure(DATABASES={"default": describe("bank_a"), "other": describe("bank_b")})
     django.setup()
 
@@ -47,8 +61,9 @@ def start_django(uses_gavel: bool) -> tuple[Workload, int]:
                 account.bal += 1
                 account.save()
 
-    connection.ensure_connection()
-    return run, connection.connection.info.backend_pid
+    with connection.cursor() as cursor:
+        cursor.execute(BACKEND_SQL)
+        return run, cursor.fetchone()[0]
 
 
 def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
@@ -65,7 +80,8 @@ def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
     class OtherBase(orm.DeclarativeBase):
         pass
 
-    a, b = (sa.create_engine(url.replace("postgres:", "postgresql+psycopg:", 1)) for url in URLS.values())
+    dialects = {"postgres": "postgresql+psycopg", "mysql": f"mysql+{DRIVER}"}
+    a, b = (sa.create_engine(url.set(drivername=dialects[url.drivername])) for url in map(sa.make_url, URLS.values()))
     options: dict[str, Any] = {"binds": {Base: a, OtherBase: b}} if has_binds else {"bind": a}
     if uses_gavel:
         import gavel.sqlalchemy
@@ -83,7 +99,7 @@ def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
                 session.commit()
 
     with a.connect() as connection:
-        return run, connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+        return run, connection.exec_driver_sql(BACKEND_SQL).scalar_one()
 
 
 def read_cpu_times(backend: int) -> tuple[float, float]:
@@ -91,7 +107,7 @@ def read_cpu_times(backend: int) -> tuple[float, float]:
 
 
 def main() -> None:
-    name, uses_gavel = sys.argv[1], sys.argv[2] == "gavel"
+    name, uses_gavel = sys.argv[1], sys.argv[-1] == "gavel"
     run, backend = start_django(uses_gavel) if name == "django" else start_sqlalchemy(uses_gavel, "binds" in name)
     for line in sys.stdin:
         writes, before = line.strip() == "write", read_cpu_times(backend)
