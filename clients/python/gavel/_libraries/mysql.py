@@ -44,38 +44,35 @@ class _Driver(MysqlDriver):
             connection._gavel_session.next_modes = vars(connection).pop("_gavel_next_modes", ())
             connection.__class__ = _derive_guarded_class(connection.__class__)
         self.session = connection._gavel_session
+        self.is_autocommit, self.get_thread_id = connection.get_autocommit, connection.thread_id
 
     def status(self) -> Status:
-        if not self._connection.open:
+        if self.session.is_closed or not self._connection._gavel_is_open:
             return Status.CLOSED
         return Status.OPEN if self.session.may_have_transaction else Status.IDLE
 
     def run(self, statement: str) -> list[str]:
-        self._save_last_values()
+        self.save_last_values()
         cursor = self._cursor_class(self._connection)
         self.call_unguarded(lambda: cursor.execute(statement))
         values = [value for row in cursor.fetchall() for value in row] if cursor.description else [cursor.lastrowid]
         return [value.decode(errors="replace") if isinstance(value, bytes) else str(value) for value in values]
 
-    def run_command(self, statement: str) -> int:
+    def run_command(self, statement: str) -> None:
+        self.call_unguarded(functools.partial(self._connection._gavel_base.query, self._connection, statement))
+
+    def count_affected_rows(self) -> int:
+        return int(self._connection._gavel_base.affected_rows(self._connection))
+
+    def save_last_values(self) -> None:
         connection, base = self._connection, self._connection._gavel_base
-        self._save_last_values()
-        self.call_unguarded(lambda: base.query(connection, statement))
-        return int(base.affected_rows(connection))
-
-    def _save_last_values(self) -> None:
-        connection = self._connection
         if self.session.last_values is None:
-            self.session.last_values = {name: read(connection) for name, read in connection._gavel_value_readers}
-
-    def is_autocommit(self) -> bool:
-        return bool(self._connection.get_autocommit())
+            self.session.last_values = {
+                name: getattr(base, name)(connection) for name in _LAST_VALUES if hasattr(base, name)
+            }
 
     def has_backslash_escapes(self) -> bool:
         return len(self._connection.escape_string("\\")) > 1
-
-    def get_thread_id(self) -> int:
-        return int(self._connection.thread_id())
 
     def set_idle_autocommit(self, is_on: bool) -> None:
         try:
@@ -151,9 +148,9 @@ class MysqlclientDriver(_Driver):
         require_version("mysqlclient", ".".join(map(str, sys.modules["MySQLdb"].version_info[:3])), "2.1")
         patch_mysql_drivers()
         super().__init__(connection, "MySQLdb")
-        self.renew()
+        self.record_socket()
 
-    def renew(self) -> None:
+    def record_socket(self) -> None:
         # The library may refuse calls of other threads during a statement.
         self._descriptor = self._connection.fileno() if self._connection.open else -1
         self._inode = self._read_inode()
@@ -215,7 +212,7 @@ def _record_next_mode(base: Any) -> None:
     def wrap(original: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(original)
         def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
-            result, fields = original(connection, *args, **kwargs), vars(connection)
+            result, fields = original(connection, *args, **kwargs), connection.__dict__
             if "_gavel_session" not in fields:
                 text = args[0] if args else kwargs.get("sql", kwargs.get("query", "COMMIT"))
                 text = _decode_text(text[:_MAX_UNGUARDED_TEXT])
@@ -347,11 +344,6 @@ def _close_connection(connection: Any, send: Send) -> None:
         send()
 
 
-def _read_last_value(connection: Any, send: Send, *, name: str) -> Any:
-    values = connection._gavel_session.last_values
-    return send() if values is None else values[name]
-
-
 def _require_open(connection: Any) -> Session:
     session: Session = connection._gavel_session
     if session.is_closed:
@@ -376,7 +368,6 @@ _INTERCEPTORS: dict[str, Callable[..., Any]] = {
     "change_user": _replace_session,
     "ping": _ping_server,
     "close": _close_connection,
-    **{name: functools.partial(_read_last_value, name=name) for name in _LAST_VALUES},
 }
 
 
@@ -390,11 +381,27 @@ def _derive_guarded_class(base: Any) -> type:
                 return send()
             return intercept(connection, send, *args, *kwargs.values())
 
-        return method
+        def read_results(connection: Any, *args: Any, **kwargs: Any) -> Any:
+            """Is a cheaper `method` for an ordinary transaction. mysqlclient makes three such calls a statement."""
+            if type(get_claim_by_id(id(connection))) is UnguardedBranch and not connection._gavel_session.is_closed:
+                return getattr(base, name)(connection, *args, **kwargs)
+            return method(connection, *args, **kwargs)
+
+        return read_results if intercept in (_read_results, _read_next_result) else method
+
+    def keep_value(name: str) -> Callable[[Any], Any]:
+        def read_value(connection: Any) -> Any:
+            session = connection._gavel_session
+            if session.last_values is None or session.sender == threading.get_ident():
+                return getattr(base, name)(connection)
+            return session.last_values[name]
+
+        return read_value
 
     members: dict[str, Any] = {name: guard(name, call) for name, call in _INTERCEPTORS.items() if hasattr(base, name)}
+    members.update({name: keep_value(name) for name in _LAST_VALUES if hasattr(base, name)})
     members["open"] = property(lambda self: not self._gavel_session.is_closed and base.open.__get__(self))
-    members["_gavel_value_readers"] = [(name, getattr(base, name)) for name in _LAST_VALUES if hasattr(base, name)]
+    members["_gavel_is_open"] = base.open
     members["closed"] = property(lambda self: not self.open)
     return type(base.__name__, (base,), {"_gavel_base": base, **members})
 

@@ -71,7 +71,8 @@ class MysqlBranch(Guard):
         return not self.is_enclosed and self.run_internal(inspect)
 
     async def adopt(self, enlistment: Enlistment) -> None:
-        earlier, self._enlistment = self._earlier, enlistment
+        earlier, driver, self._enlistment = self._earlier, self.driver, enlistment
+        driver.record_socket()  # After a reconnect, LOCK finds another session.
         if isinstance(earlier, UnguardedBranch) and earlier.transaction:
             self._transaction = self.delegate = earlier.transaction
             self._state, self._last_statements = _State.OPEN, earlier.last_statements
@@ -88,7 +89,7 @@ class MysqlBranch(Guard):
                     "join before the first statement: commit or roll back before the block"
                 )
             driver.session.may_have_transaction = False
-            driver.renew()  # Until the start, the library may reconnect.
+            driver.record_socket()  # Until the start, the library may reconnect.
             if scope.is_isolated:
                 self.barrier = Barrier(scope, self.resource, enlistment, driver, barriers)
         self.has_begun = True
@@ -113,6 +114,7 @@ class MysqlBranch(Guard):
         modes = ([f"ISOLATION LEVEL {level}"] if level else []) + (["READ ONLY"] if self._enlistment.read_only else [])
         self._state = _State.UNKNOWN
         try:
+            self.driver.save_last_values()
             self._transaction.check_server()
             self._transaction.start(modes)
         except Exception as error:
@@ -241,6 +243,7 @@ class MysqlBranch(Guard):
         self.check_finished()
         self.is_ending, self._state = True, _State.UNKNOWN
         try:
+            self.driver.save_last_values()
             self.watch_call(self._transaction.commit)
         except Exception as error:
             self.record_error(error)
@@ -357,7 +360,7 @@ class MysqlBranch(Guard):
         self._clean_up(self._roll_back_delegate if self.delegate else send)
 
     def _roll_back_delegate(self) -> None:
-        self.driver.run_command(sql.ROLLBACK)
+        self.driver.run(sql.ROLLBACK)
 
     def _clean_up(self, end: Callable[[], None] = lambda: None) -> bool:
         """Runs the last step of the server's transaction, and resets the session. Reports whether that succeeded."""

@@ -48,26 +48,30 @@ class Session:
 
 class MysqlDriver(Driver):
     session: Session
+    #: Reports the mode in the server's last reply.
+    is_autocommit: Callable[[], bool]
+    #: Returns the session's number from the handshake.
+    get_thread_id: Callable[[], int]
 
     @abc.abstractmethod
     def run(self, statement: str) -> list[str]:
         """Runs a statement of this package. Returns the values of all rows, or else the generated key."""
 
     @abc.abstractmethod
-    def run_command(self, statement: str) -> int:
-        """Is a cheaper `run` for a statement without rows. Returns the number of affected rows."""
+    def run_command(self, statement: str) -> None:
+        """Is a cheaper `run` for a statement without rows. It does not call `save_last_values`."""
 
     @abc.abstractmethod
-    def is_autocommit(self) -> bool:
-        """Reports the mode in the server's last reply."""
+    def save_last_values(self) -> None:
+        """Must come before a statement of this package, if the program may still read its own statement's values."""
+
+    @abc.abstractmethod
+    def count_affected_rows(self) -> int:
+        """Returns the number for the last statement."""
 
     @abc.abstractmethod
     def has_backslash_escapes(self) -> bool:
         """Reports the mode in the server's last reply."""
-
-    @abc.abstractmethod
-    def get_thread_id(self) -> int:
-        """Returns the session's number from the handshake."""
 
     @abc.abstractmethod
     def send(self, statement: str) -> None:
@@ -92,8 +96,11 @@ class MysqlDriver(Driver):
     def drop_stream(self, fail: Callable[[], Exception]) -> None:
         """Must come before a statement that would silently discard streamed rows. A later fetch raises `fail()`."""
 
+    def record_socket(self) -> None:
+        """Must come before `has_lost_session` and `disconnect`."""
+
     def has_lost_session(self) -> bool:
-        """Reports whether the library has reconnected since `renew` without the guard's knowledge, or is about to."""
+        """Reports whether the library has reconnected since `record_socket`, or is about to."""
         return False
 
     @property
@@ -158,7 +165,7 @@ class MysqlDriver(Driver):
     def may_delegate(self) -> bool:
         """Reports whether the next transaction can do without XA. A positive answer is kept for the session."""
         server = self.session.server
-        if server and server.may_delegate and not self.has_reconnected():
+        if server and server.may_delegate and self.get_thread_id() == self.session.identified_thread:
             return True
         if server and not server.may_delegate and self.is_identified(None):
             return False
@@ -192,10 +199,6 @@ class MysqlDriver(Driver):
             is_known = session.server and session.server.may_delegate and session.server.session == server.session
             server = Server(row + (["1"] if is_known else self.run(sql.CAN_DELEGATE)), read_at)
         session.server, session.identified_thread = server, self.get_thread_id()
-
-    def has_reconnected(self) -> bool:
-        """Reports whether the library has replaced the session since IDENTIFY."""
-        return self.get_thread_id() != self.session.identified_thread
 
     def refresh_identity(self) -> None:
         """Notices a restore, and the end of the opt-in. It must not run within a transaction."""

@@ -45,7 +45,7 @@ class DelegateTransaction(UnnamedTransaction):
         if session.may_have_transaction:  # The guard would become a part of an open transaction.
             driver.inspect_server()
         self._set_guard(modes)
-        if driver.has_reconnected():  # The library has lost the settings.
+        if driver.get_thread_id() != session.identified_thread:  # The library has reconnected, and lost the settings.
             driver.inspect_server()
             self._set_guard(modes)
         session.may_have_transaction, session.next_modes = False, ()
@@ -58,7 +58,8 @@ class DelegateTransaction(UnnamedTransaction):
         if driver.is_autocommit():
             self._restores_autocommit = True
             driver.run_command("SET autocommit = 0")
-        driver.set_modes(modes)
+        if modes:
+            driver.set_modes(modes)
         driver.run_command(sql.SET_GUARD)
 
     def record_text(self, text: str, statements: list[str], *, watches_programs: bool) -> None:
@@ -100,7 +101,7 @@ class DelegateTransaction(UnnamedTransaction):
             raise CheckError("3D000", OTHER_DATABASE)
         decision = base64.b64decode(grant["decision"]).hex()
         try:
-            count = driver.run_command(self.name.fill_text(sql.INSERT_MARKER, f"'{id}'", f"X'{decision}'"))
+            driver.run(self.name.fill_text(sql.INSERT_MARKER, f"'{id}'", f"X'{decision}'"))
         except Exception as error:
             number = get_error_number(error)
             if number == sql.DUPLICATE_KEY:
@@ -108,7 +109,7 @@ class DelegateTransaction(UnnamedTransaction):
             if number in sql.BAD_SETTINGS or number in sql.NO_ACCESS:
                 raise CheckError("40001", "the marker was refused: a setting or a privilege has changed") from error
             raise
-        if count != 1:
+        if (count := driver.count_affected_rows()) != 1:
             raise CheckError("55000", f"the INSERT of the marker must affect one row (got {count})")
         self._doubts_server = False
 
@@ -172,7 +173,6 @@ class UnguardedBranch(OrdinaryBranch):
         if self.driver.may_delegate() and not self.driver.session.may_have_transaction:
             transaction = DelegateTransaction(self.driver)
             transaction.start(())
-            self.driver.renew()  # Until the start, the library may reconnect.
             self.transaction = transaction
         return self.transaction
 

@@ -35,7 +35,8 @@ XA = re.compile(r"XA\b", re.I)
 _WITH_SETTINGS = r"(?:SET\s+STATEMENT\b.*?\bFOR\s+)?"
 _COMMITTING_SET = r"SET\b(?:\s+(?:PASSWORD|DEFAULT\s+ROLE)\b|.*(?<![\w$])autocommit\s*:?=(?!\s*(?:0|OFF)\b))"
 _SESSION_ONLY = (
-    rf"(?!{_COMMITTING_SET})SET\b(?!\s+STATEMENT\b)|(?:USE|PREPARE|DEALLOCATE|DROP\s+PREPARE|GET)\b|{_ROLLBACK_TO}\b"
+    rf"(?!{_COMMITTING_SET})SET\b(?!\s+STATEMENT\b)"
+    rf"|(?:USE|PREPARE|DEALLOCATE|DROP\s+PREPARE|GET|KILL|{_ROLLBACK_TO})\b"
 )
 _TEMPORARY_DDL = r"(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?\b"
 #: The statement cannot commit, and only a function that it calls could change rows.

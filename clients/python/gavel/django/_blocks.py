@@ -110,7 +110,7 @@ def _create_ordinary(named: list[Any], exempt: set[str]) -> OrdinaryBlock | None
     client = get_client(aliases)
     if not (can_be_ordinary(client) and all(map(is_free, named))):
         return None
-    if first.vendor == "mysql" and not was_delegate(client, get_resource(first)):
+    if first.vendor == "mysql" and (first.gavel_allows_ddl or not was_delegate(client, get_resource(first))):
         return None
     timeout = _read_timeout()
     first.close_if_health_check_failed()

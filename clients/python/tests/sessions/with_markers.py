@@ -19,6 +19,7 @@ from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables, read_row
 from sqlalchemy import exc, insert, orm, text
 
 import gavel
+from gavel._libraries.find_driver import find_driver
 from gavel._mysql.ordinary import DelegateTransaction
 from gavel._transport.responses import REQUEST_GRANT, CallError
 
@@ -241,11 +242,12 @@ class Markers(Shop):
     def test_reconnect_before_the_commit_is_no_success(self) -> None:
         def reconnect_and_commit(transaction: DelegateTransaction) -> None:
             kill_session(connection)
-            with mock.patch.object(transaction._driver, "has_lost_session", bool, create=True):
-                MODULE.connections.Connection.__init__(connection, **parse_mysql_url(os.environ["BANK_A"]))
+            # A proxy could replace the session like this, without the library's knowledge.
+            vars(transaction._driver)["_connection"] = find_driver(MODULE.connect(**address)).key
             commit(transaction)
 
         connection, commit = self.connect_bare(), DelegateTransaction.commit
+        address = parse_mysql_url(os.environ["BANK_A"])
         self.enterContext(mock.patch.object(DelegateTransaction, "commit", reconnect_and_commit))
         with self.assertRaises(gavel.Aborted), self.client.transaction() as tx:
             add_row(tx.join(NAMES[0], connection))
