@@ -148,7 +148,10 @@ func trueOutcome(c *trial) {
 	expect(transaction(debit, c.credit), "rollback")
 	c.settings.PlainCommit = true
 	expect(single(debit), "commit")
-	expect(single(c.update(bankA, 200_000)), "rollback")
+	// MySQL has no deferred constraints, and the trigger that imitates them needs gavel's row.
+	if !c.hasMarkers || c.mysql[bankA] == nil {
+		expect(single(c.update(bankA, 200_000)), "rollback")
+	}
 	c.expectChanges(-60, 30)
 }
 

@@ -67,9 +67,15 @@ func (c *trial) holdTransfer() heldTransfer {
 	var hasBegun, isTaken atomic.Bool
 	release := sync.OnceFunc(func() { close(released) })
 	begin := func() {
-		c.intercept("CommitTransaction", func(*exchange) {
+		isDelegate := c.hasMarkers && c.delegateBank() == bankA
+		c.intercept("CommitTransaction", func(x *exchange) {
+			if isDelegate && x.request["delegate"] != nil {
+				return // The client commits that branch itself, before its report.
+			}
 			if isTaken.CompareAndSwap(false, true) {
-				c.finishPrepared(bankA, "COMMIT", c.prepared(bankA))
+				if !isDelegate {
+					c.finishPrepared(bankA, "COMMIT", c.prepared(bankA))
+				}
 				close(held)
 			}
 			c.waitFor("the release of the transfer", released)
@@ -127,7 +133,11 @@ func barrierWaits(c *trial) {
 
 	c.openAccount()
 	c.intercept("CommitTransaction", func(x *exchange) {
-		if strings.Count(fmt.Sprint(x.request["votes"]), "VOTE_YES") != 2 {
+		want := 2
+		if c.hasMarkers {
+			want = 1 // The delegate keeps its locks until it decides.
+		}
+		if strings.Count(fmt.Sprint(x.request["votes"]), "VOTE_YES") != want {
 			c.errorf("a crash would free the locks of a reader that is not prepared")
 		}
 	})
