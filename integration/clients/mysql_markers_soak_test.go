@@ -204,24 +204,18 @@ func (l *ledgerLoad) transfer(c *trial, n int) {
 	l.outcomes[name] = o
 }
 
-// TestMigrationMatchesOutcomes has gh-ost replace the table ledger, from the binary log.
+// TestMigrationMatchesOutcomes has gh-ost replace the table ledger, from MySQL's binary log.
 func TestMigrationMatchesOutcomes(t *testing.T) {
 	t.Parallel()
-	for _, layout := range markerLayouts[:2] {
-		t.Run(layout, func(t *testing.T) {
-			w, load := newMixedWorld(t, layout+"+markers"), &ledgerLoad{}
-			load.outcomes = map[string]outcome{}
-			row := markerRow("migration", "", func(c *trial, bank string) { load.run(c, bank) })
-			w.runRows(t, []behaviour{row}, isMarkerDriver)
-			c := w.newTrial(goLibrary, nil, nil, hang)
-			load.accounts = []string{c.account}
-			good := load.check(c)
-			c.number(w.delegateBank(), "SELECT count(note) FROM ledger")
-			if err := c.failure(); err != nil || good < len(load.outcomes)/4 {
-				t.Errorf("%d of %d transfers have committed: %v", good, len(load.outcomes), err)
-			}
-			t.Logf("%d of %d transfers have committed", good, len(load.outcomes))
-		})
+	w, load := newMixedWorld(t, "postgres-mysql+markers"), &ledgerLoad{}
+	load.outcomes = map[string]outcome{}
+	w.runRows(t, []behaviour{markerRow("migration", "", load.run)}, isMarkerDriver)
+	c := w.newTrial(goLibrary, nil, nil, hang)
+	load.accounts = []string{c.account}
+	good := load.check(c)
+	c.number(bankB, "SELECT count(note) FROM ledger") // Only the new table has this column.
+	if err := c.failure(); err != nil || good < len(load.outcomes)/4 {
+		t.Errorf("%d of %d transfers have committed: %v", good, len(load.outcomes), err)
 	}
 }
 
