@@ -186,6 +186,18 @@ test("after a CALL, a lost session is a rollback only if the counts prove it", a
   await expect(0, 2);
 });
 
+test("a waiting CALL is interrupted, so its rollback is proven", async (t) => {
+  const [{ b: { db }, transfer, after, createProcedure, expect }, other] = [await openBank(t, { size: 2 }), await createAccount()];
+  const [call, rival] = [await createProcedure(other.increment), await db.getConnection()];
+  await rival.query("BEGIN").then(() => rival.query(other.increment));
+  await assert.rejects(transfer(() => new Promise((resolve) => {
+    after(/^CALL/, () => resolve(undefined));
+    call().catch(() => undefined);
+  }).then(fail)), RangeError);
+  await rival.rollback().then(() => rival.release());
+  await expect(0, 0);
+});
+
 test("a deadlock that a procedure has swallowed is retryable", async (t) => {
   const [{ gavel, b: { db }, increment, addA, addB, createProcedure, expect }, other] = [await openBank(t, { size: 2 }), await createAccount()];
   const call = await createProcedure(`DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; ${other.increment}; INSERT INTO acct VALUES ('x${other.id}', 0)`);

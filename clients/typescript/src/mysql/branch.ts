@@ -226,9 +226,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     } catch (error) {
       return { vote: "VOTE_UNKNOWN", reason: `the commit of the marker is not confirmed: ${describeError(error)}` };
     }
-    // The adapter may have seen the marker's lock, and its KILL would hit the connection's next user.
-    if (performance.now() - (delegate.markedAt ?? 0) >= text.LATE_COMMIT_MILLIS) this.#disconnect();
-    else await this.#cleanUp();
+    await this.#cleanUp();
     return { vote: "VOTE_COMMITTED", ...(evidence && { evidence }) };
   }
 
@@ -241,6 +239,11 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   /** Leaves the session clean, attached or closed. */
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
+      // Only the session can prove that a waiting procedure has committed nothing.
+      if (this.#delegate?.mayHaveCommitted && !(await endsWithin(killDelay, this.#tail))) {
+        await this.#session.interrupt();
+        await endsWithin(cleanupTimeout, this.#tail);
+      }
       while (!(await endsWithin(killDelay, this.#tail))) {
         if (this.#ownsSession && this.#session.isBusy && !this.evidence) await this.#session.kill();
       }
@@ -548,11 +551,13 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   /** Runs the last step of the server's transaction, and resets the session. After an error it disconnects, and reports false. */
-  #cleanUp(end?: () => unknown): Promise<boolean> {
-    return this.#resetSession(async () => {
+  async #cleanUp(end?: () => unknown): Promise<boolean> {
+    const hasEnded = await this.#resetSession(async () => {
       await end?.();
       await this.#transaction?.resetSession();
     });
+    if (this.#delegate?.isLate) this.#disconnect();
+    return hasEnded;
   }
 
   async #resetSession(step: () => Promise<void>): Promise<boolean> {

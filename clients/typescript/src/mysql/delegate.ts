@@ -24,10 +24,9 @@ const lostGuard = "the server has ended the transaction, probably for a deadlock
 const readsResult = /^(?:SHOW|GET)\b|\b(?:ROW_COUNT|FOUND_ROWS)\s*\(/i;
 
 export class DelegateTransaction extends OrdinaryTransaction {
-  /** The time at which the marker was sent. */
-  markedAt: number | undefined;
   #named: NamedBranch | undefined;
   #evidence: Evidence | undefined;
+  #markedAt = Infinity;
   #restoresAutocommit = false;
   // The count of transaction ends before statements that may hide one, until it is compared with the count after them.
   #countBefore: number | undefined;
@@ -47,6 +46,11 @@ export class DelegateTransaction extends OrdinaryTransaction {
   /** The next transaction does not identify the server, but it must notice a new position and the end of the opt-in. */
   get needsRefresh(): boolean {
     return this.#named !== undefined && this.session.mayDelegate;
+  }
+
+  /** The adapter may have waited for the marker's lock, and its KILL would hit the connection's next user. */
+  get isLate(): boolean {
+    return performance.now() - this.#markedAt >= text.LATE_COMMIT_MILLIS;
   }
 
   override async admit(): Promise<void> {
@@ -98,7 +102,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
     return this.#forgetOnError(async () => {
       const statement = this.#requireName().fillText(text.INSERT_MARKER, `'${id}'`, `X'${Buffer.from(decision, "base64").toString("hex")}'`);
       if (!this.session.server.isRegistered({ at })) throw createError("40001", "the coordinator has granted the commit at another server");
-      this.markedAt = performance.now();
+      this.#markedAt = performance.now();
       const { affectedRows } = (await this.session.run(statement).catch(explainMarkerError)) as { affectedRows: number };
       if (affectedRows !== 1) throw createError("40001", "the server has not written the marker");
     });

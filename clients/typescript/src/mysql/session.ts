@@ -180,11 +180,20 @@ export class Session {
   /** Closes the connection during a statement. A lock wait would outlast it, so a second connection kills the session. */
   async kill(): Promise<void> {
     this.close();
+    await this.#sendKill(text.KILL_SESSION);
+  }
+
+  /** Ends the running statement, and keeps the session. */
+  interrupt(): Promise<void> {
+    return this.#sendKill(text.KILL_SESSION.replace("CONNECTION", "QUERY"));
+  }
+
+  async #sendKill(template: string): Promise<void> {
     if (!this.#server) return;
     let second: Connection | undefined;
     try {
       second = connectAgain(this.#connection);
-      const killed = runQuery(second, fillText(text.KILL_SESSION, this.#server.id, this.#server.session, this.#server.runMark));
+      const killed = runQuery(second, fillText(template, this.#server.id, this.#server.session, this.#server.runMark));
       if (!(await endsWithin(cleanupTimeout, killed))) throw new Error("the server did not answer");
     } catch (error) {
       if (errorNumber(error) !== text.UNKNOWN_SESSION) emitWarning("a statement could not be cancelled, so its rows may stay locked", error);
