@@ -67,6 +67,8 @@ func listJavaMarkerMutants() []javaMarkerMutant {
 			reconnect + "failoverKeepsTransfersAtomic"},
 		{"mariadb", delegate, "preventReplay();\n      commitIn", "commitIn",
 			reconnect + "replayCommitsALoneFrameworkOnlyOnce"},
+		{"mariadb", delegate, "hasWritten || !hasOnlyQueries", "false",
+			checks + "readOnlyResourceLosesNoWrite"},
 		{"mariadb", delegate, "markedAt != null && ", "false && ",
 			reconnect + "sessionIsClosedAfterALateCommit"},
 		{"mysql", delegate, "isCommitProven ? evidence : null", "evidence",

@@ -286,6 +286,22 @@ final class MarkerChecks {
   }
 
   @Test
+  void readOnlyResourceLosesNoWrite() throws Exception {
+    Transfer transfer = new Transfer();
+    try (Gateway gateway = new Gateway()) {
+      gateway.edit = (request, response) ->
+          response.replaceAll("\"resource\": *\"" + DELEGATE + "\"", "\"readOnly\": true, $0");
+      assertEquals("25006", assertThrows(AbortedException.class,
+          () -> transfer.run(gateway.gavel, pool)).getSQLState());
+      gateway.gavel.transaction(Options.over(), tx -> {
+        Banks.run(tx.join(DELEGATE, pool), "SELECT * FROM ledger");
+        return transfer.credit(tx, POSTGRES, Transfer.POSTGRES_POOL);
+      });
+    }
+    transfer.expect(1, 0, "a read-only resource");
+  }
+
+  @Test
   void grantForAnotherServerIsRefused() throws Exception {
     Transfer transfer = new Transfer();
     try (Gateway gateway = new Gateway()) {

@@ -31,6 +31,7 @@ final class DelegateBranch extends OrdinaryBranch {
   private volatile boolean isInFramework;
   /** A procedure or a text of several statements has run. The counters show whether it commits. */
   private volatile boolean hasUnseenStatements;
+  private boolean hasOnlyQueries = true;
   /** A statement has failed with an error after which the server may have rolled back. */
   private boolean hasRollbackError;
   /** No work has been committed, and the program runs no further statements. */
@@ -120,6 +121,7 @@ final class DelegateBranch extends OrdinaryBranch {
       throw failByStray("COMMIT, ROLLBACK or a statement that commits implicitly (such as CREATE, "
           + "TRUNCATE or LOCK TABLES)", null);
     }
+    hasOnlyQueries = hasOnlyQueries && MysqlText.isQuery(text);
     if (needsCount(text)) {
       hasUnseenStatements = true;
       // The counters miss autocommit, and they are not read before a text that they would disturb.
@@ -159,12 +161,11 @@ final class DelegateBranch extends OrdinaryBranch {
 
   @Override
   void acceptSlot(Slot enlisted) throws SQLException {
-    if (!enlisted.mayDelegate()) {
+    if (!enlisted.mayDelegate() && !enlisted.readOnly()) {
       withoutGrant.add(slot.resource());
       throw new SQLException("the transaction began without XA, but the coordinator cannot grant "
-          + "this resource the commit (the coordinator or sidecar is too old, it runs with "
-          + "--classic, or the resource is read-only): retry the transaction, which then uses XA",
-          RETRYABLE);
+          + "this resource the commit (the coordinator or sidecar is too old, or it runs with "
+          + "--classic): retry the transaction, which then uses XA", RETRYABLE);
     }
     runExclusively(false, () -> {
       slot = enlisted;
@@ -240,6 +241,10 @@ final class DelegateBranch extends OrdinaryBranch {
     if (slot.readOnly()) {
       checkNoFailure();
       checkGuard();
+      // A transaction that began alone is not READ ONLY at the server.
+      if (!transaction.options.readOnly() && (hasWritten || !hasOnlyQueries)) {
+        throw new SQLException("the resource is read-only, so only queries may run there", "25006");
+      }
       return null;
     }
     lockIfNeeded();
