@@ -166,17 +166,19 @@ test("a hidden commit is reported, and the rest rolls back", async (t) => {
 });
 
 test("work after a hidden commit rolls back", async (t) => {
-  const { run, addB, transfer, createProcedure, expect } = await openBank(t);
-  const call = await createProcedure("COMMIT");
-  await assert.rejects(transfer(() => call().then(addB)), isHazard);
+  const { run, increment, addB, transfer, createProcedure, expect } = await openBank(t);
+  for (const body of [`COMMIT; ${increment}`, "SET autocommit = 1"]) {
+    const call = await createProcedure(body);
+    await assert.rejects(transfer(() => call().then(addB)), isHazard);
+  }
   await run("SET sql_mode = 'NO_BACKSLASH_ESCAPES'");
   await assert.rejects(transfer(() => run("DO '\\'; COMMIT").then(addB)), isHazard);
-  await expect(0, 2);
+  await expect(0, 3);
 });
 
 test("after a CALL, a lost session is a rollback only if the counts prove it", async (t) => {
   const { addB, transfer, after, createProcedure, expect } = await openBank(t);
-  const [harmless, commits] = [await createProcedure("DO 1"), await createProcedure("COMMIT")];
+  const [harmless, commits] = [await createProcedure("DO 1"), await createProcedure("START TRANSACTION")];
   after(/^CALL/, /^UPDATE/, faults.reply);
   await assert.rejects(transfer(() => harmless().then(addB)), (error) => !isHazard(error));
   after(/^CALL/, /^UPDATE/, faults.reply);

@@ -64,7 +64,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
     this.#restoresAutocommit = true;
   }
 
-  /** Comes before each command of the program. Reports whether it has sent a query. */
+  /** Comes before each command of the program. Reports whether it has sent a query, and throws if the transaction has ended. */
   async watchStatements(statements: string[], connection: Connection): Promise<boolean> {
     if (statements.some(mayHideCommit) || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
       if (this.#countBefore !== undefined) return false;
@@ -73,7 +73,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
     }
     // The next statement may wait for a lock, and its session may then be killed. The counts are lost with the session.
     if (this.#countBefore === undefined || statements.every((statement) => readsResult.test(statement))) return false;
-    await this.#compareCounts();
+    if (!(await this.#compareCounts())) throw createError("40001", lostGuard);
     return true;
   }
 
@@ -132,11 +132,14 @@ export class DelegateTransaction extends OrdinaryTransaction {
     }
   }
 
-  async #compareCounts(): Promise<void> {
+  /** Reports whether a transaction is open. Only the guard can tell whether it is still the same. */
+  async #compareCounts(): Promise<boolean> {
+    const status = await this.session.readStatus();
     // The server does not count SET autocommit = 1 as a commit.
-    const isAutocommit = ((await this.session.readStatus()) & serverStatus.autocommit) !== 0;
+    const isAutocommit = (status & serverStatus.autocommit) !== 0;
     this.#mayHaveCommitted ||= isAutocommit || (await this.session.countBoundaries()) !== this.#countBefore;
     this.#countBefore = undefined;
+    return (status & serverStatus.inTransaction) !== 0;
   }
 
   #requireName(): NamedBranch {
