@@ -20,26 +20,27 @@ import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** A delegate that loses its session at any step must report what has happened at both banks. */
 final class MarkerReconnectChecks {
   private static final Banks BANK = Transfer.BANK;
   private static final String COMMIT = "COMMIT AND";
+  private static final String MARKER = "INTO gavel.marker";
   /** A part of each statement of a transfer, in their order. */
   private static final List<String> STEPS = List.of("gavel_guard", "UPDATE acct", "GET_LOCK",
-      "RELEASE SAVEPOINT", "INTO gavel.branch", "INTO gavel.marker", COMMIT, "RELEASE_LOCK");
+      "RELEASE SAVEPOINT", "INTO gavel.branch", MARKER, COMMIT, "RELEASE_LOCK");
   private static final String SEQUENTIAL = "mariadb:sequential://HOST";
   private static final String AT_ONCE = "&deniedListTimeout=0";
   private static final String REPLAY = "&transactionReplay=true" + AT_ONCE;
   /** MariaDB's driver ignores the settings that it does not know. */
   private static final String OWN_DRIVER = BANK.url.split(":")[1] + "://HOST";
   private static final String RECONNECT = "&autoReconnect=true";
-  private static final String SILENT = RECONNECT + "&autoReconnectForPools=true";
 
   @Test
   void autoReconnectKeepsTransfersAtomic() throws Exception {
     cutEachStep(OWN_DRIVER, RECONNECT);
-    cutEachStep(OWN_DRIVER, SILENT + "&useLocalSessionState=true");
+    cutEachStep(OWN_DRIVER, RECONNECT + "&autoReconnectForPools=true&useLocalSessionState=true");
   }
 
   @Test
@@ -128,23 +129,18 @@ final class MarkerReconnectChecks {
     transfer.expect(0, 1, "a lost reply");
   }
 
-  /** After an error, MySQL's driver tests its session, and reconnects without a further error. */
   @Test
   void silentReconnectCommitsNoPartOfALoneFramework() throws Exception {
     Transfer transfer = new Transfer();
     GavelJta jta = new GavelJta(Banks.NATIVE);
-    try (HikariDataSource pool = Banks.newPool(BANK.url + SILENT)) {
+    try (Connection switching = newProxy(Connection.class, new SessionSwitcher("DO 1"))) {
       jta.begin();
-      Connection connection = jta.dataSource(Transfer.DELEGATE, pool).getConnection();
+      Connection connection = jta
+          .dataSource(Transfer.DELEGATE, new SingleConnectionDataSource(switching, true))
+          .getConnection();
       transfer.credit(connection);
-      String session = Banks.readSession(connection);
-      assertThrows(SQLException.class, () -> Banks.run(connection, "SELECT missing"));
-      BANK.killSession(session);
-      try {
-        transfer.credit(connection);
-      } catch (SQLException e) {
-        assertTrue(e.getSQLState().startsWith("08"), e.toString());
-      }
+      Banks.run(connection, "DO 1");
+      transfer.credit(connection);
       assertThrows(RollbackException.class, jta::commit);
     }
     transfer.expect(0, 0, "a new session");
@@ -153,7 +149,7 @@ final class MarkerReconnectChecks {
   @Test
   void commitInANewSessionProvesNothing() throws Exception {
     Transfer transfer = new Transfer();
-    try (Connection connection = newProxy(Connection.class, new SessionSwitcher())) {
+    try (Connection connection = newProxy(Connection.class, new SessionSwitcher(MARKER))) {
       assertThrows(AbortedException.class, () -> Banks.NATIVE.transaction(Options.over(), tx -> {
         transfer.credit(tx.join(Transfer.DELEGATE, connection));
         return transfer.credit(tx, Transfer.POSTGRES, Transfer.POSTGRES_POOL);
@@ -175,11 +171,14 @@ final class MarkerReconnectChecks {
     }
   }
 
-  /** Imitates a pooler that continues in a new session, without an error, after the marker. */
+  /** Imitates a pooler that continues in a new session, without an error, after a text. */
   private static final class SessionSwitcher implements InvocationHandler {
+    private final String text;
     private Connection session = DriverManager.getConnection(BANK.url);
 
-    SessionSwitcher() throws SQLException {}
+    SessionSwitcher(String text) throws SQLException {
+      this.text = text;
+    }
 
     @Override
     public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
@@ -187,17 +186,18 @@ final class MarkerReconnectChecks {
         case "isWrapperFor" -> false;
         case "hashCode" -> hashCode();
         case "equals" -> proxy == args[0];
-        case "createStatement" -> watchForMarker(session.createStatement());
+        case "createStatement" -> watchForText(session.createStatement());
         default -> forward(session, method, args);
       };
     }
 
-    private Statement watchForMarker(Statement statement) {
+    private Statement watchForText(Statement statement) {
       return newProxy(Statement.class, (proxy, method, args) -> {
         Object result = forward(statement, method, args);
-        if (args != null && args[0].toString().contains("INTO gavel.marker")) {
+        if (args != null && args[0].toString().contains(text)) {
           session.close();
           session = DriverManager.getConnection(BANK.url);
+          session.setAutoCommit(false);
         }
         return result;
       });
