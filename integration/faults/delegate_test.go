@@ -43,6 +43,8 @@ func TestDelegateKillTable(t *testing.T) {
 			t.Setenv(testdb.MySQLEnv, server)
 			s := startLayout(t, layout{name: withoutXA,
 				workload: workload.Config{HasDelegate: true}})
+			// gavel init has probed the database before it had markers.
+			probeEvents := s.countXAEvents()
 			for _, step := range steps {
 				for _, kill := range kills {
 					cell := fmt.Sprintf("%s/%s/%s", withoutXA, step, kill.name)
@@ -52,23 +54,22 @@ func TestDelegateKillTable(t *testing.T) {
 				}
 			}
 			s.auditAllRounds()
-			s.checkNoXAEvent()
+			if n := s.countXAEvents(); probeEvents == 0 || n != probeEvents {
+				t.Errorf("the binary log had %d events of XA, and now has %d", probeEvents, n)
+			}
 		})
 	}
 }
 
-func (s *scenario) checkNoXAEvent() {
-	var events, xaEvents int
+func (s *scenario) countXAEvents() (n int) {
 	for _, file := range s.readColumn("SHOW BINARY LOGS", 0) {
 		for _, info := range s.readColumn("SHOW BINLOG EVENTS IN '"+file+"'", 5) {
-			if events++; strings.HasPrefix(info, "XA ") {
-				xaEvents++
+			if strings.HasPrefix(info, "XA ") {
+				n++
 			}
 		}
 	}
-	if events == 0 || xaEvents > 0 {
-		s.t.Errorf("the delegate's binary log has %d events of XA among %d", xaEvents, events)
-	}
+	return n
 }
 
 // readColumn runs a SHOW statement at the delegate.
