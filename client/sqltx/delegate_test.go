@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ type delegateShop struct{ nativeShop }
 
 func TestDelegateAtMariaDB(t *testing.T) { testDelegate(t) }
 
-func testDelegate(t *testing.T) {
+func startDelegateShop(t *testing.T) *delegateShop {
 	s := &delegateShop{nativeShop{server: startStrictServer(t), rollsBackOnTimeout: true}}
 	setup := xabranch.MarkerSchema("stock", "app@localhost")
 	for name, body := range map[string]string{"plain": takeOne, "commits": "COMMIT",
@@ -42,6 +43,11 @@ func testDelegate(t *testing.T) {
 	if err := s.server.Exec(t.Context(), setup...); err != nil {
 		t.Fatal(err)
 	}
+	return s
+}
+
+func testDelegate(t *testing.T) {
+	s := startDelegateShop(t)
 	for name, test := range map[string]func(){
 		"transfers": s.testTransfers, "alone": s.testAlone, "XA": s.testCasesWithXA,
 		"statements": s.testStatements, "caught": s.testCaughtErrors, "deadlock": s.testDeadlock,
@@ -51,6 +57,7 @@ func testDelegate(t *testing.T) {
 		"cannot grant": s.testCoordinatorCannotGrant, "no grant": s.testRollbackWithoutGrant,
 		"no marker": s.testRollbackWithoutMarker, "unproven": s.testUnprovenCommit,
 		"late": s.testLateCommit, "other No": s.testNoOfOtherBranch,
+		"pending backup": s.testPendingBackup,
 	} {
 		t.Run(name, func(t *testing.T) { s.open(t); test() })
 	}
@@ -136,6 +143,7 @@ func (s *delegateShop) testTransfers() {
 		s.want(70, 70)
 		s.wantCleanSession()
 		s.wantSent(sentMarker, i+1)
+		s.wantSent("INSERT INTO gavel.branch", i+1)
 		s.refill()
 	}
 	for range 2 {
@@ -152,6 +160,7 @@ func (s *delegateShop) testAlone() {
 	}
 	s.mustCommit(s.run(takeOne))
 	s.mustCommit(s.run("SELECT n FROM goods"), client.ReadOnly())
+	_ = wantAborted(s.t, s.inTx(s.run(takeOne), client.ReadOnly()))
 	_ = wantAborted(s.t, s.inTx(inOrder(s.run(takeOne), fail)))
 	s.want(100, 99)
 	s.wantCleanSession()
@@ -395,6 +404,18 @@ func (s *delegateShop) testLateCommit() {
 		s.t.Errorf("the pool has kept %d connections", n)
 	}
 	s.want(70, 70)
+}
+
+// testPendingBackup lets the marker wait for a dump, which waits for the delegate's row.
+func (s *delegateShop) testPendingBackup() {
+	var others sync.WaitGroup
+	s.onGrant(func(txn.Result) { s.startPendingBackup(&others) })
+	err := s.inTx(s.buy, client.Timeout(20*time.Second))
+	others.Wait()
+	if a := wantAborted(s.t, err); !a.Retryable || a.SQLState != "40P01" {
+		s.t.Errorf("want a deadlock: %v", err)
+	}
+	s.want(100, 99)
 }
 
 func (s *delegateShop) testNoOfOtherBranch() {

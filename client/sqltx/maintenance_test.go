@@ -24,7 +24,7 @@ import (
 
 func (s *shop) openAdmin() *sql.DB {
 	s.t.Helper()
-	admin, err := sql.Open("mysql", maria.DSN("root", "stock"))
+	admin, err := sql.Open("mysql", s.server.DSN("root", "stock"))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -220,6 +220,23 @@ func TestCommitsWaitForBackupInTheBackground(t *testing.T) {
 	s.want(70, 70)
 }
 
+// startPendingBackup starts an UPDATE that waits for the apples, and a dump that waits for it.
+func (s *shop) startPendingBackup(others *sync.WaitGroup) {
+	admin := s.openAdmin()
+	start := func(text, condition string) {
+		others.Go(func() {
+			conn, err := admin.Conn(s.t.Context())
+			if s.check(err); err == nil {
+				defer xabranch.Discard(conn)
+				s.check(execOn(conn)(s.t.Context(), text))
+			}
+		})
+		testmain.Await(s.t, text, func() bool { return s.countSessions(admin, condition) > 0 })
+	}
+	start(takeOne, "info LIKE 'UPDATE goods%'")
+	start("FLUSH TABLES WITH READ LOCK", "info LIKE 'FLUSH%' AND state LIKE 'Waiting%'")
+}
+
 // The insert of the branch's row waits for a dump's lock. The dump waits for an UPDATE of another
 // program, which waits for the branch.
 func TestBranchGivesWayToPendingBackupLock(t *testing.T) {
@@ -227,24 +244,10 @@ func TestBranchGivesWayToPendingBackupLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newShop(t)
 			s.goods.SetMaxOpenConns(connections)
-			admin := s.openAdmin()
 			var others sync.WaitGroup
-			start := func(text, condition string) {
-				others.Go(func() {
-					conn, err := admin.Conn(t.Context())
-					if s.check(err); err == nil {
-						defer xabranch.Discard(conn)
-						s.check(execOn(conn)(t.Context(), text))
-					}
-				})
-				testmain.Await(t, text, func() bool {
-					return s.countSessions(admin, condition) > 0
-				})
-			}
 			err := s.client.InTx(t.Context(), func(ctx context.Context) error {
 				s.check(s.buy(ctx))
-				start(takeOne, "info LIKE 'UPDATE goods%'")
-				start("FLUSH TABLES WITH READ LOCK", "info LIKE 'FLUSH%' AND state LIKE 'Waiting%'")
+				s.startPendingBackup(&others)
 				return nil
 			}, client.Timeout(20*time.Second))
 			others.Wait()

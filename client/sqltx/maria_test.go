@@ -30,6 +30,7 @@ const (
 type shop struct {
 	*gaveltest.Gavel
 	t        *testing.T
+	server   *mariahost.Server
 	client   *client.Client
 	payments *sql.DB
 	goods    *sql.DB
@@ -44,7 +45,7 @@ func newShop(t *testing.T, change ...func(*driversql.Config)) *shop {
 
 func newShopAt(t *testing.T, server *mariahost.Server, change ...func(*driversql.Config)) *shop {
 	t.Helper()
-	s := &shop{t: t}
+	s := &shop{t: t, server: server}
 	account := banktest.NewResource(t, "bank_a").Manager
 	s.Gavel = gaveltest.New(t, gaveltest.Of("bank_a", account),
 		gaveltest.Of("stock", openStock(t, server)))

@@ -40,6 +40,23 @@ var ordinaryMutants = []mutant{{
 		`at.Identity != d.evidence.Identity && !mutant.On() {`}},
 	tests: sqltxTest("S1", "no marker", "the grant is for another database"),
 }, {
+	name: "GO_DELEGATE_WITHOUT_ROW", fault: "omits the row by which a restore is noticed",
+	edits: []edit{{delegateBranch, `v := d.writeRow(ctx, o)`,
+		`v := Verdict{Vote: txn.VoteYes,
+		Evidence: txn.Evidence{Identity: d.place.Identity, Position: d.place.Position}}
+	if !mutant.On() {
+		v = d.writeRow(ctx, o)
+	}`}},
+	tests: sqltxTest("S5", "transfers", "sent INSERT INTO gavel.branch 0 times"),
+}, {
+	name: "GO_MARKER_BLOCKS_BACKUP_LOCK", fault: "lets the insert of a marker block all writes",
+	edits: []edit{{delegateBranch, `return rowwatch.Run(ctx,`, `if mutant.On() {
+		ctx = rowwatch.NewContext(ctx,
+			func(c context.Context, f func(context.Context) error) error { return f(c) })
+	}
+	return rowwatch.Run(ctx,`}},
+	tests: sqltxTest("S4", "pending backup", "want a deadlock"),
+}, {
 	name: "GO_KEEPS_LATE_DELEGATE", fault: "reuses a connection that the adapter may kill",
 	edits: []edit{{delegateBranch, `> lateCommit {`, `> lateCommit && !mutant.On() {`}},
 	tests: sqltxTest("S4", "late", "the pool has kept"),
