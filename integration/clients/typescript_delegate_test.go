@@ -56,7 +56,7 @@ func nodeDelegateMutants() []mutant {
 		m("is reported", attempt, "delegate?.checkGuard()", "Promise.resolve()", commits),
 		m("is reported", branch, "this.#delegate?.mayHaveCommitted)", "false)", otherError),
 		m("is reported", delegate, "isAutocommit || ", "", otherError),
-		m("work after a hidden", delegate, `await session.run("SET autocommit = 0");`, "", differs),
+		m("work after a hidden", delegate, `await session.run("SET autocommit = 0");`, "", commits),
 		m("work after a hidden", delegate, "(connection) && ", "(connection) && false && ",
 			otherError),
 		m("after a CALL", delegate, " || this.#countBefore !== undefined", "", otherError),
