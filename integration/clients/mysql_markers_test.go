@@ -6,7 +6,9 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -58,6 +60,17 @@ func markerBehaviours() []behaviour {
 		markerRow("no-privilege", markerDrivers, markersNoPrivilege),
 		markerRow("undone", "", markersUndone),
 	}, markerFaultBehaviours())
+}
+
+// TestSampledMarkers is the gate's part of TestMarkersContract.
+func TestSampledMarkers(t *testing.T) {
+	t.Parallel()
+	sample := strings.Fields(`markers-commits markers-alone markers-hidden-rollback
+		markers-lost-connection-before-commit markers-lost-connection-after-commit`)
+	newMixedWorld(t, "mariadb-postgres+markers").runRows(t, markerBehaviours(),
+		func(l *library, b behaviour) bool {
+			return l.isIn("jdbc pg pymysql") && slices.Contains(sample, b.name)
+		})
 }
 
 func (w *world) delegateBank() string {
