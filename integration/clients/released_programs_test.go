@@ -16,9 +16,17 @@ import (
 )
 
 // exemptTests lists the released tests that must fail now, by release and language. For Java,
-// the class of the checks takes the place of the language.
+// the class of the checks takes the place of the language. A world with markers has its own entries.
 func exemptTests() map[string][]string {
 	return map[string][]string{
+		"0.6.0/sqlalchemy-mysql+markers": {
+			// Without XA, a SET TRANSACTION before the join takes effect.
+			"test_level_before_the_join_is_refused", "test_mode_before_the_client_is_refused",
+			"test_mode_before_the_first_join_is_refused",
+			// Only XA keeps a procedure from committing. See the row markers-hidden-commit.
+			"test_procedure_with_its_own_transaction_rolls_back", "test_swallowed_ddl_rolls_back",
+		},
+		"0.6.0/NativeChecks+markers": {"procedureCannotHideItsOwnTransaction"},
 		"0.4.0/python": {
 			// The refusal is lifted, because it broke programs of 0.3.0.
 			"test_begin_block_that_has_written_is_left_to_its_owner",
@@ -125,6 +133,9 @@ func (s sample) expectTests(t *testing.T, language string, lines testOutput, com
 		failed = append(failed, match[1])
 	}
 	slices.Sort(failed)
+	if s.w.hasMarkers {
+		language += "+markers"
+	}
 	exempt := slices.Sorted(slices.Values(exemptTests()[s.release.Version+"/"+language]))
 	if !slices.Equal(slices.Compact(failed), exempt) || (code == 0) != (len(exempt) == 0) ||
 		!regexp.MustCompile("(?m)"+lines.ran).MatchString(out) {
