@@ -121,6 +121,7 @@ func (w *world) replaceCoordinators(binary string) error {
 func TestMarkersOverruleSilentClient(t *testing.T) {
 	t.Parallel()
 	row := markerRow("silent", "", func(c *trial, bank string) {
+		c.settings.Coordinators = strings.Split(c.URL(), ",") // The front drops the client's ID.
 		var waiter sync.WaitGroup
 		defer waiter.Wait()
 		c.expectOverruled(bank, longTimeout, func() {

@@ -73,6 +73,26 @@ func TestSampledMarkers(t *testing.T) {
 		})
 }
 
+// markerMutants show that the rows detect a wrong client, with Python as the example.
+func markerMutants() []mutant {
+	const branch, commit, sql = "_mysql/branch", "_core/commit", "_mysql/branch_sql"
+	const unknown, half = `{**vote, "vote": "VOTE_UNKNOWN"}`, "the balances changed by"
+	m := func(row, file, old, new, says string) mutant {
+		return pythonMySQLMutant("markers-"+row, file, old, new, says)
+	}
+	return []mutant{
+		m("commits", commit, "can_grant and branch.may_delegate()", "False", "has a marker"),
+		m("hidden-commit", branch, "self.driver.run(sql.COUNT_ENDS) != counts)", "False)",
+			"in a procedure"),
+		m("hidden-rollback", branch, "self.run_internal(delegate.try_end)", "True", half),
+		m("no-grant", commit, "self._service.xa_resources.add(resource)", "", half),
+		m("no-privilege", "_mysql/driver", "self.run(sql.CAN_DELEGATE)", `["1"]`, half),
+		m("sync-binlog", sql, "_commit = 1 AND (NOT", "_commit = 1 AND (TRUE OR NOT", half),
+		m("lost-connection-after-commit", branch, unknown, `{**vote, "vote": "VOTE_NO"}`, half),
+		m("lost-connection-before-commit", branch, unknown, "vote", half),
+	}
+}
+
 func (w *world) delegateBank() string {
 	if w.mysql[bankA] != nil {
 		return bankA

@@ -89,7 +89,7 @@ func TestSampledMySQL(t *testing.T) {
 
 func listMySQLMutants() map[*language][]mutant {
 	return map[*language][]mutant{javaLanguage: mysqlMutants(), typeScript: nodeMySQLMutants(),
-		pythonClient: pythonMySQLMutants()}
+		pythonClient: append(pythonMySQLMutants(), markerMutants()...)}
 }
 
 // mysqlMutants are for the layout mariadb-mysql.
