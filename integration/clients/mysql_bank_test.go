@@ -170,7 +170,7 @@ func (c *trial) hasOneMySQLMode() bool { return slices.Contains(c.library.has, o
 
 // failFatally is a statement whose error keeps the transaction from committing.
 func (c *trial) failFatally(bank string) step {
-	if c.mysql[bank] != nil && c.hasOneMySQLMode() {
+	if c.mysql[bank] != nil && (c.hasOneMySQLMode() || c.hasMarkers) {
 		return refuseWith(bank, "40001")
 	}
 	return sql(bank, "SELECT 1/0")

@@ -33,6 +33,7 @@ var needsXA = map[string]string{
 		mysql-killed-after-decision failover in-doubt`,
 	"a row of markerBehaviours replaces it": `mysql-hidden-commit mysql-alone native-alone
 		native-no-coordinator`,
+	"the row needs Java without nativeMysql":             "mysql-savepoints",
 	"one database has no name, and does not ask for one": `native-names native-draining`,
 }
 

@@ -49,6 +49,7 @@ func (b behaviour) withFront() behaviour {
 func markerBehaviours() []behaviour {
 	return slices.Concat([]behaviour{
 		markerRow("commits", "", markersCommit),
+		markerRow("row", markerDrivers, markersRow),
 		markerRow("others-prepare", "", markersOthersPrepare).withFront(),
 		markerRow("alone", "", markersAlone).withFront(),
 		markerRow("alone-in-doubt", markerDrivers, markersAloneInDoubt),
@@ -164,6 +165,16 @@ func markersCommit(c *trial, bank string) {
 		o := c.attempt(c.transferThen(c.update(at, 200_000)))
 		c.expectRollback(o, aborted)
 		c.expectState(o, "P0001", false)
+	}
+}
+
+// markersRow: doctor reports XA at a database with markers, unless the branch's row has this value.
+func markersRow(c *trial, bank string) {
+	const noSession = 1<<32 - 1
+	c.expectCommit(c.attemptOnly(c.transferThen()))
+	if session := c.number(bank, `SELECT connection FROM gavel.branch JOIN gavel.touched
+		USING (name) WHERE account = $1`, c.account); session != noSession {
+		c.errorf("the delegate's row names session %d, want %d", session, noSession)
 	}
 }
 
@@ -342,17 +353,22 @@ func markersNoGrant(c *trial, bank string) {
 	c.transferUntil(bank, true, c.expectCommit)
 }
 
-// expectFallback allows one retryable failure, which a client avoids if it enlists the resource
-// before it begins there. The next transfers must commit with XA.
+// expectFallback runs transfers that begin with the delegate alone. The first fails retryably, and
+// the others commit with XA. A framework may name both banks at the start, and avoid the failure.
 func (c *trial) expectFallback(bank string) {
-	if o := c.attemptOnly(c.transferThen()); o.Kind != ok {
+	transfer := func() outcome {
+		c.openAccount()
+		other, amounts := otherBank(bank), map[string]int{bankA: -30, bankB: 30}
+		return c.attemptOnly(transaction(c.update(bank, amounts[bank]), join(other),
+			c.update(other, amounts[other])).over(bank))
+	}
+	if o := transfer(); o.Kind != ok || c.library.isIn(markerDrivers) {
 		c.awaitFree(banks[:]...)
 		c.expectRollback(o, aborted, refused)
 		c.expectState(o, "40001", true)
 	}
 	for range 3 {
-		c.openAccount()
-		c.expectCommit(c.attemptOnly(c.transferThen()))
+		c.expectCommit(transfer())
 		c.expectMarker(bank, false)
 	}
 	c.openAccount()

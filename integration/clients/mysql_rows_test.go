@@ -215,7 +215,10 @@ func mysqlSession(c *trial, bank string) {
 	c.expectKeptSession(bank, "a commit", func() {
 		c.expectCommit(c.attemptOnly(c.transferThen(setKey), isClean, hasKey))
 	})
-	c.expectAttached(bank, productOf(c.mysql[bank]) == "mariadb")
+	isDelegate := c.hasMarkers && bank == c.delegateBank()
+	if !isDelegate { // See markers-row.
+		c.expectAttached(bank, productOf(c.mysql[bank]) == "mariadb")
+	}
 	c.openAccount()
 	attach := "SET xa_detach_on_prepare = OFF"
 	if productOf(c.mysql[bank]) == "mariadb" {
@@ -225,6 +228,9 @@ func mysqlSession(c *trial, bank string) {
 	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
 	if c.hasOneMySQLMode() && productOf(c.mysql[bank]) == "mariadb" {
 		isNew = isClean // The temporary table may stay.
+	}
+	if isDelegate {
+		isNew = isClean // The branch is never prepared.
 	}
 	c.expect(c.attemptOnly(isNew), "the session after an attached branch", ok)
 	c.expectAttached(bank, true)
