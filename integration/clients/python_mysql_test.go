@@ -139,3 +139,61 @@ func pythonMySQLProgramMutants() []mutant {
 			"test_caught_misuse"),
 	}
 }
+
+const (
+	djangoWithMarkers   = djangoAtMySQL + ".markers project.mysql.tests"
+	sessionsWithMarkers = "unittest with_markers.Markers"
+)
+
+// pythonMarkerMutants are program mutants for the layout mariadb-mysql+markers.
+func pythonMarkerMutants() []mutant {
+	const branch, guard, ordinary = "_mysql/branch", "_mysql/guard", "_mysql/ordinary"
+	const commit, driver = "_core/commit", "_mysql/driver"
+	m := func(file, old, new, says string) mutant {
+		return pythonMySQLMutant(sessionsWithMarkers, file, old, new, says)
+	}
+	django := func(file, old, new, says string) mutant {
+		return pythonMySQLMutant(djangoWithMarkers, file, old, new, says)
+	}
+	reconnect := m(ordinary, "driver.get_thread_id() != session.identified_thread", "False",
+		"test_reconnect_before_the_block")
+	reconnect.library = "mysqldb"
+	return []mutant{
+		reconnect,
+		m(guard, "self.scope.follows_framework and", "False and", "test_lone_session"),
+		m(branch, " or self.is_unchecked():\n            return\n        self.discard",
+			":\n            return\n        self.discard", "test_guard_is_the_only"),
+		m(commit, "self._try_delegate(branch, enlistment)", "pass", "test_only_the_second"),
+		m(branch, "not self.run_internal(delegate.try_end)", "False", "test_deadlock_before"),
+		m(ordinary, "self.may_have_committed |= not is_safe", "pass", "test_hidden_commit"),
+		m(branch, "self.driver.run(sql.COUNT_ENDS) != counts", "False", "test_hidden_commit"),
+		m(ordinary, "if self._driver.is_autocommit():", "if False:", "test_own_block_notices"),
+		m(guard, "COMMITS.match(statement)", "False", "test_text_that_commits"),
+		m(commit, "list(self._enlistments), False", "list(self._enlistments), True",
+			"test_text_that_commits"),
+		m(branch, " and delegate.may_have_written:", " and False:", "test_read_only"),
+		m(guard, "number not in sql.CONFLICTS", "False", "test_own_block_survives"),
+		m(ordinary, "if self._restores_autocommit:", "if False:", "test_own_block_survives"),
+		m(driver, "in self.session.next_modes:", "in ():", "test_pending_mode"),
+		m(ordinary, "if session.may_have_transaction:", "if False:", "test_open_transaction"),
+		m("_mysql/server", "current.database != self.database", "False", "test_other_database"),
+		m(branch, "self.watch_call(self.delegate.name.unlock)", "", "before_the_commit"),
+		m("_transport/service", "if has_no or ", "if not has_no and ", "test_lost_grant"),
+		m(commit, "self._service.xa_resources.add(resource)", "pass", "without_grants"),
+		m(commit, `self._service.xa_resources.discard(branch["resource"])`, "pass",
+			"without_grants"),
+		django("django/_blocks", "first.gavel_allows_ddl or ", "", "test_migration_keeps"),
+		django("django/_blocks", "+ MAX_TIMEOUT, True", "+ MAX_TIMEOUT, False", "test_lone_block"),
+		django("_libraries/mysql", "if DEFINES_PROGRAM.match(statement):", "if False:",
+			"test_definition"),
+	}
+}
+
+func TestPythonMarkerMutantsFit(t *testing.T) {
+	dir := clientFolder(t, pythonClient)
+	for _, m := range pythonMarkerMutants() {
+		if _, _, err := m.apply(dir); err != nil {
+			t.Errorf("%s: %v", m.says, err)
+		}
+	}
+}

@@ -99,9 +99,7 @@ class Program:
         before = library.banks, library.late_banks
         library.banks = step.get("resources") or BANKS
         library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
-        options: dict[str, Any] = {"separate": True} if variant == "separate" else {}
-        if key := step.get("key"):
-            options["idempotency_key"] = key
+        options = {"separate": True} if variant == "separate" else {}
         way_to_join = "" if variant in ("separate", "listener", "too-old") else variant
         try:
             with library.set_up_variant(variant):

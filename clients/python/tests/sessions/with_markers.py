@@ -6,6 +6,7 @@ import collections
 import contextlib
 import importlib
 import os
+import uuid
 import warnings
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -125,6 +126,17 @@ class Markers(Shop):
                 self.assertEqual(started, [first, 1 - first])
         self.expect_rows(4, 4)
 
+    def test_lone_branch_with_a_key_commits_once(self) -> None:
+        def add(id: int) -> None:
+            with self.client.transaction(idempotency_key=key) as tx:
+                add_row(tx.join(NAMES[0], connection), id)
+
+        connection, key = self.connect_bare(), uuid.uuid4().hex
+        add(1)
+        self.assertRaises(gavel.AlreadyCommitted, add, 2)
+        self.assertEqual(count_commands(connection)["Com_xa_start"], 0)
+        self.expect_rows(1, 0)
+
     def test_hidden_commit_is_never_a_success_or_a_rollback(self) -> None:
         def transfer(block: Any, early: list[str], late: list[str], raises: bool) -> None:
             with block(), self.Session.begin() as session:
@@ -171,6 +183,25 @@ class Markers(Shop):
             with self.assertRaises(gavel.Aborted), self.client.transaction(), self.Session.begin() as session:
                 run(session, ADD(1), statement)
             self.expect_rows(0, 0)
+
+    def test_read_only_resource_keeps_no_early_write(self) -> None:
+        def mark_read_only(method: str, request: Any, send: Callable[[], Any]) -> Any:
+            response = send()
+            for branch in response.get("branches", ()):
+                branch["readOnly"] = branch["resource"] == NAMES[0]
+            return response
+
+        def copy(statement: str) -> None:
+            self.client._service.xa_resources.clear()
+            with self.Session.begin() as session:
+                run(session, statement)
+                session.execute(insert(Invoice).values(id=1))
+
+        with self.intercept(mark_read_only):
+            self.assertRaisesRegex(gavel.Aborted, "read-only", copy, ADD(1))
+            self.client._service.prefetched.close()
+            copy("SELECT id FROM session_order")
+        self.expect_rows(0, 1)
 
     def test_own_block_survives_errors_and_settings(self) -> None:
         for name in NAMES:

@@ -8,8 +8,10 @@ from django.db import connection, connections, transaction
 from django.test import TransactionTestCase
 
 import gavel.django
+from gavel.django._registration import get_client
 
 from ..models import Order, count_both, create_both
+from .tests import migrate
 
 
 def run(*statements: str) -> Any:
@@ -26,16 +28,18 @@ class TestWithMarkers(TransactionTestCase):
         transaction.atomic(Order.objects.count)()  # From now on, a block begins without a Committer.
 
     def test_lone_block_may_commit_implicitly(self) -> None:
-        for is_adopted in False, True:
+        for path in "ordinary", "adopted", "first":
+            if path == "first":
+                get_client()._service.delegate_resources.clear()
             with self.assertRaises(KeyError), transaction.atomic():
                 Order.objects.create()
-                if is_adopted:
+                if path == "adopted":
                     connections["billing"].get_rollback()
                 run("DROP TABLE IF EXISTS scratch")
                 Order.objects.create()
                 raise KeyError
             self.assertTrue(connection.connection.get_autocommit())
-        self.assertEqual(count_both(), (2, 0))
+        self.assertEqual(count_both(), (3, 0))
 
     def test_pending_mode_applies_to_the_block(self) -> None:
         for is_new in False, True:
@@ -75,6 +79,10 @@ class TestWithMarkers(TransactionTestCase):
             transaction.atomic(Order.objects.count)()
         transaction.atomic(create_both)()
         self.assertEqual(count_both(), (1, 1))
+
+    def test_migration_keeps_the_block_of_django(self) -> None:
+        self.assertRaises(transaction.TransactionManagementError, migrate, create_both)
+        self.assertEqual(count_both(), (0, 0))
 
     def test_definition_of_a_procedure_opens_no_transaction(self) -> None:
         run("DROP PROCEDURE IF EXISTS scratch", "CREATE PROCEDURE scratch() BEGIN DO 0; START TRANSACTION; DO 1; END")
