@@ -2,7 +2,7 @@
 //
 //     begin       SET autocommit = 0, START TRANSACTION, SET_GUARD
 //     alone       work, CHECK_GUARD, COMMIT
-//     delegate    LOCK at the promotion, work, CHECK_GUARD, INSERT_ROW, the grant, INSERT_MARKER, COMMIT, UNLOCK
+//     delegate    LOCK at the promotion, work, CHECK_GUARD, INSERT_DELEGATE_ROW, the grant, INSERT_MARKER, COMMIT, UNLOCK
 //
 // The marker commits with the branch's work, and decides the whole transaction. Only this process can write it, so any failure
 // before COMMIT is a proven rollback.
@@ -94,7 +94,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   }
 
   async insertRow(): Promise<void> {
-    this.#evidence = await this.#forgetOnError(() => this.#requireName().insertRow());
+    this.#evidence = await this.#forgetOnError(() => this.#requireName().insertRow(text.INSERT_DELEGATE_ROW));
   }
 
   /** Every failure is retryable: the next transaction identifies the server again, and may use XA. */

@@ -32,17 +32,17 @@ export class NamedBranch {
   }
 
   /** Writes the row that proves the branch's outcome. */
-  async insertRow(canRetry = true): Promise<Evidence> {
+  async insertRow(template = text.INSERT_ROW, canRetry = true): Promise<Evidence> {
     const { session } = this;
     session.server.checkCanPrepare();
     try {
-      const { insertId } = (await session.run(this.fillText(text.INSERT_ROW))) as { insertId: number | string };
+      const { insertId } = (await session.run(this.fillText(template))) as { insertId: number | string };
       return session.server.buildEvidence(String(insertId));
     } catch (error) {
       if (!canRetry || !text.BAD_SETTINGS.includes(errorNumber(error))) return await session.explainSetup(error);
     }
     await session.refresh();
-    return await this.insertRow(false);
+    return await this.insertRow(template, false);
   }
 
   /** Fills a text whose first parameters are the name and the fingerprint. */
