@@ -37,7 +37,7 @@ var needsXA = map[string]string{
 	"one database has no name, and does not ask for one": `native-names native-draining`,
 }
 
-// TestMarkersContract runs the rows of TestMySQLContract that apply, and then the rows about markers.
+// TestMarkersContract runs the rows of TestMySQLContract that apply, and the rows about markers.
 func TestMarkersContract(t *testing.T) {
 	t.Parallel()
 	for _, r := range []struct {

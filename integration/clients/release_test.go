@@ -45,8 +45,8 @@ func runReleasedTestsAtMySQL(t *testing.T, gavel string) {
 	}
 }
 
-// gavelWithMarkers takes the path of gavel. After gavel init, the script opts each database at MySQL
-// or MariaDB in, and appends its name to a file.
+// gavelWithMarkers takes the path of gavel. After gavel init, the script opts each database at
+// MySQL or MariaDB in, and appends its name to a file.
 const gavelWithMarkers = `#!/bin/sh -e
 [ "$1 $2" = "init --apply" ] || exec '%[1]s' "$@"
 '%[1]s' "$@"
@@ -91,8 +91,8 @@ func runReleasedTests(t *testing.T, gavel, pattern string) string {
 	return testproc.MustRun(t, cmd)
 }
 
-// shareLibraries lets another tree use what is installed in build/_clients. Each language installs
-// under a hash of its versions.
+// shareLibraries lets another tree use what is installed in build/_tools and build/_clients. Each
+// language installs under a hash of its versions.
 func shareLibraries(t *testing.T, tree string) {
 	must := func(err error) {
 		if err != nil {
@@ -102,6 +102,9 @@ func shareLibraries(t *testing.T, tree string) {
 	installed, err := filepath.Glob(root + "/build/_clients/*")
 	must(err)
 	must(os.MkdirAll(tree+"/build/_clients", 0o755))
+	tools, err := filepath.Abs(root + "/build/_tools")
+	must(err)
+	must(os.Symlink(tools, tree+"/build/_tools"))
 	for _, dir := range installed {
 		target, err := filepath.Abs(dir)
 		must(err)

@@ -16,7 +16,7 @@ import (
 )
 
 // exemptTests lists the released tests that must fail now, by release and language. For Java,
-// the class of the checks takes the place of the language. A world with markers has its own entries.
+// the class of the checks takes the place of the language. Markers have separate entries.
 func exemptTests() map[string][]string {
 	return map[string][]string{
 		"0.6.0/sqlalchemy-mysql+markers": {
