@@ -242,7 +242,7 @@ bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one d
 .PHONY: bench-sdk
 bench-sdk: bench-report ## run only gavel bench; 80 seconds a round
 
-.PHONY: bench-workers bench-peers bench-mysql bench-recovery bench-overload
+.PHONY: bench-workers bench-peers bench-mysql bench-markers bench-recovery bench-overload
 bench-workers: build
 	mkdir -p $(BENCH)
 	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
@@ -256,6 +256,10 @@ bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and ha
 bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and MySQL, for docs; ten minutes
 	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 4m $(PEERS_ARGS) -out $(BENCH)/mysql.md
 	$(call publish_peers,$(BENCH)/mysql.md)
+
+bench-markers: bench-workers ## compare markers with XA at MariaDB and MySQL, for docs; ten minutes
+	$(GO) run ./$(PEERS) -markers -rounds 5 -duration 1s -warm-up 1m $(PEERS_ARGS) -out $(BENCH)/markers.md
+	$(call publish_peers,$(BENCH)/markers.md)
 
 bench-recovery: bench-workers ## measure how long each fault blocks other work, and what planned events fail, for docs; 15 minutes
 	rm -rf $(BENCH)/recovery

@@ -85,7 +85,7 @@ func listClients() []string { return []string{goGavel, javaGavel, pythonGavel, n
 
 func (b *benchmark) selectLines() []line {
 	all := listLines()
-	if b.isMySQL {
+	if b.isMySQL || b.isMarkers {
 		all = listMySQLLines()
 	}
 	return slices.DeleteFunc(all, func(l line) bool { return !b.only.MatchString(l.name) })

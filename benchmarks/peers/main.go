@@ -1,5 +1,6 @@
 // Command peers compares gavel's clients with Atomikos, Narayana and hand-written two-phase commit.
 // It measures transfers between two servers of PostgreSQL, or with -mysql, of MariaDB and of MySQL.
+// With -markers, it compares markers with XA, in transfers from those servers to PostgreSQL.
 // With -recovery, it measures how long a fault blocks other work, and how many requests fail in a
 // planned event; docs/internals/blocking.md has the method. It needs Linux.
 //
@@ -50,7 +51,7 @@ type benchmark struct {
 	only       regexp.Regexp
 	warmUp     time.Duration
 
-	isMySQL, isRecovery             bool
+	isMySQL, isMarkers, isRecovery  bool
 	observation, patience, overload time.Duration
 	parallel                        int
 	etcd, journals                  string
@@ -74,6 +75,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		measure = b.measureRecovery
 	case b.isMySQL:
 		measure = b.measureMySQL
+	case b.isMarkers:
+		measure = b.measureMarkers
 	}
 	return b.Run(ctx, measure, rig.Config{Schema: formatPostgresSchema(),
 		Databases: []rig.DatabaseConfig{database, database}})
@@ -90,6 +93,7 @@ func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
 	fs.DurationVar(&b.warmUp, "warm-up", 12*time.Minute,
 		"time limit for warming up the workers that are compared with each other")
 	fs.BoolVar(&b.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
+	fs.BoolVar(&b.isMarkers, "markers", false, "compare markers with XA at MariaDB and MySQL")
 	fs.BoolVar(&b.isRecovery, "recovery", false, "measure recovery times instead of rates")
 	fs.DurationVar(&b.observation, "observe", 40*time.Second, "the longest outage of a part")
 	fs.DurationVar(&b.patience, "patience", 6*time.Minute,

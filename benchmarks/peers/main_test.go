@@ -84,6 +84,13 @@ func TestEveryMySQLRatioIsReported(t *testing.T) {
 	}
 }
 
+func TestEveryFigureOfMarkersIsReported(t *testing.T) {
+	report := runReport(t, "-markers", "-rounds", "1", "-duration", "50ms", "-warm-up", "0s")
+	if strings.Count(report, "×") != 16 || strings.Count(report, " s |") != 8 {
+		t.Errorf("the report lacks some of its 16 ratios and 8 times:\n%s", report)
+	}
+}
+
 func TestAuditRejectsIncompleteTransfers(t *testing.T) {
 	r := rig.New(t, rig.Config{Schema: formatPostgresSchema()})
 	want := sums{}.addTransfers(1, 2)

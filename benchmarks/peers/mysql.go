@@ -54,7 +54,8 @@ func (b *benchmark) measureMySQL(ctx context.Context) error {
 	}
 	var servers []string
 	for _, p := range []product{mariaDB, mySQL} {
-		version, err := c.moveTo(ctx, p)
+		database := rig.DatabaseConfig{MariaDB: true, Private: true, Schema: p.formatSchema()}
+		version, err := c.moveTo(ctx, p, database, database)
 		if err != nil {
 			return fmt.Errorf("set up %s: %w", p, err)
 		}
@@ -69,23 +70,27 @@ func (b *benchmark) measureMySQL(ctx context.Context) error {
 	return c.writeMySQLReport(ctx, servers)
 }
 
-// moveTo starts two servers of a product with a new coordinator, and connects the workers.
-func (c *comparison) moveTo(ctx context.Context, p product) (version string, err error) {
+// moveTo starts two databases with a new coordinator, and connects the workers.
+func (c *comparison) moveTo(
+	ctx context.Context, p product, databases ...rig.DatabaseConfig,
+) (version string, err error) {
 	if c.coordinator != nil {
 		c.coordinator.Kill()
 	}
 	if err := os.Setenv(testdb.MySQLEnv, p.tool()); err != nil {
 		return "", err
 	}
-	database := rig.DatabaseConfig{MariaDB: true, Private: true, Schema: p.formatSchema()}
-	c.rig, err = c.StartRig(ctx,
-		rig.Config{Coordinators: 1, Databases: []rig.DatabaseConfig{database, database}})
+	c.rig, err = c.StartRig(ctx, rig.Config{Coordinators: 1, Databases: databases})
 	if err != nil {
 		return "", err
 	}
 	c.coordinator, c.sums = c.rig.Coordinators[0], sums{}
 	command := "connect"
 	for _, d := range c.rig.Databases {
+		if d.MariaDB == nil {
+			command += " " + formatPostgresURL(d, d.Addr())
+			continue
+		}
 		command += fmt.Sprintf(" %s://%s/%s?user=%s&useSSL=false&useLocalSessionState=true",
 			p.scheme(), d.Addr(), d.Database, rig.AppRole)
 	}
@@ -124,6 +129,10 @@ func (c *comparison) writeMySQLReport(ctx context.Context, servers []string) err
 		c.addLoadRow("JIT of "+w.name, loads, func(ld load) string { return c.formatJIT(w, ld) })
 	}
 	c.describeLines()
+	return c.writeServers(ctx, servers)
+}
+
+func (c *comparison) writeServers(ctx context.Context, servers []string) error {
 	if err := c.writeVersions(ctx); err != nil {
 		return err
 	}

@@ -199,19 +199,26 @@ func (c *comparison) measureRounds(ctx context.Context, loads ...load) error {
 	for round := range c.Rounds {
 		log.Printf("round %d of %d", round+1, c.Rounds)
 		for _, ld := range loads {
-			for _, i := range rand.Perm(len(c.workers)) {
-				w := c.workers[i]
-				if !w.hasLoad(ld) {
-					continue
-				}
-				s, err := c.measure(ctx, w, ld)
-				if err != nil {
-					return err
-				}
-				at := cell{w.name, ld}
-				c.samples[at] = append(c.samples[at], s)
+			if err := c.measureRound(ctx, ld); err != nil {
+				return err
 			}
 		}
+	}
+	return nil
+}
+
+func (c *comparison) measureRound(ctx context.Context, ld load) error {
+	for _, i := range rand.Perm(len(c.workers)) {
+		w := c.workers[i]
+		if !w.hasLoad(ld) {
+			continue
+		}
+		s, err := c.measure(ctx, w, ld)
+		if err != nil {
+			return err
+		}
+		at := cell{w.name, ld}
+		c.samples[at] = append(c.samples[at], s)
 	}
 	return nil
 }

@@ -127,6 +127,12 @@ func (c *comparison) connect(
 	return err
 }
 
+// formatPostgresURL has the user as a parameter, which is the only form that JDBC accepts.
+func formatPostgresURL(d *rig.Database, addr string) string {
+	return fmt.Sprintf("postgresql://%s/%s?sslmode=disable&user=%s&password=%s",
+		addr, d.Database, rig.AppRole, rig.Password)
+}
+
 func formatConnect(
 	ctx context.Context, pair []*rig.Database, coordinators []*rig.Process,
 	toBanks, toCoordinator route, pool int,
@@ -137,9 +143,7 @@ func formatConnect(
 		if err != nil {
 			return "", err
 		}
-		// JDBC accepts the user only as a parameter.
-		command += fmt.Sprintf(" postgresql://%s/%s?sslmode=disable&user=%s&password=%s",
-			addr, d.Database, rig.AppRole, rig.Password)
+		command += " " + formatPostgresURL(d, addr)
 	}
 	var addrs [2][]string
 	for _, p := range coordinators {
