@@ -53,10 +53,12 @@ type delegate struct{}
 //
 // The database may commit before Commit arrives, so the phase-two backlog is reserved here. If a
 // resource's backlog is full, the classic plan is used and retries the reservation at Commit.
+//
+// A MySQL resource decides only with a grant. Released clients may propose it, but run XA there.
 func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	r := m.byName[name]
 	if r == nil || !m.canUseDelegate(r) || len(t.branches) < 2 || !t.hasBranch(r.RM, "") ||
-		m.findFullResource(t.branches) != nil {
+		m.findFullResource(t.branches) != nil || r.Kind == kindWithoutTimelines {
 		return
 	}
 	t.plan = txn.PlanDelegate

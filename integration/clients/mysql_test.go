@@ -114,7 +114,7 @@ func mysqlMutants() []mutant {
 			"the next work"),
 		javaClient("mysql-session", "MysqlSession", `.contains("0")`, ".add(null)",
 			"an attached branch"),
-		javaClient("mysql-session", branch, "MysqlSql.INSERT_ROW",
+		javaClient("mysql-session", xa, "MysqlSql.INSERT_ROW",
 			`MysqlSql.INSERT_ROW.replace("0, CONNECTION_ID()", "0, 0")`, "session 0"),
 		javaPooled("mysql-settings", branch, "session.server().checkCanPrepare();\n      try",
 			"try", "a crash could lose"),

@@ -36,7 +36,8 @@ func (c *trial) recordPrefetches(onOffer func(id string)) *prefetches {
 		next, _ := x.forward()["next"].(object)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.isLastPrefetched = slices.Contains(p.offered, id); p.isLastPrefetched {
+		if p.isLastPrefetched = slices.Contains(p.offered, id); p.isLastPrefetched &&
+			!slices.Contains(p.used, id) {
 			p.used = append(p.used, id)
 		}
 		if id, found := next["transactionId"].(string); found {

@@ -43,8 +43,11 @@ func newDelegateBanks(t *testing.T, primary *mariahost.Server) delegateBanks {
 func (w delegateBanks) grant(n *node, account int) (id txn.ID, commit func()) {
 	t := w.t
 	begun, err := n.Begin(t.Context(),
-		txn.BeginRequest{Resources: []string{"a", "b"}, Timeout: time.Hour})
+		txn.BeginRequest{Resources: []string{"a", "b"}, Delegate: "a", Timeout: time.Hour})
 	must(t, err)
+	if begun.Delegate != 0 || !begun.Branches[0].MayDelegate {
+		t.Fatalf("a released client, which runs XA, may propose the delegate: %+v", begun)
+	}
 	const move = "UPDATE account SET balance = balance + %d WHERE id = %d"
 	prepareBranch(t, w.b.AppURL(), rig.OwnerRole, begun.Branches[1].Name,
 		fmt.Sprintf(move, 1, account))

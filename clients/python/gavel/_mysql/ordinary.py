@@ -1,7 +1,7 @@
 """The ordinary transaction at a database that has opted in as a delegate. It needs no XA.
 
     alone        SET_GUARD, work, CHECK_GUARD, COMMIT
-    delegate     SET_GUARD, work, LOCK, work, CHECK_GUARD, INSERT_ROW, (grant), INSERT_MARKER, COMMIT, UNLOCK
+    delegate     SET_GUARD, work, LOCK, work, CHECK_GUARD, INSERT_DELEGATE_ROW, (grant), INSERT_MARKER, COMMIT, UNLOCK
 
 Autocommit is off throughout. After a hidden commit or a deadlock, later statements therefore run in a new transaction,
 which lacks the guard's savepoint. A framework's transaction that stays alone sends no CHECK_GUARD.
@@ -89,7 +89,7 @@ class DelegateTransaction(UnnamedTransaction):
 
     def insert_row(self, scope: Scope, enlistment: Enlistment) -> dict[str, Any]:
         name, self._doubts_server = self.lock(scope, enlistment), True
-        evidence = name.insert_row()
+        evidence = name.insert_row(sql.INSERT_DELEGATE_ROW)
         self._doubts_server = False
         return evidence
 

@@ -38,18 +38,18 @@ class BranchName:
             self._driver.run(self.fill_text(sql.UNLOCK, self._wait_timeout))
         self._wait_timeout = ""
 
-    def insert_row(self, *, can_retry: bool = True) -> dict[str, Any]:
+    def insert_row(self, text: str = sql.INSERT_ROW, *, can_retry: bool = True) -> dict[str, Any]:
         """Writes the row that proves the branch's outcome, and returns the evidence."""
         driver = self._driver
         driver.server.check_can_prepare()
         try:
             with driver.explain_setup():
-                return driver.server.build_evidence(*driver.run(self.fill_text(sql.INSERT_ROW)))
+                return driver.server.build_evidence(*driver.run(self.fill_text(text)))
         except Exception as error:
             if not can_retry or get_error_number(error) not in sql.BAD_SETTINGS:
                 raise
         driver.refresh_server()
-        return self.insert_row(can_retry=False)
+        return self.insert_row(text, can_retry=False)
 
     def _try_lock(self) -> bool:
         """Reports False if the facts about the server are stale, or another session has the lock."""

@@ -121,6 +121,9 @@ func TestMariaDBLogsNoPassword(t *testing.T) {
 	}
 }
 
+const xaStartsSQL = `SELECT variable_value + 0 AS n FROM information_schema.global_status
+	WHERE variable_name = 'COM_XA_START'`
+
 func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	s := newSite(t, "10")
 	srv, urlAs := startMariaDB(t)
@@ -154,12 +157,19 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	for range 2 {
 		optIn(stock, "--application=app@localhost").Want(t, exit.OK, "stay locked")
 	}
-	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed)
+	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed+"stock.")
 	wantDelegate("my_stock", true)
 	wantDelegate("depot", false)
+	optIn("--resource=depot="+urlAs("root", "depot")).Want(t, exit.OK)
+	mustExec(t, srv, "CREATE TABLE depot.starts AS "+xaStartsSQL)
+	s.init("--apply").Want(t, exit.OK, trialPassed+"stock.", trialPassed+"depot.")
+	// The constraint makes the INSERT fail unless the trials have left the counter unchanged.
+	mustExec(t, srv, "CREATE TABLE depot.counts (n int CHECK (n = 1))", "INSERT INTO depot.counts "+
+		"SELECT COUNT(*) FROM (SELECT n FROM depot.starts UNION "+xaStartsSQL+") AS seen")
 
 	s.removeGavel(stock, "--sql").Want(t, exit.OK, "DELETE FROM gavel.branch WHERE name = ")
 	both := []string{stock, "--resource=depot=" + urlAs("root", "depot")}
+	mustExec(t, srv, "DELETE FROM gavel.marker") // The trial's coordinator may have left some.
 	s.removeGavel(both...).Want(t, exit.OK, "gavel.marker")
 	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, X'0100')")
 	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions")

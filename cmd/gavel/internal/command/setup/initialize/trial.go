@@ -27,6 +27,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -80,12 +81,56 @@ func (s *setup) runTrial(ctx context.Context, direct []*database) (isRunning boo
 			return true, err
 		}
 	}
-	for some := range slices.Chunk(direct, maxTrialBranches) {
+	groups, err := s.groupForTrial(ctx, direct)
+	if err != nil {
+		return isRunning, s.trialError(err)
+	}
+	for _, some := range groups {
 		if err := s.reportTrial(s.commitTrial(ctx, conn, some)); err != nil {
 			return isRunning, err
 		}
 	}
 	return isRunning, nil
+}
+
+// groupForTrial returns the databases of each trial transaction. Each MySQL or MariaDB delegate
+// gets a separate transaction, because a second delegate would write XA to its binary log.
+func (s *setup) groupForTrial(ctx context.Context, all []*database) ([][]*database, error) {
+	var groups [][]*database
+	var others []*database
+	for _, d := range all {
+		switch isDelegate, err := s.isMySQLDelegate(ctx, d); {
+		case err != nil:
+			return nil, fmt.Errorf("resource %s: %w", d.name, err)
+		case isDelegate:
+			groups = append(groups, []*database{d})
+		default:
+			others = append(others, d)
+		}
+	}
+	return slices.AppendSeq(groups, slices.Chunk(others, maxTrialBranches)), nil
+}
+
+func (s *setup) isMySQLDelegate(ctx context.Context, d *database) (bool, error) {
+	if !slices.Contains(d.inventory.Own, "marker") || d.admin.Kind != resource.KindMySQL {
+		return false, nil
+	}
+	t, err := resource.ResolveTarget(s.src, d.name, d.ref)
+	if err != nil {
+		return false, err
+	}
+	defer t.Password.Stop()
+	pool := s.openMySQL(t)
+	defer pool.Close()
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	conn, err := pool.Conn(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	place, err := xabranch.Look(ctx, conn)
+	return place.IsDelegate, err
 }
 
 // skipTrial ends the command with a failure, because the set-up is not verified.
@@ -312,7 +357,7 @@ func (s *setup) openTrialBranch(ctx context.Context, d *database) (trialBranch, 
 	}
 	if t.Kind == resource.KindMySQL {
 		pool := s.openMySQL(t)
-		db := sqltx.New(d.name, pool, sqltx.MariaDB)
+		db := sqltx.New(d.name, pool, sqltx.MariaDB, sqltx.NativeMySQL())
 		return trialBranch{close: func() { _ = pool.Close(); t.Password.Stop() },
 			write: func(ctx context.Context) error {
 				// The branch's own row in gavel.branch is its write.

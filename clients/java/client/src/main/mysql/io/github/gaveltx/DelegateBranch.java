@@ -16,7 +16,7 @@ import java.util.UUID;
  * <pre>
  *   begin      SET autocommit = 0, SET_GUARD
  *   alone      CHECK_GUARD, COMMIT
- *   delegate   LOCK, CHECK_GUARD, INSERT_ROW, the grant, INSERT_MARKER, COMMIT, UNLOCK
+ *   delegate   LOCK, CHECK_GUARD, INSERT_DELEGATE_ROW, the grant, INSERT_MARKER, COMMIT, UNLOCK
  * </pre>
  *
  * A statement whose text shows that it commits is refused. The loss of the guard reveals any other
@@ -248,7 +248,7 @@ final class DelegateBranch extends OrdinaryBranch {
       return null;
     }
     lockIfNeeded();
-    evidence = session.buildEvidence(forgetOnError(this::insertRow));
+    evidence = session.buildEvidence(forgetOnError(() -> insertRow(MysqlSql.INSERT_DELEGATE_ROW)));
     return evidence;
   }
 

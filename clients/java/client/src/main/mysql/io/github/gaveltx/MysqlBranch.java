@@ -146,13 +146,13 @@ abstract class MysqlBranch extends Branch {
   }
 
   /** Writes the row that proves the branch's outcome, and returns its number. */
-  String insertRow() throws SQLException {
+  String insertRow(String sql) throws SQLException {
     for (boolean isRetry = false; ; isRetry = true) {
       session.checkRegistered(slot);
       session.server().checkCanPrepare();
       try (Statement insert = session.createStatement()) {
         runCancellably(insert,
-            () -> insert.executeUpdate(bind(MysqlSql.INSERT_ROW), Statement.RETURN_GENERATED_KEYS));
+            () -> insert.executeUpdate(bind(sql), Statement.RETURN_GENERATED_KEYS));
         return StandardSql.readRow(insert.getGeneratedKeys()).get(0);
       } catch (SQLException e) {
         if (isRetry || !MysqlErrors.isCausedBySetting(e)) {

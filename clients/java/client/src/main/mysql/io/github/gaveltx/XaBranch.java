@@ -91,7 +91,7 @@ final class XaBranch extends MysqlBranch {
       return null;
     }
     checkProcedures();
-    Map<String, ?> evidence = session.buildEvidence(insertRow());
+    Map<String, ?> evidence = session.buildEvidence(insertRow(MysqlSql.INSERT_ROW));
     session.query("XA END " + xid);
     state = State.ENDED;
     preparedAt = System.nanoTime();
