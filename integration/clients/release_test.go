@@ -45,15 +45,15 @@ func runReleasedTestsAtMySQL(t *testing.T, gavel string) {
 	}
 }
 
-// gavelWithMarkers takes the path of gavel. After gavel init, the script opts each database at
-// MySQL or MariaDB in, and appends its name to a file.
+// gavelWithMarkers takes the paths of gavel and of the script. After gavel init, the script opts
+// each database at MySQL or MariaDB in, and appends its name to a file.
 const gavelWithMarkers = `#!/bin/sh -e
 [ "$1 $2" = "init --apply" ] || exec '%[1]s' "$@"
 '%[1]s' "$@"
 for arg; do
 	case $arg in *=mysql://*)
 		'%[1]s' init markers --apply --resource "$arg" --role gavel --application app
-		echo "${arg%%%%=*}" >>"$0.marked"
+		echo "${arg%%%%=*}" >>'%[2]s.marked'
 	esac
 done
 `
@@ -62,7 +62,8 @@ done
 func TestReleasedClientsWithMarkers(t *testing.T) {
 	t.Parallel()
 	script := filepath.Join(t.TempDir(), "gavel")
-	rig.Must(t, os.WriteFile(script, fmt.Appendf(nil, gavelWithMarkers, testdb.Gavel(t)), 0o700))
+	text := fmt.Appendf(nil, gavelWithMarkers, testdb.Gavel(t), script)
+	rig.Must(t, os.WriteFile(script, text, 0o700))
 	runReleasedTestsAtMySQL(t, script)
 	marked, err := os.ReadFile(script + ".marked")
 	if rig.Must(t, err); !slices.Equal(strings.Fields(string(marked)), banks[:]) {
