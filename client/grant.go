@@ -17,7 +17,7 @@ import (
 //	PREPARE the others,
 //	write its row ─▶ Commit(votes, Delegate) ─▶ grant ─▶ marker, COMMIT ─▶ Commit(votes, its vote)
 //	      │ a No               │ no grant                   │ no marker
-//	      └────────────────────┴────────────────────────────┴─▶ roll it back ─▶ Commit(votes, a No)
+//	      └────────────────────┴────────────────────────────┴─▶ roll back ─▶ Commit(votes, a No)
 //
 // The three rules of delegate.go apply. So every ending before the COMMIT is a proven rollback,
 // even if the coordinator has sent a grant that was lost.

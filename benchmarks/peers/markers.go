@@ -203,7 +203,8 @@ The table has transfers per second and their ratios, as the median of %d rounds 
 
 const lockTimesHeading = `
 The next table shows the longest time for which a branch at PostgreSQL stayed prepared, and so kept
-its rows locked. %d Go callers were running, and each fault lasted %v. Each figure is from one fault.
+its rows locked. %d Go callers were running, and each fault lasted %v.
+Each figure is from one fault.
 
 `
 

@@ -59,7 +59,7 @@ func (w delegateBanks) grant(n *node, account int) (id txn.ID, commit func()) {
 		connectMySQL(t, w.a.MariaDB, rig.AppRole).want(0, "BEGIN", fmt.Sprintf(move, -1, account),
 			fmt.Sprintf("INSERT INTO gavel.branch (name, db, connection, user) "+
 				"VALUES ('%s', 'bank', 4294967295, '')", begun.Branches[0].Name),
-			fmt.Sprintf("INSERT INTO gavel.marker VALUES ('%s', CRC32('bank'), X'%x')", begun.ID,
+			fmt.Sprintf("INSERT INTO gavel.marker VALUES ('%s', CRC32('bank'), '%X')", begun.ID,
 				txn.AppendDecision(nil, result.Grant.Votes)), "COMMIT")
 	}
 }
@@ -156,7 +156,7 @@ func TestRestoredDelegateIsHeldAndListsItsLosses(t *testing.T) {
 		w := newDelegateBanks(t, primary)
 		root := connectMySQL(t, primary, "root")
 		var backup, restore []string
-		for _, table := range []string{"gavel.identity", "gavel.branch", "gavel.marker", "account"} {
+		for table := range strings.FieldsSeq("gavel.identity gavel.branch gavel.marker account") {
 			saved := "saved_" + strings.TrimPrefix(table, "gavel.")
 			backup = append(backup, "CREATE TABLE "+saved+" AS SELECT * FROM "+table)
 			restore = append(restore, "DELETE FROM "+table,

@@ -18,7 +18,8 @@ const optInCommand = "gavel init markers --resource NAME=ADMIN_URL --application
 // hour, and at least a minute after the opt-in. It reads only the server's newest rows.
 const recentXASQL = `SELECT COALESCE(GROUP_CONCAT(DISTINCT user ORDER BY user SEPARATOR ', '), '')
 	FROM (SELECT db, connection, user, made FROM gavel.branch ORDER BY number DESC LIMIT 10000) AS r
-	WHERE CAST(db AS BINARY) = ` + branchsql.Database + ` AND connection <> ` + branchsql.NoSession + `
+	WHERE CAST(db AS BINARY) = ` + branchsql.Database + `
+	AND connection <> ` + branchsql.NoSession + `
 	AND made > NOW() - INTERVAL 1 HOUR
 	AND made > (SELECT made + INTERVAL 1 MINUTE FROM gavel.branch WHERE name = ` +
 	branchsql.OptInName + `)`
@@ -31,7 +32,8 @@ func checkDelegate(
 	_, err := readMarkers(ctx, s, readCommitted, []txn.ID{{}})
 	if errors.Is(err, participant.ErrNoMarkers) {
 		return check.Warn(optInCommand+"\n"+grantTablesSQL(s), "the database has opted in as a "+
-			"delegate, but clients use XA, because gavel.marker cannot be used: %v", err), false, true
+				"delegate, but clients use XA, because gavel.marker cannot be used: %v", err),
+			false, true
 	}
 	var accounts string
 	if err == nil {

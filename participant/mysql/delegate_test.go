@@ -122,6 +122,7 @@ func TestDelegate(t *testing.T) {
 		{"marker needs durable settings", testMarkerNeedsDurability},
 		{"marker needs the session's lock", testMarkerNeedsLock},
 		{"unsynced server does not decide", testUnsyncedDoesNotDecide},
+		{"unreadable marker is held", testUnreadableMarkerIsHeld},
 		{"decision follows a sync", testDecisionFollowsSync},
 		{"paused client is killed", testPausedClientIsKilled},
 		{"backup delays the decision", testBackupDelaysDecision},
@@ -177,6 +178,18 @@ func testUnsyncedDoesNotDecide(t *testing.T, w delegateWorld) {
 		})
 	}
 	standing(t, w.Decide, w.fence, committed, txn.StandingCommitted)
+}
+
+func testUnreadableMarkerIsHeld(t *testing.T, w delegateWorld) {
+	b, root := w.commit(t), connect(t, w.Server, "root", "bank")
+	where := " WHERE txid = '" + b.Name.ID().String() + "'"
+	if got := root.ask("SELECT decision FROM gavel.marker" + where); got != "0100" {
+		t.Errorf("the stored decision is %q", got)
+	}
+	for _, text := range []string{"''", "'0100zz'", "'0200'"} {
+		root.run("UPDATE gavel.marker SET decision = " + text + where)
+		standing(t, w.Decide, w.fence, b, txn.StandingHeld)
+	}
 }
 
 func testDecisionFollowsSync(t *testing.T, w delegateWorld) {
@@ -318,7 +331,8 @@ func testDoctorNamesXA(t *testing.T, w delegateWorld) {
 		!strings.Contains(text, "within the last hour: app@localhost") {
 		t.Errorf("after an XA branch, delegate: %v, warnings: %s", isDelegate, text)
 	}
-	w.change(t, "RENAME TABLE gavel.marker TO gavel.away", "RENAME TABLE gavel.away TO gavel.marker")
+	w.change(t, "RENAME TABLE gavel.marker TO gavel.away",
+		"RENAME TABLE gavel.away TO gavel.marker")
 	if isDelegate, text := w.warnings(t); isDelegate || w.list(t).Delegate ||
 		!strings.Contains(text, "gavel.marker cannot be used") {
 		t.Errorf("without the table, delegate: %v, warnings: %s", isDelegate, text)

@@ -56,8 +56,8 @@ func detachBranch(ctx context.Context, s *session, name txn.Name, holder uint64)
 }
 
 // killIdleHolder terminates the session of a delegate's branch if it has been idle for over a
-// second. The server then rolls the branch back, so no migration can lose its rows. The process list
-// counts the starts of seconds, so only a time of 2 proves a whole second.
+// second. The server then rolls the branch back, so no migration can lose its rows. The process
+// list counts the starts of seconds, so only a time of 2 proves a whole second.
 func killIdleHolder(ctx context.Context, s *session, name txn.Name) error {
 	var isIdle bool
 	err := s.QueryRowContext(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT 1 FROM

@@ -118,7 +118,8 @@ func (c *finishCall) runRound(
 		case stepFindOutcome:
 			gone = append(gone, i)
 			if !c.Commit && at.Session != 0 && at.Row.Connection == branchsql.DelegateConnection {
-				// The client has stopped before its grant. Without the privilege, wait_timeout applies.
+				// The client has stopped before its grant. If the kill is denied, the session ends
+				// at its wait_timeout.
 				err := killIdleHolder(ctx, s, c.Branches[i].Name)
 				if err != nil && xabranch.Number(err) != numKillDenied {
 					return nil, err

@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,9 +59,22 @@ func queryMarkers(ctx context.Context, s *session, where string, add func(txn.ID
 		if err != nil {
 			return fmt.Errorf("%w: marker %q: %w", xabranch.ErrProtocol, text, err)
 		}
-		add(id, decision)
+		add(id, decodeDecision(decision))
 	}
 	return rows.Err()
+}
+
+// decodeDecision returns nil only for an abort marker. Invalid text gives an empty decision, which
+// txn.ParseDecision rejects.
+func decodeDecision(text []byte) []byte {
+	if text == nil {
+		return nil
+	}
+	decision, err := hex.AppendDecode([]byte{}, text)
+	if err != nil {
+		return []byte{}
+	}
+	return decision
 }
 
 // wrapNoMarkers adds participant.ErrNoMarkers to the error of a statement on gavel.marker.

@@ -268,8 +268,8 @@ func (r *Resource) advancePosition(
 	var high uint64
 	if place.IsDelegate {
 		r.hasMarkers.Store(true)
-		err := s.QueryRowContext(ctx, "SELECT COALESCE(MAX(number), 0) FROM gavel.branch").Scan(&high)
-		if err != nil {
+		row := s.QueryRowContext(ctx, "SELECT COALESCE(MAX(number), 0) FROM gavel.branch")
+		if err := row.Scan(&high); err != nil {
 			return place, err
 		}
 	}

@@ -56,7 +56,7 @@ func MarkerSchema(database string, applications ...string) []string {
 		`CREATE TABLE IF NOT EXISTS gavel.marker (
 			txid CHAR(36) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
 			db INT UNSIGNED NOT NULL,
-			decision VARBINARY(4096)
+			decision VARBINARY(8192)
 		) ENGINE = InnoDB`,
 		// This statement fails if another program has a table of that name.
 		`SET @gavel_check = EXISTS (SELECT txid, db, decision FROM gavel.marker WHERE FALSE)`,

@@ -125,13 +125,14 @@ const (
 		`UUID_SHORT() BETWEEN $3 AND $3 + 8388607, $2, ` + NoSession + `)`
 
 	// The view includes the privileges of active roles, and omits a table without privileges.
-	CanDelegate = `SELECT COUNT(*) > 0 AND ` + syncsBinaryLog + ` FROM information_schema.columns ` +
-		`WHERE table_schema = 'gavel' AND table_name = 'marker' AND column_name = 'txid' ` +
-		`AND LOCATE('insert', privileges)`
+	CanDelegate = `SELECT COUNT(*) > 0 AND ` + syncsBinaryLog +
+		` FROM information_schema.columns WHERE table_schema = 'gavel' AND table_name = 'marker' ` +
+		`AND column_name = 'txid' AND LOCATE('insert', privileges)`
 	// A restarted server reuses the IDs of sessions, so only the user lock proves the session.
+	// The decision is stored as hexadecimal text, so a dump of the server stays valid UTF-8.
 	InsertMarker = `INSERT INTO gavel.marker (txid, db, decision) VALUES ($3, ` + require +
 		fingerprint + ` = $2 AND IS_USED_LOCK($1) = CONNECTION_ID() AND ` + commitsDurably + then +
-		databaseNumber + `), $4)`
+		databaseNumber + `), HEX($4))`
 
 	SetGuard   = `SAVEPOINT gavel_guard`
 	CheckGuard = `RELEASE SAVEPOINT gavel_guard`

@@ -13,9 +13,10 @@ import (
 )
 
 // DelegatePrice says what an operator accepts by making a MySQL or MariaDB database a delegate.
-const DelegatePrice = `If a MySQL or MariaDB delegate fails during a commit, that transaction's rows at other databases
-stay locked until the server returns, or until you accept its successor. A backup that blocks the
-commit keeps them locked too. See docs/guides/mysql.md, which also says how to return to XA.`
+const DelegatePrice = `If a MySQL or MariaDB delegate fails during a commit, that
+transaction's rows at other databases stay locked until the server returns, or until you accept its
+successor. A backup that blocks the commit keeps them locked too. See docs/guides/mysql.md, which
+also says how to return to XA.`
 
 // optInDelegate prints or runs the SQL that makes a database a delegate.
 func optInDelegate(ctx context.Context, io ui.IO, o Options, s MySQL, applications []string) error {

@@ -133,7 +133,8 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	}
 	wantDelegate := func(database string, want bool) {
 		t.Helper()
-		r, err := adapter.Open(t.Context(), adapter.Config{Name: "s", DSN: srv.DSN("root", database)})
+		r, err := adapter.Open(t.Context(),
+			adapter.Config{Name: "s", DSN: srv.DSN("root", database)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,6 +172,6 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	both := []string{stock, "--resource=depot=" + urlAs("root", "depot")}
 	mustExec(t, srv, "DELETE FROM gavel.marker") // The trial's coordinator may have left some.
 	s.removeGavel(both...).Want(t, exit.OK, "gavel.marker")
-	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, X'0100')")
+	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, '0100')")
 	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions")
 }

@@ -110,7 +110,7 @@ final class MysqlSql {
       + "@@session.binlog_format, 0 /*!80029 + @@xa_detach_on_prepare */)) = $2 AND "
       + "IS_USED_LOCK($1) = CONNECTION_ID() AND CAST(@@read_only AS CHAR) IN ('0', 'OFF') AND "
       + "@@innodb_flush_log_at_trx_commit = 1 AND (NOT @@log_bin OR @@sync_binlog = 1)) IS NOT "
-      + "TRUE) = 0, 0, GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1)), $4)";
+      + "TRUE) = 0, 0, GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1)), HEX($4))";
 
   /**
    * Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, and restores the
