@@ -86,8 +86,8 @@ func TestEveryMySQLRatioIsReported(t *testing.T) {
 
 func TestEveryFigureOfMarkersIsReported(t *testing.T) {
 	report := runReport(t, "-markers", "-rounds", "1", "-duration", "50ms", "-warm-up", "0s")
-	if strings.Count(report, "×") != 16 || strings.Count(report, " s |") != 8 {
-		t.Errorf("the report lacks some of its 16 ratios and 8 times:\n%s", report)
+	if strings.Count(report, "×") != 16 || strings.Count(report, " s |") != 4 {
+		t.Errorf("the report lacks some of its 16 ratios and 4 times:\n%s", report)
 	}
 }
 

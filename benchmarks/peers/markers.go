@@ -2,8 +2,8 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -12,8 +12,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
-	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 func (p product) listMixedLoads() []load {
@@ -28,13 +26,13 @@ func listMixedLoads() []load {
 // mixedRun compares XA with markers. Each has its own servers and workers.
 type mixedRun struct {
 	xa, markers *comparison
-	// lockTimes has a row of the report for each fault.
-	lockTimes map[string][]string
+	// lockTimes has the cells of the report's last row.
+	lockTimes []string
 }
 
 func (b *benchmark) measureMarkers(ctx context.Context) error {
 	m := mixedRun{&comparison{benchmark: b, samples: map[cell][]sample{}},
-		&comparison{benchmark: b, samples: map[cell][]sample{}}, map[string][]string{}}
+		&comparison{benchmark: b, samples: map[cell][]sample{}}, nil}
 	for _, l := range b.selectLines() {
 		l.loads = listMixedLoads()
 		for _, c := range []*comparison{m.xa, m.markers} {
@@ -67,7 +65,7 @@ func mixedDatabases(hasMarkers bool) []rig.DatabaseConfig {
 		{Settings: bench.ServerSettings(section.Clients + 3*busy.callers)}}
 }
 
-func (m mixedRun) measureProduct(ctx context.Context, p product) (version string, err error) {
+func (m *mixedRun) measureProduct(ctx context.Context, p product) (version string, err error) {
 	both := []*comparison{m.xa, m.markers}
 	for _, c := range both {
 		databases := mixedDatabases(c == m.markers)
@@ -89,83 +87,48 @@ func (m mixedRun) measureProduct(ctx context.Context, p product) (version string
 		}
 	}
 	for _, c := range both {
-		if err := m.measureLockTimes(ctx, p, c == m.markers); err != nil {
+		seconds, err := c.measureLockTime(ctx, c == m.markers)
+		if err != nil {
 			return "", err
 		}
+		m.lockTimes = append(m.lockTimes, fmt.Sprintf("%.1f s", seconds))
 	}
 	return version, nil
 }
 
-// delegateFaults each begin a fault at a server, and return the function that ends it.
-var delegateFaults = []struct {
-	title string
-	begin func(context.Context, *rig.Database) (end func() error, err error)
-}{
-	{"The server is killed", func(ctx context.Context, d *rig.Database) (func() error, error) {
-		d.MariaDB.Kill()
-		return func() error { return d.MariaDB.Restart(ctx) }, nil
-	}},
-	{"A backup holds its lock", func(ctx context.Context, d *rig.Database) (func() error, error) {
-		conn, err := d.AdminSQL.Conn(ctx)
-		if err == nil {
-			_, err = conn.ExecContext(ctx, "FLUSH TABLES WITH READ LOCK")
-		}
-		return func() error {
-			defer conn.Close()
-			_, err := conn.ExecContext(ctx, "UNLOCK TABLES")
-			return err
-		}, err
-	}},
-}
+// outageRounds is the length of an outage, as a multiple of the duration of a round.
+const outageRounds = 10
 
-// faultRounds is the length of a fault, as a multiple of the duration of a round.
-const faultRounds = 10
-
-// measureLockTimes finds how long each fault keeps a branch at PostgreSQL prepared.
-func (m mixedRun) measureLockTimes(ctx context.Context, p product, hasMarkers bool) error {
-	if err := os.Setenv(testdb.MySQLEnv, p.tool()); err != nil {
-		return err
-	}
-	r, err := m.xa.StartRig(ctx, rig.Config{Coordinators: 1, Databases: mixedDatabases(hasMarkers)})
+// measureLockTime returns how long an outage of the first server keeps a branch at PostgreSQL
+// prepared, in seconds.
+func (c *comparison) measureLockTime(ctx context.Context, hasMarkers bool) (float64, error) {
+	r, err := c.StartRig(ctx, rig.Config{Coordinators: 1, Databases: mixedDatabases(hasMarkers)})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	conn, err := r.Dial()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	app := client.New(conn)
-	for _, fault := range delegateFaults {
-		// The outage after the previous fault must have ended.
-		if !testmain.Poll(testmain.Timeout, func() bool {
-			err = r.Transfer(ctx, app)
-			return err == nil
-		}) {
-			return err
-		}
-		load := r.StartLoad(ctx, app, busy.callers)
-		pause.For(ctx, m.xa.Duration)
-		end, err := fault.begin(ctx, r.Databases[0])
-		if err != nil {
-			return err
-		}
-		ended := make(chan error, 1)
-		go func() {
-			pause.For(ctx, faultRounds*m.xa.Duration)
-			err := end()
-			load.Stop()
-			ended <- err
-		}()
-		longest, err := watchPrepared(ctx, r.Databases[1], ended)
-		if err != nil {
-			return err
-		}
-		m.lockTimes[fault.title] = append(m.lockTimes[fault.title], fmt.Sprintf("%.1f s", longest))
-		if err := r.Audit(ctx, conn); err != nil {
-			return err
-		}
+	if err := r.Transfer(ctx, app); err != nil {
+		return 0, err
 	}
-	return r.Close(ctx)
+	load := r.StartLoad(ctx, app, busy.callers)
+	pause.For(ctx, c.Duration)
+	server, ended := r.Databases[0].MariaDB, make(chan error, 1)
+	server.Kill()
+	go func() {
+		pause.For(ctx, outageRounds*c.Duration)
+		err := server.Restart(ctx)
+		load.Stop()
+		ended <- err
+	}()
+	longest, err := watchPrepared(ctx, r.Databases[1], ended)
+	if err != nil {
+		return 0, err
+	}
+	return longest, errors.Join(r.Audit(ctx, conn), r.Close(ctx))
 }
 
 // watchPrepared returns the highest age of a prepared branch, in seconds. It returns when ended has
@@ -203,12 +166,11 @@ The table has transfers per second and their ratios, as the median of %d rounds 
 
 const lockTimesHeading = `
 The next table shows the longest time for which a branch at PostgreSQL stayed prepared, and so kept
-its rows locked. %d Go callers were running, and each fault lasted %v.
-Each figure is from one fault.
+its rows locked. %d Go callers were running, and the first server was killed once, for %v.
 
 `
 
-func (m mixedRun) writeReport() {
+func (m *mixedRun) writeReport() {
 	c, loads := m.xa, listMixedLoads()
 	fmt.Fprintf(c.Report, markersHeading, c.Rounds, c.Duration)
 	c.addLoadHeader(loads)
@@ -220,10 +182,7 @@ func (m mixedRun) writeReport() {
 		}
 		c.addRatios(loads, [][2]string{{name, w.name}, {name, atomikos}})
 	}
-	fmt.Fprintf(c.Report, lockTimesHeading, busy.callers, faultRounds*c.Duration)
-	c.addHeader("fault", "MariaDB, XA", "MariaDB, markers", "MySQL, XA", "MySQL, markers")
-	for _, fault := range delegateFaults {
-		c.AddRow(append([]string{fault.title}, m.lockTimes[fault.title]...)...)
-	}
-	fmt.Fprintln(c.Report)
+	fmt.Fprintf(c.Report, lockTimesHeading, busy.callers, outageRounds*c.Duration)
+	c.addHeader("MariaDB, XA", "MariaDB, markers", "MySQL, XA", "MySQL, markers")
+	c.AddRow(m.lockTimes...)
 }
