@@ -48,7 +48,7 @@ const (
 	guide       = "docs/guides/mysql.md"
 	xaLimitsFix = "-- This replaces XA. If the server then fails during a commit, that " +
 		"transaction's rows\n-- at other databases stay locked until it returns. Read " + guide +
-		" first.\n" + optInCommand
+		" first.\n"
 )
 
 // checkXALimits returns one warning with the ways in which XA gives wrong results at this server.
@@ -75,5 +75,6 @@ func checkXALimits(place xabranch.Place, engine string) participant.Check {
 	if len(risks) == 0 {
 		return check.OK("there is no binary log whose readers could mishandle XA")
 	}
-	return check.Warn(xaLimitsFix, "XA has risks at this server: %s", strings.Join(risks, "; "))
+	return check.Warn(xaLimitsFix+formatOptIn(), "XA has risks at this server: %s",
+		strings.Join(risks, "; "))
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
@@ -12,7 +13,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const optInCommand = "gavel init markers --resource NAME=ADMIN_URL --application ACCOUNT --apply"
+// formatOptIn returns the command that makes a database a delegate. It names no resource, so
+// doctor can merge the advice for all databases of a server.
+func formatOptIn() string {
+	return "-- Add --application for the account of each application:\n" +
+		shell.SetUp{Part: "markers"}.String()
+}
 
 // recentXASQL returns the accounts that have committed XA branches in this database within the last
 // hour, and at least a minute after the opt-in. It reads only the server's newest rows.
@@ -31,9 +37,9 @@ func checkDelegate(
 ) (c participant.Check, isUsable, usesXA bool) {
 	_, err := readMarkers(ctx, s, readCommitted, []txn.ID{{}})
 	if errors.Is(err, participant.ErrNoMarkers) {
-		return check.Warn(optInCommand+"\n"+grantTablesSQL(s), "the database has opted in as a "+
-				"delegate, but clients use XA, because gavel.marker cannot be used: %v", err),
-			false, true
+		return check.Warn(grantTablesSQL(s)+";\n"+formatOptIn(),
+			"the database has opted in as a delegate, but clients use XA, because gavel.marker "+
+				"cannot be used: %v", err), false, true
 	}
 	var accounts string
 	if err == nil {
