@@ -72,7 +72,7 @@ export interface Options {
   /**
    * Commits a transaction that names one database with a plain COMMIT, without the coordinator. Such a transaction has no
    * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to
-   * false. A registered database at MySQL or MariaDB always behaves like this.
+   * true in `connect`, and to false in `new Gavel`. A registered database at MySQL or MariaDB always behaves like this.
    */
   plainCommit?: boolean;
   /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
@@ -110,7 +110,19 @@ export interface TransactionOptions {
   separate?: boolean;
 }
 
-/** A client of one coordinator, or of several that share a log. */
+/**
+ * Creates a client, and registers the pool or library instance of each database as `Gavel.register` does. It opens no
+ * connection. Inner transactions join their outer transaction, also if you pass no pools. Throws a TypeError for an
+ * unsupported pool or an invalid option.
+ *
+ * A transaction at one database ends with a plain COMMIT, and needs no coordinator. If the response to that COMMIT is lost,
+ * the transaction throws an InDoubtError, and only your data shows the outcome. Pass an `idempotencyKey` to avoid that.
+ */
+export function connect(sources: Record<string, object> = {}, options: Options = {}): Gavel {
+  return new Gavel({ ...options, plainCommit: options.plainCommit ?? true }).register(sources);
+}
+
+/** A client of one coordinator, or of several that share a log. Create it with `connect`. */
 export class Gavel {
   readonly #coordinators: Coordinators;
   readonly #connectTimeout: number;
@@ -128,6 +140,7 @@ export class Gavel {
     return new Fixture(this.#newAttempt({}), undefined);
   });
 
+  /** New programs use `connect`. This constructor keeps the defaults of docs/reference/older-modes.md. */
   constructor(options: Options = {}) {
     const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
     this.#plainCommit = options.plainCommit ?? false;

@@ -2,7 +2,7 @@ export {
   AbortedError, CommittedError, GavelError, HeuristicError, InDoubtError, LockHeldError, LockLostError, RefusedError,
   retryable, sqlstate,
 } from "./base/errors.js";
-export { Gavel } from "./gavel.js";
+export { connect, Gavel } from "./gavel.js";
 export type { TLS } from "./transport/credentials.js";
 export type { GlobalIsolation, Isolation } from "./core/isolation.js";
 export type { Options, TransactionOptions } from "./gavel.js";
