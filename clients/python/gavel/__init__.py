@@ -1,8 +1,6 @@
 """One transaction over several databases, by a gavel coordinator.
 
-    client = gavel.Client(plain_commit=True)
-    client.register("bank_a", a)
-    client.register("bank_b", b)
+    client = gavel.connect({"bank_a": a, "bank_b": b})
 
     with client.transaction("bank_a", "bank_b") as tx:
         tx.join("bank_a").execute("UPDATE acct SET bal = bal - 30 WHERE id = 'alice'")
@@ -21,6 +19,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ._branch.enlistment import Isolation
 from ._client import Client, default_client
+from ._client import connect as connect  # noqa: PLC0414 (in __all__, it would shadow a driver's connect)
 from ._core.lock import Lock
 from ._core.options import GlobalIsolation
 from ._core.transaction import AsyncTransaction, Transaction
@@ -69,7 +68,7 @@ def transaction(
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
 ) -> Transaction:
-    """Is `Client.transaction` of a client with the settings of the environment: GAVEL_URL, GAVEL_TLS, GAVEL_TOKEN."""
+    """Is `Client.transaction` of a shared `Client()`. New programs call the method on the result of `connect`."""
     return default_client().transaction(
         *resources, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, read_only=read_only, separate=separate,
@@ -90,7 +89,7 @@ def run(
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
 ) -> T:
-    """Is `Client.run` of that client."""
+    """Is `Client.run` of a shared `Client()`. New programs call the method on the result of `connect`."""
     return default_client().run(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, read_only=read_only, separate=separate,
@@ -111,7 +110,7 @@ async def run_async(
     idempotency_key: str | None = None,
     idempotency_body: bytes | str = b"",
 ) -> T:
-    """Is `Client.run_async` of that client."""
+    """Is `Client.run_async` of a shared `Client()`. New programs call the method on the result of `connect`."""
     return await default_client().run_async(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
         global_isolation=global_isolation, read_only=read_only, separate=separate,
@@ -120,17 +119,17 @@ async def run_async(
 
 
 def lock(name: str, *, ttl: float = 15.0, wait: float = 0.0, label: str = "") -> Lock:
-    """Is `Client.lock` of that client."""
+    """Is `Client.lock` of a shared `Client()`. New programs call the method on the result of `connect`."""
     return default_client().lock(name, ttl=ttl, wait=wait, label=label)
 
 
 def execute(
     *statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = "", group: bool = False
 ) -> Executed:
-    """Is `Client.execute` of that client."""
+    """Is `Client.execute` of a shared `Client()`. New programs call the method on the result of `connect`."""
     return default_client().execute(*statements, key=key, timeout=timeout, label=label, group=group)
 
 
 def wait(id: str, *, patience: float | None = None) -> None:
-    """Is `Client.wait` of that client."""
+    """Is `Client.wait` of a shared `Client()`. New programs call the method on the result of `connect`."""
     default_client().wait(id, patience=patience)

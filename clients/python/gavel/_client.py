@@ -6,7 +6,7 @@ import functools
 import inspect
 import os
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from ._branch.enlistment import Isolation
@@ -37,20 +37,8 @@ T = TypeVar("T")
 class Client:
     """A client of one coordinator, or of several that share a log. Threads may share it.
 
-    Args:
-        url: The HTTP address of the coordinator, or those of all of them. Defaults to the variable GAVEL_URL, with
-            commas between addresses, and then to http://127.0.0.1:7441. A `user:password@` is ignored.
-        tls: A directory with ca.pem, cert.pem and key.pem, from `gavel init certs`, or an SSLContext. With a token,
-            ca.pem is enough. Defaults to the variable GAVEL_TLS. Without either, https uses the authorities of the
-            system. The files of a directory are reloaded when they change.
-        token: Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. A function
-            is called for each request, from any thread, and must return quickly.
-        connect_timeout: How long a call waits for a coordinator that serves, in seconds, before it is Refused.
-        patience: How long a call asks for the outcome, in seconds, before it raises InDoubt.
-        global_isolation: The default of the option of `transaction`.
-        plain_commit: Ends a transaction with an ordinary COMMIT, without the coordinator, if it has only one database
-            and no lock. Such a transaction has no id, its outcome stays unknown if the answer to COMMIT is lost, and
-            strict reads treat it as a local commit. Defaults to False.
+    Create it with `gavel.connect`, which documents the arguments. This constructor keeps the defaults of earlier
+    releases: plain commit is off, and an inner block commits separately until the first `register`.
     """
 
     def __init__(
@@ -95,8 +83,7 @@ class Client:
         It takes a pool of psycopg 3, psycopg2 or asyncpg, or an engine, sessionmaker or scoped_session of SQLAlchemy.
         Register a session factory with several binds once for each database, with that engine as `bind`.
 
-        The first call changes all transactions of this client. An inner block joins the outer one. Statements on
-        other connections of a registered pool are refused. Aborted also has the library's error class.
+        Within a block, statements on the pool's other connections are refused.
         """
         if resource in self._registry.sources:
             raise ValueError(f"{resource} is already registered")
@@ -141,7 +128,7 @@ class Client:
         one after the other. A conflict has SQLSTATE 40001, so use `run`. With `read_only`, which needs one of these
         levels, the transaction cannot write and has no conflicts. See docs/guides/isolation.md.
 
-        After `register`, a block within another one joins that transaction, unless it is `separate`. The outermost
+        A block within another one joins that transaction, unless it is `separate`. The outermost
         block's timeout, label and retries apply. An error that leaves the inner block makes the transaction fail.
 
         With an `idempotency_key` of at most 255 bytes, the transaction commits at most once while the coordinator
@@ -281,6 +268,47 @@ class Client:
 
     def _choose_level(self, level: GlobalIsolation | None) -> GlobalIsolation:
         return self._global_isolation if level is None else validate_level(level)
+
+
+def connect(
+    pools: Mapping[str, object] | None = None,
+    *,
+    url: str | Sequence[str] | None = None,
+    tls: TLS | None = None,
+    token: str | Callable[[], str] | None = None,
+    connect_timeout: float = 10.0,
+    patience: float = 60.0,
+    global_isolation: GlobalIsolation = "none",
+    plain_commit: bool = True,
+) -> Client:
+    """Returns the application's client. It opens no connection, so you can call it at import time.
+
+    Args:
+        pools: A pool or engine for each resource name, as for `Client.register`. You can also register them later.
+        url: The HTTP address of the coordinator, or those of all of them. Defaults to the variable GAVEL_URL, with
+            commas between addresses, and then to http://127.0.0.1:7441. A `user:password@` is ignored.
+        tls: A directory with ca.pem, cert.pem and key.pem, from `gavel init certs`, or an SSLContext. With a token,
+            ca.pem is enough. Defaults to the variable GAVEL_TLS. Without either, https uses the authorities of the
+            system. The files of a directory are reloaded when they change.
+        token: Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. A function
+            is called for each request, from any thread, and must return quickly.
+        connect_timeout: How long a call waits for a coordinator that serves, in seconds, before it is Refused.
+        patience: How long a call asks for the outcome, in seconds, before it raises InDoubt.
+        global_isolation: The default of the option of `transaction`.
+        plain_commit: A transaction with one database and no lock ends with an ordinary COMMIT, without the coordinator.
+            If the reply is lost, it raises InDoubt without an id: the work may be committed, and only your data can
+            show whether it is. Strict reads treat it as a local commit. With False, the coordinator decides it too.
+    """
+    if not isinstance(pools, (Mapping, type(None))):
+        raise TypeError('pools must map resource names to pools: write gavel.connect({"bank_a": pool}, url=…)')
+    client = Client(
+        url, tls=tls, token=token, connect_timeout=connect_timeout, patience=patience,
+        global_isolation=global_isolation, plain_commit=plain_commit,
+    )  # fmt: skip
+    client._registry.policy = Policy()
+    for resource, pool in (pools or {}).items():
+        client.register(resource, pool)
+    return client
 
 
 @functools.cache

@@ -7,7 +7,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.backends.signals import connection_created
 
-from .._client import Client, default_client
+from .._client import Client, connect, default_client
 from .._fork import ProcessMutex
 from .._libraries.django import (
     DatabaseSource,
@@ -29,7 +29,7 @@ def register(client: Client, *aliases: str) -> None:
     """Is `Client.register` for keys of DATABASES. Call it in `AppConfig.ready`. It opens no connection.
 
     The client becomes the default of `atomic`, the middleware and the test runner. It also serves all databases with
-    gavel's ENGINE, which otherwise use `Client(plain_commit=True)`.
+    gavel's ENGINE, which otherwise use `gavel.connect()`.
     """
     global _client  # noqa: PLW0603
     if not aliases:
@@ -60,7 +60,7 @@ def _find_client(aliases: list[str]) -> Client | None:
         return _client
     if set(aliases).difference(list_aliases(_client._registry) if _client else ()):
         with _mutex.get():
-            register(_client or Client(plain_commit=True), *aliases)
+            register(_client or connect(), *aliases)
     _last_checked = _client, aliases
     return _client
 
