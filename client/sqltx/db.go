@@ -85,25 +85,33 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // crash. Defaults to a refusal when the transaction commits.
 func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true } }
 
-// NativeMySQL makes MySQL and MariaDB behave as they do without gavel. New programs should set it.
-// It has no effect at PostgreSQL.
+// NativeMySQL gives a DB from [New] the behaviour of [NewMySQL], which new programs use instead. It
+// has no effect at PostgreSQL. Without it, each failed statement rolls the transaction back, and
+// each commit takes two phases.
+func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
+
+// NewMySQL returns a DB for a pool of github.com/go-sql-driver/mysql, at MySQL or MariaDB. It opens
+// no connection. The arguments are as for [New].
 //
 //   - A failed statement undoes only itself, so the function can handle a duplicate key and
 //     continue. After a deadlock, or another error that has ended the server's transaction, all
 //     further statements fail and the transaction rolls back.
-//   - A transaction that uses only this database commits in one phase, except at a MariaDB with a
-//     binary log. If the response to that commit is lost, the error is client.ErrInDoubt.
-//   - Such a transaction also works while the coordinator is unavailable. A second database then
-//     fails with a retryable error. So do SET, CALL and other statements that might commit.
 //   - Variables, user locks and temporary tables stay on the pooled connection.
 //   - After `gavel init markers`, a transaction's first such database uses no XA. Alone, it needs
 //     no coordinator. If a procedure commits there, the error is client.ErrInDoubt.
+//   - With XA, a transaction that uses only this database commits in one phase, except at a MariaDB
+//     with a binary log. It also works while the coordinator is unavailable. A second database then
+//     fails with a retryable error. So do SET, CALL and other statements that might commit.
 //
-// By default, each failed statement rolls the transaction back, and each commit takes two phases.
-func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
+// If the response to a commit in one phase is lost, the error is client.ErrInDoubt. The coordinator
+// cannot tell that outcome, so check the data before a retry.
+func NewMySQL(resource string, pool *sql.DB, opts ...Option) *DB {
+	return New(resource, pool, MySQL, append([]Option{NativeMySQL()}, opts...)...)
+}
 
 // New returns a DB that uses pool. Resource is the database's name at the coordinator. The caller
-// still owns the pool, which needs one connection for each concurrent transaction.
+// still owns the pool, which needs one connection for each concurrent transaction. For MySQL and
+// MariaDB, use [NewMySQL].
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
