@@ -36,6 +36,7 @@ func startDelegateShop(t *testing.T) *delegateShop {
 	setup := xabranch.MarkerSchema("stock", "app@localhost")
 	for name, body := range map[string]string{"plain": takeOne, "commits": "COMMIT",
 		"autocommits": "SET autocommit = 1", "resets": "ROLLBACK; DO RELEASE_ALL_LOCKS()",
+		"switches": "SET autocommit = 1; SET autocommit = 0", "assigns": "SET @n = 1",
 		"hides_deadlock": "DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; " +
 			"DELETE FROM goods WHERE id = 'pears'"} {
 		setup = append(setup, "CREATE PROCEDURE stock."+name+"() BEGIN "+body+"; END")
@@ -260,7 +261,7 @@ func (s *delegateShop) testHiddenCommit() {
 		s.loseResponseTo("DO 'lost'")
 		return s.run("DO 'lost'")(ctx)
 	}
-	for _, call := range []string{"CALL commits()", "CALL autocommits()"} {
+	for _, call := range []string{"CALL commits()", "CALL autocommits()", "CALL switches()"} {
 		for i, next := range []func(context.Context) error{s.run("DO 1"), s.pay, fail, lose} {
 			var r txn.Result
 			err := s.inTx(inOrder(s.run(takeOne, call), next), client.Retry(1), client.Report(&r))
@@ -273,14 +274,14 @@ func (s *delegateShop) testHiddenCommit() {
 		}
 	}
 	for _, next := range []func(context.Context) error{fail, lose} {
-		_ = wantAborted(s.t, s.inTx(inOrder(s.run("CALL plain()"), next)))
+		_ = wantAborted(s.t, s.inTx(inOrder(s.run("CALL plain()", "CALL assigns()"), next)))
 	}
 	s.want(100, 100)
 }
 
 func (s *delegateShop) testHiddenDeadlock() {
 	finishRival := s.beginRival()
-	s.wantConflict(s.inTx(inOrder(s.run(takeOne), func(ctx context.Context) error {
+	s.wantConflict(s.inTx(inOrder(s.run("CALL assigns()", takeOne), func(ctx context.Context) error {
 		done := make(chan struct{})
 		go func() { defer close(done); finishRival() }()
 		defer func() { <-done }()

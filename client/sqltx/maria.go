@@ -149,7 +149,9 @@ func (s *mariaSession) judgeError(ctx context.Context) error {
 	if s.unjudged != nil {
 		ctx, end := s.proxy.withStop(ctx)
 		defer end()
+		checkErr := s.checkCalls(ctx) // It must not count the SET that FailIfEnded sends.
 		s.xa.FailIfEnded(ctx, s.unjudged)
+		s.xa.Fail(checkErr)
 		s.unjudged = nil
 	}
 	return s.xa.Failed()

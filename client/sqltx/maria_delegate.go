@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/client"
@@ -17,21 +16,22 @@ import (
 // delegate is a branch without XA, at a database with markers. client/grant.go has its protocol.
 //
 // The server does not refuse a commit within an ordinary transaction. The client refuses what the
-// text shows, and a savepoint, the guard, reveals the rest. The session's counters then show
+// text shows, and a savepoint, the guard, reveals the rest. A check after each CALL shows
 // whether a lost guard is a rollback:
 //
-//	the guard           after CALL and the like         the transaction
-//	holds               any                             commits, or rolls back cleanly
-//	is lost, or unread  the counters are unchanged      rolls back cleanly
-//	is lost, or unread  they have changed, or unread    may have committed in part
-//	is lost             no such statement has run       may have committed in part
+//	the guard           the checks of CALL and the like   the transaction
+//	holds               any                               commits, or rolls back cleanly
+//	is lost, or unread  all rule a commit out             rolls back cleanly
+//	is lost, or unread  one does not, or has not run      may have committed in part
+//	is lost             no such statement has run         may have committed in part
 type delegate struct {
 	*xabranch.Delegate
-	// mayHaveCommitted is true from a statement that can hide a commit until the counters or the
-	// guard rule a commit out.
+	// mayHaveCommitted is true from a statement that can hide a commit until its check or the guard
+	// rules a commit out.
 	mayHaveCommitted atomic.Bool
-	// needsRecount is true if such a statement has run since the counters were read.
-	needsRecount bool
+	// pendingCheck is the result of WatchCall, until it has run.
+	pendingCheck func(context.Context) (bool, error)
+	hasCalled    bool
 }
 
 // retryableError is an error with the SQLSTATE of a conflict.
@@ -94,40 +94,31 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 	switch {
 	case ends:
 		return xabranch.ErrCommits
-	case mayHideEnd && s.boundaries == "":
-		s.boundaries, err = s.readDelegateCounters(ctx)
-	case !mayHideEnd && d.needsRecount &&
+	case mayHideEnd && !d.mayHaveCommitted.Load():
+		ctx, end := s.proxy.withStop(ctx)
+		defer end()
+		if d.pendingCheck, err = d.WatchCall(ctx); err == nil {
+			d.hasCalled = true
+			d.mayHaveCommitted.Store(true)
+		}
+	case !mayHideEnd && d.pendingCheck != nil &&
 		!containsWord(text, "FOUND_ROWS", "ROW_COUNT", "DIAGNOSTICS"):
-		// Without this check, each later loss of the connection would leave the outcome unknown.
-		err = s.recount(ctx)
-	}
-	if err == nil && mayHideEnd {
-		d.needsRecount = true
-		d.mayHaveCommitted.Store(true)
+		err = s.checkCalls(ctx)
 	}
 	return err
 }
 
-// readDelegateCounters includes autocommit, because turning it on commits and is not counted.
-func (s *mariaSession) readDelegateCounters(ctx context.Context) (string, error) {
-	counters, err := s.readBoundaries(ctx)
-	if err != nil {
-		return "", err
+// checkCalls runs a delegate's pending check, if there is one.
+func (s *mariaSession) checkCalls(ctx context.Context) error {
+	d := s.delegate
+	if d == nil || d.pendingCheck == nil {
+		return nil
 	}
 	ctx, end := s.proxy.withStop(ctx)
 	defer end()
-	var autocommit string
-	if err := s.conn.QueryRowContext(ctx, "SELECT @@autocommit").Scan(&autocommit); err != nil {
-		return "", fmt.Errorf("sqltx: read autocommit: %w", err)
-	}
-	return counters + "," + autocommit, nil
-}
-
-func (s *mariaSession) recount(ctx context.Context) error {
-	now, err := s.readDelegateCounters(ctx)
-	if s.delegate.needsRecount = err != nil; err == nil && now == s.boundaries {
-		s.delegate.mayHaveCommitted.Store(false)
-	}
+	mayHaveCommitted, err := d.pendingCheck(ctx)
+	d.pendingCheck = nil
+	d.mayHaveCommitted.Store(mayHaveCommitted)
 	return err
 }
 
@@ -139,13 +130,13 @@ func (s *mariaSession) checkGuard(ctx context.Context) error {
 	case err != nil:
 		return err
 	case isOpen:
+		d.pendingCheck = nil
 		d.mayHaveCommitted.Store(false)
 		return nil
+	case !d.hasCalled:
+		d.mayHaveCommitted.Store(true)
 	}
-	if d.mayHaveCommitted.Store(true); s.boundaries != "" {
-		err = s.recount(ctx)
-	}
-	if d.mayHaveCommitted.Load() {
+	if err := s.checkCalls(ctx); d.mayHaveCommitted.Load() {
 		return errors.Join(errGuardLost, err)
 	}
 	return errHiddenRollback
@@ -201,7 +192,11 @@ func (b *branch) TakeName(ctx context.Context, g xa.Grant) (isDone bool, err err
 	if err := s.checkGrantable(g); err != nil {
 		return false, err
 	}
-	b.RunIfIdle(func() { isDone, err = true, s.delegate.Lock(ctx, g.Name, g.Timeout) })
+	b.RunIfIdle(func() {
+		if isDone, err = true, s.checkCalls(ctx); err == nil {
+			err = s.delegate.Lock(ctx, g.Name, g.Timeout)
+		}
+	})
 	return isDone, err
 }
 

@@ -56,6 +56,7 @@ func markerBehaviours() []behaviour {
 		markerRow("service", mysqlCallees, markersService),
 		markerRow("key", keyedDrivers, markersKey),
 		markerRow("hidden-commit", "", markersHiddenCommit),
+		markerRow("conflict-after-call", markerDrivers, markersConflictAfterCall),
 		markerRow("hidden-rollback", "", markersHiddenRollback),
 		markerRow("no-grant", "", markersNoGrant).withFront(),
 		markerRow("no-privilege", markerDrivers, markersNoPrivilege),
@@ -298,7 +299,8 @@ func markersHiddenCommit(c *trial, bank string) {
 	harmless := c.createProcedure(bank, "DO 1")
 	c.expectRollback(c.attempt(c.transferThen(harmless, fail)), application)
 	c.expectCommit(c.attempt(c.transferThen(harmless)))
-	for _, body := range []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent"} {
+	for _, body := range []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent",
+		"SET autocommit = 1; SET autocommit = 0"} {
 		call := c.createProcedure(bank, body)
 		for _, end := range []step{fail, sql(bank, "DO 1"), refuseWith(bank, "40001")} {
 			c.openAccount()
@@ -324,6 +326,22 @@ func markersHiddenCommit(c *trial, bank string) {
 			}
 		}
 	}
+}
+
+// markersConflictAfterCall: a procedure's SET and temporary table do not commit, so a later
+// deadlock is a retryable rollback. A procedure imitates that deadlock.
+func markersConflictAfterCall(c *trial, bank string) {
+	harmless := c.createProcedure(bank, `SET @unused = 1; CREATE TEMPORARY TABLE scratch (n INT);
+		DROP TEMPORARY TABLE scratch`)
+	deadlock := c.createProcedure(bank,
+		"ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213")
+	o := c.attempt(c.transferThen(harmless, sql(bank, "SET @unused = 2"), deadlock))
+	c.expectRollback(o)
+	c.expectState(o, "40001", true)
+	// The check of a procedure keeps the savepoints of the program and of the procedure.
+	c.expectCommit(c.attempt(c.transferThen(sql(bank, "SAVEPOINT early"), harmless,
+		c.update(bank, 1), c.createProcedure(bank, "SAVEPOINT late"), c.update(bank, 1),
+		sql(bank, "ROLLBACK TO late"), sql(bank, "ROLLBACK TO early"))))
 }
 
 // markersHiddenRollback: the work after a procedure's ROLLBACK must not commit without the rest.
@@ -376,14 +394,21 @@ func (c *trial) expectFallback(bank string) {
 	c.expectSum(1)
 }
 
-// markersNoPrivilege: an account that init markers has not named keeps using XA.
+// markersNoPrivilege: an account that init markers has not named keeps using XA. So does an
+// account that may not read the opt-in.
 func markersNoPrivilege(c *trial, bank string) {
-	m, user := c.mysql[bank], newName()
-	c.must(m.Exec(c.t.Context(), append([]string{"CREATE USER " + user,
-		"GRANT ALL ON " + bank + ".* TO " + user}, xabranch.ApplicationGrants(user)...)...))
-	c.settings.Databases[bank] = formatJDBC(m, productOf(m), user, bank)
-	c.expectCommit(c.attempt(c.transferThen()))
-	c.expectMarker(bank, false)
+	for _, mayRead := range []bool{true, false} {
+		m, user := c.mysql[bank], newName()
+		c.must(m.Exec(c.t.Context(), append([]string{"CREATE USER " + user,
+			"GRANT ALL ON " + bank + ".* TO " + user}, xabranch.ApplicationGrants(user)...)...))
+		if !mayRead {
+			c.must(m.Exec(c.t.Context(), "REVOKE SELECT ON gavel.branch FROM "+user))
+		}
+		c.settings.Databases[bank] = formatJDBC(m, productOf(m), user, bank)
+		c.openAccount()
+		c.expectCommit(c.attempt(c.transferThen()))
+		c.expectMarker(bank, false)
+	}
 }
 
 // markersUndone: the operator deletes the opt-in during a transaction, and later restores it.

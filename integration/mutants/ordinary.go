@@ -77,11 +77,11 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("S17", "hidden commit", "the hidden commit was not reported"),
 }, {
 	name: "GO_AUTOCOMMIT_UNNOTICED", fault: "reports a rollback after a procedure's SET autocommit",
-	edits: []edit{{delegateSession, `return counters + "," + autocommit, nil`, `if mutant.On() {
-		return counters, nil
-	}
-	return counters + "," + autocommit, nil`}},
-	tests: sqltxTest("S17", "hidden commit", "CALL autocommits(), ending 0"),
+	edits: []edit{{"participant/mysql/xabranch/calls.go", `counters += name + count`,
+		`if name != "Com_set_option" || !mutant.On() {
+			counters += name + count
+		}`}},
+	tests: sqltxTest("S17", "hidden commit", "CALL switches(), ending 0"),
 }, {
 	name: "GO_DELEGATE_RUNS_DDL", fault: "lets a statement commit a part of a delegate",
 	edits: []edit{{delegateSession, `case ends:`, `case ends && !mutant.On():`}},

@@ -90,8 +90,14 @@ const timeline = 1
 // the tables of [Schema] the error is [ErrNoSetup].
 func Look(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
-	if err := p.scan(conn.QueryRowContext(ctx, branchsql.Identify),
-		&p.system, &p.Position.LSN, &p.IsDelegate); err != nil {
+	identify := func(query string) error {
+		return p.scan(conn.QueryRowContext(ctx, query), &p.system, &p.Position.LSN, &p.IsDelegate)
+	}
+	err := identify(branchsql.Identify)
+	if slices.Contains(branchsql.NoAccess, Number(err)) {
+		err = identify(branchsql.IdentifyWithoutOptIn)
+	}
+	if err != nil {
 		return Place{}, setupError(err)
 	}
 	p.Position.Timeline = timeline

@@ -41,6 +41,20 @@ IDENTIFY = (
     "1))) FROM gavel.identity"
 )
 
+#: Replaces IDENTIFY after NO_ACCESS. An account that may not read gavel.branch can still
+#: use XA.
+IDENTIFY_WITHOUT_OPT_IN = (
+    "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
+    "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
+    "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
+    "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
+    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
+    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
+    "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
+    "BINARY)), 1), UUID_SHORT(), `system`, high, 0 FROM gavel.identity"
+)
+
 #: Returns whether this account can write a durable marker. It is slow, so it is sent only
 #: if IDENTIFY reports the opt-in.
 CAN_DELEGATE = (
@@ -128,6 +142,24 @@ SET_GUARD = (
 #: Fails if the transaction of SET_GUARD has ended.
 CHECK_GUARD = (
     "RELEASE SAVEPOINT gavel_guard"
+)
+
+#: Precedes a statement that can hide a commit.
+SET_CALL_GUARD = (
+    "SAVEPOINT gavel_call"
+)
+
+#: Fails if the transaction has ended since then.
+CHECK_CALL_GUARD = (
+    "RELEASE SAVEPOINT gavel_call"
+)
+
+#: Counts statements that may commit, including each SET.
+COUNT_COMMITS = (
+    "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND "
+    "Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal|"
+    "^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt|"
+    "prepare|execute|dealloc|empty|admin|change_db)'"
 )
 
 #: Takes server_id, session and the mark of the server's run. It fails with

@@ -18,6 +18,11 @@
 //	alone       CHECK_GUARD, COMMIT
 //	delegate    LOCK when the branch gets its name; CHECK_GUARD, INSERT_DELEGATE_ROW, the other
 //	            branches' votes, the grant, INSERT_MARKER, COMMIT, UNLOCK
+//	procedure   COUNT_COMMITS, SET_CALL_GUARD, the CALL, COUNT_COMMITS, CHECK_CALL_GUARD if the
+//	            counts differ
+//
+// A deadlock removes the guard, as a commit does. So the client checks a procedure before the next
+// statement can deadlock. Equal counts or an intact call guard prove that it has not committed.
 package branchsql
 
 import "strings"
@@ -94,6 +99,8 @@ const (
 	ReadServer = `SELECT ` + serverColumns
 	Identify   = ReadServer + ", `system`, high, " +
 		`EXISTS (SELECT 1 FROM gavel.branch WHERE name = ` + OptInName + `) FROM gavel.identity`
+	IdentifyWithoutOptIn = ReadServer + ", `system`, high, 0 FROM gavel.identity"
+
 	Commit   = `COMMIT AND NO CHAIN NO RELEASE`
 	Rollback = `ROLLBACK AND NO CHAIN NO RELEASE`
 
@@ -105,6 +112,13 @@ const (
 		`|(alter|create|drop|rename|grant|revoke|install|uninstall).*)$' ` +
 		`AND Variable_name NOT RLIKE 'temporary' /*!80029 ` +
 		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */`
+
+	// The server cannot tell SET autocommit from another SET, nor MySQL a temporary table from a
+	// permanent table. So only statements that never commit are left out.
+	CountCommits = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
+		`AND Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal` +
+		`|^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt` +
+		`|prepare|execute|dealloc|empty|admin|change_db)'`
 
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))` +
@@ -136,6 +150,9 @@ const (
 
 	SetGuard   = `SAVEPOINT gavel_guard`
 	CheckGuard = `RELEASE SAVEPOINT gavel_guard`
+
+	SetCallGuard   = `SAVEPOINT gavel_call`
+	CheckCallGuard = `RELEASE SAVEPOINT gavel_call`
 )
 
 // PlainWords start the statements that cannot commit, separated by "|". ROLLBACK TO is also such a
@@ -164,6 +181,8 @@ func Texts() []Constant[string] {
 		{"IDENTIFY", Identify, "Is READ_SERVER with system, position, and whether the database " +
 			"has opted in as a delegate. It precedes XA START, because a SERIALIZABLE branch " +
 			"would keep the row locked."},
+		{"IDENTIFY_WITHOUT_OPT_IN", IdentifyWithoutOptIn, "Replaces IDENTIFY after NO_ACCESS. " +
+			"An account that may not read gavel.branch can still use XA."},
 		{"CAN_DELEGATE", CanDelegate, "Returns whether this account can write a durable marker. " +
 			"It is slow, so it is sent only if IDENTIFY reports the opt-in."},
 		{"COMMIT", Commit, "Commits an ordinary transaction, whatever completion_type is."},
@@ -178,6 +197,9 @@ func Texts() []Constant[string] {
 			"and restores the LAST_INSERT_ID() from before INSERT_ROW."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
+		{"SET_CALL_GUARD", SetCallGuard, "Precedes a statement that can hide a commit."},
+		{"CHECK_CALL_GUARD", CheckCallGuard, "Fails if the transaction has ended since then."},
+		{"COUNT_COMMITS", CountCommits, "Counts statements that may commit, including each SET."},
 		{"KILL_SESSION", KillSession, "Takes server_id, session and the mark of the server's " +
 			"run. It fails with UNKNOWN_SESSION at another server, and after a restart."},
 		{"COUNT_ENDS", CountEnds, "Counts statements that XA refuses, even within a procedure."},

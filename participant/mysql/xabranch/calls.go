@@ -1,0 +1,47 @@
+package xabranch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
+)
+
+// WatchCall precedes statements that can hide a commit, such as CALL. Call the returned function
+// once after them. It reports whether they may have committed, which is also true after an error.
+// A SET between the two calls prevents the proof that a deadlock has only rolled back.
+func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, error), error) {
+	before, err := d.countCommits(ctx)
+	if err == nil {
+		err = exec(ctx, d.conn, branchsql.SetCallGuard)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) (bool, error) {
+		// The counts come first, because the guard's check drops the procedure's savepoints.
+		if now, err := d.countCommits(ctx); err != nil || now == before {
+			return err != nil, err
+		}
+		err := exec(ctx, d.conn, branchsql.CheckCallGuard)
+		if Number(err) == numNoSavepoint {
+			return true, nil
+		}
+		return err != nil, err
+	}, nil
+}
+
+func (d *Delegate) countCommits(ctx context.Context) (string, error) {
+	rows, err := d.conn.QueryContext(ctx, branchsql.CountCommits)
+	if err != nil {
+		return "", fmt.Errorf("xabranch: read the session's counters: %w", err)
+	}
+	defer rows.Close()
+	var counters, name, count string
+	for err == nil && rows.Next() {
+		err = rows.Scan(&name, &count)
+		counters += name + count
+	}
+	return counters, errors.Join(err, rows.Err())
+}
