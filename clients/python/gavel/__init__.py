@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ._branch.enlistment import Isolation
 from ._client import Client, default_client
-from ._client import connect as connect  # noqa: PLC0414 (in __all__, it would shadow a driver's connect)
+from ._client import connect as connect
 from ._core.lock import Lock
 from ._core.options import GlobalIsolation
 from ._core.transaction import AsyncTransaction, Transaction

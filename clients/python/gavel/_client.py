@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from ._branch.enlistment import Isolation
+from ._compat.policy import LegacyPolicy
 from ._core.lock import LocalLock, Lock
 from ._core.options import SNAPSHOT_LEVELS, GlobalIsolation, Options, validate_level
 from ._core.retries import retry, retry_async
@@ -17,7 +18,6 @@ from ._core.source import Registry
 from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import Refused
 from ._execute import Executed, Statement
-from ._legacy import LegacyPolicy
 from ._libraries.branches import TEXTS
 from ._libraries.find_adapter import find_adapter
 from ._libraries.mysql import patch_mysql_drivers
@@ -164,7 +164,8 @@ class Client:
         retries, `join` refuses a connection or session that has uncommitted changes. Results are not stored, so a
         committed idempotency key raises AlreadyCommitted here too.
         """
-        self._registry.policy.check_work(work)
+        if self._registry.policy.is_ambient and (inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work)):
+            raise TypeError("a generator would run after the transaction: pass a function that returns a list")
         retries = 0 if self._joins_outer(separate) else retries
 
         def attempt() -> T:

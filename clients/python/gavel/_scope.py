@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import enum
 import os
 import sys
 import threading
@@ -17,7 +18,8 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
-from typing import Any, Protocol, TypeVar
+from operator import attrgetter
+from typing import Any, Protocol, TypeVar, cast
 
 from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
 from ._policy import Policy
@@ -60,6 +62,23 @@ class HeldLock(Protocol):
     def lost(self) -> bool: ...
 
 
+class State(enum.Enum):
+    """NEW ─▶ OPEN ─▶ CLOSED ◀─▶ IN_DOUBT ─▶ COMMITTED. A failure is not a state, because any thread can add one."""
+
+    NEW = "new"
+    #: The program may send statements.
+    OPEN = "open"
+    #: The branches are preparing or rolling back, or have rolled back.
+    CLOSED = "closed"
+    #: The commit was requested or voted for, and no outcome is known.
+    IN_DOUBT = "in doubt"
+    COMMITTED = "committed"
+
+    def __init__(self, value: str) -> None:
+        self.is_open, self.is_committed = value == "open", value == "committed"
+        self.may_have_committed = value in ("in doubt", "committed")
+
+
 class Scope:
     """The state that the parts of one transaction share. Any thread may make it fail."""
 
@@ -67,8 +86,11 @@ class Scope:
     id = ""
     #: When the timeout is over, by time.monotonic.
     deadline = float("inf")
-    #: The program may send statements.
-    open = False
+    state = State.NEW
+    # Statements read these, so they call no Python function.
+    open = cast(bool, property(attrgetter("state.is_open")))
+    may_have_committed = cast(bool, property(attrgetter("state.may_have_committed")))
+    committed = cast(bool, property(attrgetter("state.is_committed")))
     #: The block runs again after a conflict, so it must not adopt earlier changes.
     has_retries = False
     #: The transaction is read committed over databases, so each branch has a barrier.
@@ -80,8 +102,6 @@ class Scope:
     is_test_mode = False
     #: Another service has begun the transaction, and decides it.
     is_part = False
-    #: The commit was requested or voted for, and no rollback is known.
-    may_have_committed = False
     finished_calls = 0
     #: The error code of the last statement that has failed.
     last_sqlstate = ""
@@ -139,8 +159,13 @@ class Scope:
         return self.policy.joins_within_outer_block and not self.is_test_mode
 
     def enter(self) -> None:
-        self.open = True
+        self.state = State.OPEN
         _entered.set((*_entered.get(), self))
+
+    def close(self) -> None:
+        """Ends the admission of statements. A later state stays."""
+        if self.open:
+            self.state, self.is_ordinary = State.CLOSED, False
 
     def refuse_rest_of_block(self) -> None:
         """Puts a transaction that has rolled back into the context again. Later work would otherwise commit alone."""
@@ -350,8 +375,8 @@ def detached() -> Iterator[None]:
 def _close_inherited_scopes() -> None:
     """A block in a child process must not join its parent's transaction, which would never commit the block's work."""
     for scope in _entered.get():
-        scope.open &= not scope.policy.is_ambient
-        scope.is_ordinary = False
+        if scope.policy.is_ambient:
+            scope.close()
 
 
 if hasattr(os, "register_at_fork"):

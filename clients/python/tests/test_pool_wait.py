@@ -8,13 +8,13 @@ from unittest import mock
 
 import gavel
 from gavel._core.pool_wait import PoolWait
-from gavel._scope import Scope
+from gavel._scope import Scope, State
 
 
 class PoolWaitTest(unittest.TestCase):
     def test_late_connection_returns_to_its_pool(self) -> None:
         scope = Scope(mock.Mock(), (), asynchronous=False)
-        scope.open, scope.committer = True, mock.Mock()
+        scope.state, scope.committer = State.OPEN, mock.Mock()
         lent: queue.Queue[str] = queue.Queue()
         returned: queue.Queue[str] = queue.Queue()
         wait = PoolWait(scope, "bank_b", lambda: gavel.Refused("no contact", retryable=True))

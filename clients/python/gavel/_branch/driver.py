@@ -42,8 +42,6 @@ class Driver(abc.ABC):
     is_enclosed = False
     #: Whether that block is known to have a savepoint, which it could not release after a commit.
     is_in_savepoint = False
-    #: Whether version 0.3.0 could join within such a block.
-    can_adopt_block = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection

@@ -15,7 +15,7 @@ from .._branch.barrier import Barrier
 from .._branch.branch import NO_COORDINATOR, Branch, fail_without_name
 from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
-from .._scope import NOT_OPEN, Scope, detached
+from .._scope import NOT_OPEN, Scope, State, detached
 from .._tasks import bind_context, run_interleaved
 from .._transport.prefetch import TTL, BeginRequest, Prefetched
 from .._transport.responses import parse_seconds, seconds
@@ -81,7 +81,6 @@ class Committer:
         self.has_calls = False
         #: Neither commit nor rollback has been called.
         self.active = False
-        self.committed = False
         #: All connections are back with the program.
         self.is_released = False
         self.pending: tuple[str, ...] = ()
@@ -91,7 +90,7 @@ class Committer:
         self.pool_user = PoolUser(options.registry.get_pool_gate())
         self._begun_at = time.monotonic()
         self._enlistments: dict[str, Enlistment] = {}
-        self._adapters: list[Adapter] = []
+        self.adapters: list[Adapter] = []
         self._unreleased: list[Adapter] = []
         self._barriers: list[Barrier] = []
         self._joined: dict[str, Adapter] = {}
@@ -179,7 +178,7 @@ class Committer:
     def _end_reservation(self) -> None:
         reservation, self._reservation = self._reservation, None
         if reservation:
-            end = partial(self._service.end_reservation, reservation[0], self._next_request, self.committed)
+            end = partial(self._service.end_reservation, reservation[0], self._next_request, self.scope.committed)
             self._service.reservations.end_in_background(bind_context(end))
         elif self.scope.has_failed() and sqlstate(self.scope.error()) == NO_COORDINATOR:
             _needs_coordinator.set(will_retry(self.scope.error()))
@@ -318,19 +317,20 @@ class Committer:
                 log.exception("a connection to %s could not be returned to its pool", source.resource)
 
     def add_native_class(self, error: Aborted) -> Aborted:
-        """Returns the error of a rollback with the library's class too, if the client has registered pools."""
-        adapter = self._joined.get(error.resource) or next(iter(self._adapters), None)
+        """Returns the error of a rollback with the library's class too, if the policy allows that."""
+        adapter = self._joined.get(error.resource) or next(iter(self.adapters), None)
         native = adapter.native_error(error) if adapter and self.scope.policy.adds_native_classes else None
         return error if native is None else combine_errors(error, native)
 
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
-        if self.scope.policy.allows_repeated_join and resource in self.handles and self.handles[resource] is target:
+        if self.scope.policy.is_ambient and resource in self.handles and self.handles[resource] is target:
             return _do_nothing()
         if resource in self._joined or resource in self._manual:
             raise ValueError(f"a connection to {resource} has joined already")
-        adapter = self.options.registry.find_adapter(target, self.scope, bind)
+        adapter = self.scope.policy.find_adapter(target, self.scope, bind)
+        adapter = adapter or self.options.registry.find_adapter(target, self.scope, bind)
         try:
             adapter.claim(self.scope, resource)
         except BaseException as error:
@@ -357,13 +357,9 @@ class Committer:
 
     def add_adapter(self, adapter: Adapter) -> None:
         """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
-        if adapter not in self._adapters:
-            self._adapters.append(adapter)
+        if adapter not in self.adapters:
+            self.adapters.append(adapter)
             self._unreleased.append(adapter)
-
-    @property
-    def adapters(self) -> list[Adapter]:
-        return self._adapters
 
     @property
     def has_manual_branches(self) -> bool:
@@ -437,7 +433,7 @@ class Committer:
         try:
             yield
         except Exception as error:
-            if not self.committed or isinstance(error, Committed):
+            if not self.scope.committed or isinstance(error, Committed):
                 raise
             raise Committed(
                 f"{self.scope} is committed, but its function has failed afterwards: {error!r}; do not "
@@ -485,11 +481,11 @@ class Committer:
             raise
         try:
             try:
-                self.scope.may_have_committed = True
+                self.scope.state = State.IN_DOUBT
                 await (self._commit_at_coordinator(votes) if self.scope.id else self._commit_plainly())
-                self.committed = True
+                self.scope.state = State.COMMITTED
             except Aborted:
-                self.scope.may_have_committed = False
+                self.scope.state = State.CLOSED
                 raise
             except Heuristic:
                 self._log_outcome(is_heuristic=True)
@@ -502,8 +498,8 @@ class Committer:
             raise
         except BaseException as error:  # A lost connection or a signal handler's error must not look like a rollback.
             if isinstance(error, Exception):
-                raise self._describe_interruption(error) from error
-            raise error from self._describe_interruption(error)
+                raise describe_interruption(self.scope, error) from error
+            raise error from describe_interruption(self.scope, error)
 
     def _find_decider(self) -> Branch | None:
         """Returns the delegate if its marker decides the transaction."""
@@ -585,14 +581,11 @@ class Committer:
         if not self._reservation:
             self._service.failures.count_local_commit()
 
-    def _describe_interruption(self, error: BaseException) -> Error:
-        return describe_interruption(self.scope, error, committed=self.committed)
-
     def _log_outcome(self, *, is_heuristic: bool = False) -> None:
         has_work = self._joined or self._manual or self.has_calls
         if has_work and not (self._is_logged or self.scope.is_part):
             self._is_logged = True
-            log_outcome(self.scope, committed=self.committed, is_heuristic=is_heuristic)
+            log_outcome(self.scope, is_heuristic=is_heuristic)
 
     async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
         """Raises Heuristic if something may remain."""
@@ -600,7 +593,7 @@ class Committer:
         for branch in self._list_branches():
             branch.record_hidden_error(error)
         scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
-        scope.may_have_committed = False
+        scope.state = State.CLOSED
         await self.release()
         votes = [*votes, *self.remote_votes.values()] if votes else []
         reason = report_failure(self._service, scope, error) or reason
@@ -619,7 +612,7 @@ class Committer:
             await self._run_hooks_before()
             if self._reservation and any(branch.needs_two_phases() for branch in self._list_branches()):
                 await self._promote_transaction()
-            scope.open = False
+            scope.close()
             branches = self._list_branches()
             self._check_nothing_pending(branches)
             for branch in branches:
@@ -673,20 +666,20 @@ class Committer:
             raise scope.error()
 
     async def _run_hooks_before(self) -> None:
-        for adapter in self._adapters:
+        for adapter in self.adapters:
             await adapter.before_commit()
         for _ in range(_MAX_FLUSHES):
-            if not any([await adapter.flush() for adapter in self._adapters]):
+            if not any([await adapter.flush() for adapter in self.adapters]):
                 break
         else:
             raise self.scope.fail(f"hooks still change objects after {_MAX_FLUSHES} flushes")
-        for adapter in self._adapters:
+        for adapter in self.adapters:
             await adapter.before_prepare()
         self._check_sessions_joined()  # Hooks may have changed objects since the end of the block.
 
     async def _run_hooks_after(self) -> None:
         errors = []
-        for adapter in self._adapters:
+        for adapter in self.adapters:
             try:
                 await adapter.after_commit()
             except Exception as error:
@@ -699,7 +692,7 @@ class Committer:
 
     async def release(self) -> None:
         """Gives all connections back. After an interrupt, another call continues with the remaining connections."""
-        self.scope.open = False
+        self.scope.close()
         self.scope.leave()
         try:
             await self._release_all()
@@ -710,18 +703,18 @@ class Committer:
     async def _release_all(self) -> None:
         self.pool_user.leave()
         for branch in reversed(self._list_branches()):
-            await branch.end(self.committed)
+            await branch.end(self.scope.committed)
         if self._needs_reservation:
             self._end_reservation()
         while self._unreleased:
             await self._release_adapter(self._unreleased.pop())
         self.is_released = True
-        if not self.committed:  # After a commit, the hooks still need their sessions.
+        if not self.scope.committed:  # After a commit, the hooks still need their sessions.
             await self.return_leases()
 
     async def _release_adapter(self, adapter: Adapter) -> None:
         try:
-            await adapter.release(self.committed)
+            await adapter.release(self.scope.committed)
         except Exception:
             # The branch has ended at the database, so this is only about the state of the library.
             log.exception("a library could not be reset after %s", self.scope)

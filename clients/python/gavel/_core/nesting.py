@@ -1,4 +1,4 @@
-"""A transaction block within another one. With registered pools it joins the outer block."""
+"""A transaction block within another one. It joins the outer block."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from .._branch.branch import OrdinaryBranch
 from .._errors import Aborted, Error, is_statement_error
-from .._scope import Scope
+from .._scope import Scope, State
 from .lock import held_locks
 from .native_errors import combine_errors
 from .outcome import describe_interruption, log_outcome, report_failure
@@ -30,13 +30,12 @@ def was_delegate(client: Any, resource: str) -> bool:
 
 class OrdinaryTransaction:
     branch: OrdinaryBranch | None = None
-    committed = False
 
     def __init__(self, client: Any, asynchronous: bool) -> None:
         self.client = client
         self.mutex = threading.RLock()
         scope = self.scope = Scope(client._coordinators, (), asynchronous)
-        scope.open = scope.is_ordinary = scope.follows_framework = True
+        scope.state, scope.is_ordinary, scope.follows_framework = State.OPEN, True, True
 
     def native_error(self, aborted: Aborted) -> Exception:
         """Is `Adapter.native_error`."""
@@ -49,35 +48,35 @@ class OrdinaryTransaction:
             needs_report = scope.last_sqlstate and not commits
             if not scope.is_ordinary or needs_report or (branch and not branch.is_intact()):
                 return False
-            scope.open = scope.is_ordinary = False
+            scope.close()
             if branch:
                 branch.release()
         if branch and not commits:
-            log_outcome(scope, committed=False)
+            log_outcome(scope)
         return True
 
     async def commit(self) -> None:
         """Must follow `try_close`. Raises Aborted or InDoubt."""
         scope, branch = self.scope, self.branch
-        scope.may_have_committed = True
+        scope.state = State.IN_DOUBT
         if branch is None:
-            self.committed = True
+            self.scope.state = State.COMMITTED
             return
         try:
             await branch.commit()
-            self.committed = True
+            self.scope.state = State.COMMITTED
             self.client._service.failures.count_local_commit()
         except Exception as error:
             raise self._describe_failure(error, branch.resource) from error
         except BaseException as error:
-            raise error from describe_interruption(scope, error, committed=self.committed)
+            raise error from describe_interruption(scope, error)
         finally:
-            log_outcome(scope, committed=self.committed)
+            log_outcome(scope)
 
     def _describe_failure(self, error: Exception, resource: str) -> Error:
         report_failure(self.client._service, self.scope, error)
         if not is_statement_error(error):
-            return describe_interruption(self.scope, error, committed=self.committed)
-        self.scope.may_have_committed = False
+            return describe_interruption(self.scope, error)
+        self.scope.state = State.CLOSED
         failure = self.scope.fail_commit(error, resource)
         return combine_errors(failure, self.native_error(failure)) if isinstance(failure, Aborted) else failure

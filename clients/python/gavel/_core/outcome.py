@@ -23,8 +23,8 @@ def report_failure(service: TransactionService, scope: Scope, error: BaseExcepti
     return str(failure or "")
 
 
-def describe_interruption(scope: Scope, error: BaseException, *, committed: bool) -> Error:
-    if committed:
+def describe_interruption(scope: Scope, error: BaseException) -> Error:
+    if scope.committed:
         message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
         return Committed(message, id=scope.id, reason="HOOK_FAILED")
     message = f"the commit of {scope} was interrupted, and it may have committed: {error!r}"
@@ -40,13 +40,13 @@ def describe_hook_failure(scope: Scope, error: Exception) -> Committed:
     return failure
 
 
-def log_outcome(scope: Scope, *, committed: bool, is_heuristic: bool = False) -> None:
+def log_outcome(scope: Scope, *, is_heuristic: bool = False) -> None:
     """All clients log the same line."""
     if not log.isEnabledFor(logging.DEBUG):
         return
     if is_heuristic or scope.hazard:
         outcome = "heuristic"
     else:
-        outcome = "committed" if committed else "unknown" if scope.may_have_committed else "rolled_back"
+        outcome = "committed" if scope.committed else "unknown" if scope.may_have_committed else "rolled_back"
     duration = (time.monotonic() - scope.created_at) * 1000
     log.debug("transaction ended: id=%s outcome=%s duration_ms=%d", scope.id or "none", outcome, duration)

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol
 from .._branch.enlistment import Isolation
 from .._errors import Aborted, Error, Refused, is_retryable, log, sqlstate
 from .._policy import Policy
-from .._scope import current_scope
+from .._scope import State, current_scope
 from .._tasks import bind_context, run_blocking, run_in_thread
 from .._transport.prefetch import BeginRequest
 from .._transport.responses import TRANSACTION_ID, parse_seconds
@@ -125,10 +125,10 @@ class Part(Committer):
         self._check_sessions_joined()
         scope.check(is_work=False)
         try:
-            for adapter in self._adapters:
+            for adapter in self.adapters:
                 if asynchronous == scope.asynchronous:
                     await adapter.flush()
-            for adapter in self._adapters:  # The hooks of one flush may change the objects of another session.
+            for adapter in self.adapters:  # The hooks of one flush may change the objects of another session.
                 adapter.defer_close()
         except Exception as error:
             failure = scope.fail_commit(error, "")
@@ -139,12 +139,12 @@ class Part(Committer):
         scope = self.scope
         self.close()
         self._check_response(status, content_type, error)
-        if any(adapter.has_late_changes() for adapter in self._adapters):  # Without a caller, they would be discarded.
+        if any(adapter.has_late_changes() for adapter in self.adapters):  # Without a caller, they would be discarded.
             scope.fail("an object was changed after the handler's block: change it within a block, or expunge it first")
         votes: list[Vote] = []
         try:
             await self._prepare(votes)
-            scope.may_have_committed = True
+            scope.state = State.IN_DOUBT
             for number, branch in self._list_attached().items():
                 branch.hold_attached(partial(bind_context(self._await_decision), number, branch.resource))
         except Error as failure:
@@ -196,7 +196,7 @@ class Part(Committer):
 
     def _schedule_hooks(self) -> None:
         """The caller decides only after it has the response, so hooks wait in the background."""
-        adapters = [adapter for adapter in self._adapters if adapter.has_outcome_hooks()]
+        adapters = [adapter for adapter in self.adapters if adapter.has_outcome_hooks()]
         wait = bind_context(self.wait_until_applied)
         if adapters and self.scope.asynchronous:
             task = asyncio.ensure_future(self._run_outcome_hooks(adapters, wait))
@@ -209,14 +209,14 @@ class Part(Committer):
         scope = self.scope
         try:
             await scope.call(wait, scope.deadline - time.monotonic() + _OUTCOME_PATIENCE)
-            self.committed = True
+            self.scope.state = State.COMMITTED
         except Aborted:
-            self.committed = False
+            self.scope.state = State.CLOSED
         except Exception:
             log.exception("the hooks of %s do not run, because it has no definite outcome", scope)
             return
         for adapter in adapters:
             try:
-                await adapter.after_remote_outcome(self.committed)
+                await adapter.after_remote_outcome(self.scope.committed)
             except Exception:
                 log.exception("a hook has failed after the end of %s", scope)

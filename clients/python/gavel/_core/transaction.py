@@ -203,7 +203,7 @@ class Transaction:
     def rollback(self, reason: str = "") -> None:
         """Rolls back the work of all connections that have joined. The rest of the block is no part of it.
 
-        After `Client.register`, further work on the pools is refused until the block ends. In an inner block it makes
+        Further work on the registered pools is refused until the block ends. In an inner block it makes
         the whole transaction fail.
         """
         if self._inner:
@@ -280,7 +280,7 @@ class AsyncTransaction:
     @property
     def committed(self) -> bool:
         """Whether the transaction is known to be committed."""
-        return self._committer.committed
+        return self._committer.scope.committed
 
     @overload
     def join(self, resource: str, connection: C, *, bind: object = None) -> Coroutine[Any, Any, C]: ...

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import sys
 import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -28,21 +27,19 @@ from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
 from .._errors import Aborted, log, sqlstate
 from .._fork import ProcessMutex
-from .._legacy import Takeover
 from .._policy import Policy
 from .._scope import Scope, current_scope, detached, is_claimed, list_entered
 from .._tasks import run_blocking
 from .branches import create_branch, create_write_detector
 from .compatibility import PrivateNames, require_version
-from .driver_adapter import DriverAdapter
 from .find_driver import find_driver, unwrap
 from .mysql import patch_mysql_drivers
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
-#: An adapter sets these attributes of its database.
 _LOCK_FUNCTION = re.compile("_(un)?lock")
 _PLAIN_STARTS = ("select", "insert", "update", "delete", "savepoint", "release", "rollback")
+#: An adapter sets these attributes of its database.
 ADAPTER_ATTRIBUTES = ("gavel_adapter", *_SAVEPOINT_METHODS)
 _DATABASE = PrivateNames(
     "Django", *_SAVEPOINT_METHODS, "create_cursor", "execute_wrappers", "needs_rollback", "run_on_commit",
@@ -170,15 +167,6 @@ def is_in_test_case(database: Any) -> bool:
         return False
     _BLOCK.require(blocks[-1])
     return bool(blocks[-1]._from_testcase)
-
-
-def find_database_adapter(database: Any, scope: Scope) -> Adapter:
-    """Returns the adapter of a connection that the program passes to `join`."""
-    if scope.policy.manages_django:
-        return enter_database(database, scope)
-    if not database.in_atomic_block or database.vendor == "mysql":
-        raise TypeError(f'a connection of Django cannot join: write `with gavel.django.atomic("{database.alias}", …)`')
-    return _TakeoverAdapter(database)
 
 
 def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
@@ -488,7 +476,7 @@ class DatabaseAdapter(Adapter):
             log.warning("the connection of %r is closed, because its failed block could not clean up", database.alias)
             self._driver.close()  # Django's close() may only return the connection to a pool.
             is_closed = True
-        may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)
+        may_commit_later = is_commit and (not self.scope.committed or self._resource in self.scope.owner.pending)
         with detached():
             block, self._block = self._block, None
             for name in ADAPTER_ATTRIBUTES:
@@ -647,24 +635,3 @@ def has_other_work(scope: Scope, earlier_calls: int, databases: int) -> bool:
     """Reports whether another service or library may have worked since savepoints were set at that many databases."""
     has_calls = scope.pending_calls or scope.finished_calls > earlier_calls
     return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > databases)
-
-
-class _TakeoverAdapter(DriverAdapter):
-    """A connection of Django within its own atomic block."""
-
-    def __init__(self, database: Any) -> None:
-        super().__init__(find_driver(database.connection))
-        self._driver.is_enclosed = True
-        self._driver.is_in_savepoint = any(database.savepoint_ids)
-        # django.db.connection is a proxy, whose methods are bound to the real connection.
-        self._database = database.get_autocommit.__self__
-
-    def _watch_outer_block(self, scope: Scope, resource: str) -> None:
-        takeover = Takeover(self._database, scope, resource)
-        takeover.call_after(self._database, "rollback", lambda: takeover.report_rollback(sys.exc_info()[1]))
-        for name in "commit", "close":
-            takeover.call_after(self._database, name, takeover.end)
-
-    async def before_prepare(self) -> None:
-        if self._database.needs_rollback:
-            raise self._branch.scope.fail("Django has marked the block for rollback", resource=self._branch.resource)

@@ -22,13 +22,6 @@ class DriverAdapter(Adapter):
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         return self._branch
 
-    async def after_commit(self) -> None:
-        if self._branch.has_outer_work:
-            self._watch_outer_block(self._branch.scope, self._branch.resource)
-
-    def _watch_outer_block(self, scope: Scope, resource: str) -> None:
-        scope.policy.watch_outer_block(self._driver.key, scope, resource)
-
     def native_error(self, aborted: Aborted) -> Exception | None:
         return self._driver.native_error(aborted)
 

@@ -30,6 +30,16 @@ def is_instance(target: object, module: str, *classes: str) -> bool:
     return imported is not None and isinstance(target, tuple([getattr(imported, name, ()) for name in classes]))
 
 
+def is_sqlalchemy(target: object, *classes: str) -> bool:
+    modules = "sqlalchemy.engine", "sqlalchemy.orm", "sqlalchemy.ext.asyncio"
+    return "sqlalchemy" in sys.modules and any(is_instance(target, module, *classes) for module in modules)
+
+
+def is_django(target: object) -> bool:
+    is_proxy = is_instance(target, "django.utils.connection", "ConnectionProxy")
+    return is_proxy or is_instance(target, "django.db.backends.base.base", "BaseDatabaseWrapper")
+
+
 def unwrap(target: Any) -> Any:
     """Returns the connection inside a tracing wrapper, or else the target."""
     connection = inspect.unwrap(target) if hasattr(target, "__wrapped__") else target

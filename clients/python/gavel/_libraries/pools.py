@@ -13,7 +13,7 @@ from .._core.pool_gate import PoolLimit
 from .._core.pool_wait import current_wait
 from .._core.source import Source
 from . import asyncpg
-from .find_driver import find_driver, is_instance, unwrap
+from .find_driver import find_driver, is_instance, is_sqlalchemy, unwrap
 
 # How long a fixture waits for a connection, and how long asyncpg may take to reset one, in seconds.
 _POOL_TIMEOUT = 30.0
@@ -26,17 +26,13 @@ def find_source(target: Any, bind: object) -> Source:
     """Returns the source for an argument of `Client.register`. Raises TypeError, with advice, if there is none."""
     if isinstance(target, Source):
         return target
-    if is_instance(target, "sqlalchemy.orm", "sessionmaker", "scoped_session") or is_instance(
-        target, "sqlalchemy.ext.asyncio", "async_sessionmaker", "async_scoped_session"
-    ):
+    if is_sqlalchemy(target, "sessionmaker", "scoped_session", "async_sessionmaker", "async_scoped_session"):
         from .sqlalchemy.sources import SessionSource
 
         return SessionSource(target, bind)
     if bind is not None:
         raise TypeError("bind is for a session factory of SQLAlchemy")
-    if is_instance(target, "sqlalchemy.engine", "Engine") or is_instance(
-        target, "sqlalchemy.ext.asyncio", "AsyncEngine"
-    ):
+    if is_sqlalchemy(target, "Engine", "AsyncEngine"):
         from .sqlalchemy.sources import EngineSource
 
         return EngineSource(target)

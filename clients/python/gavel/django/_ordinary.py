@@ -230,12 +230,12 @@ class OrdinaryBlock(OrdinaryTransaction):
         database = self._database
         self.scope.leave()
         if database.gavel_ordinary:  # A signal handler can raise at any point.
-            self.scope.open = self.scope.is_ordinary = False
+            self.scope.close()
             if self.branch:
                 self.branch.release()
             self._unmark_databases()
         database.run_on_commit = []
-        if self.committed and self._skips_django:
+        if self.scope.committed and self._skips_django:
             database.atomic_blocks.pop()
             database.in_atomic_block = database.errors_occurred = False
             self._driver.set_idle_autocommit(True)

@@ -54,19 +54,25 @@ if importlib.util.find_spec("uvicorn"):
     importlib.import_module("driver.services")
 
 
+def create_client(request: dict[str, Any]) -> gavel.Client:
+    settings = {
+        "url": request["coordinators"],
+        "tls": request.get("tls"),
+        "token": Path(request["token_file"]).read_text if request.get("token_file") else request.get("token"),
+        "patience": request["patience_ms"] / 1000,
+        "connect_timeout": request["connect_timeout_ms"] / 1000,
+        "global_isolation": request.get("global_isolation", "none"),
+    }
+    if not request.get("registered"):  # These programs expect the older mode.
+        return gavel.Client(**settings, plain_commit=request.get("plain_commit", False))
+    return gavel.connect(**settings) if request.get("plain_commit") else gavel.connect(**settings, plain_commit=False)
+
+
 def get_client(request: dict[str, Any]) -> gavel.Client:
     ignored = ["steps"] if request.get("registered") else ["steps", "databases"]
     key = repr({name: value for name, value in request.items() if name not in ignored})
     if key not in clients:
-        clients[key] = gavel.Client(
-            request["coordinators"],
-            tls=request.get("tls"),
-            token=Path(request["token_file"]).read_text if request.get("token_file") else request.get("token"),
-            patience=request["patience_ms"] / 1000,
-            connect_timeout=request["connect_timeout_ms"] / 1000,
-            global_isolation=request.get("global_isolation", "none"),
-            plain_commit=request.get("plain_commit", False),
-        )
+        clients[key] = create_client(request)
         if request.get("registered"):
             with take_library(request, clients[key]) as library:
                 complete(library, library.register(clients[key]))

@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import gavel.testing
-from gavel._legacy import warn_of_nesting
+from gavel._compat.policy import warn_of_nesting
 
 from .library import BANKS, Library, run_blocking
 

@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import Session, declarative_base, sessionmaker
 
 import gavel.testing
-from gavel._legacy import warn_of_takeover
+from gavel._compat.policy import warn_of_takeover
 
 Account: Any = type(
     "Account",

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import sys
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Generator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any
@@ -16,7 +16,6 @@ from psycopg import AsyncConnection, Error, errors, generators, pq, sql, waiting
 
 from ..._branch.driver import ENDED, Status, shut_down, unjoined_checks
 from ..._errors import Aborted
-from ..._legacy import Takeover, find_takeover
 from ..._postgres.branch_sql import CLOSE_GUARD, DECLARE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
 from ..._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from ..._postgres.guard import Kind, intercept
@@ -59,8 +58,6 @@ _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen
 
 
 class PsycopgDriver(PostgresDriver):
-    can_adopt_block = True
-
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_version("psycopg", psycopg.__version__, "3.1")
@@ -308,6 +305,8 @@ class _Wait:
     may_have_lent_pgconn = True
     watches_pgconn = False
     has_blocked_loop = False
+    #: Wraps the next end of an outermost transaction() block. It takes the call, the block and the block's error.
+    on_block_exit: Callable[..., Awaitable[Any]] | None = None
 
     def __init__(self, connection: Any) -> None:
         # A strong reference would keep a connection open that the program has dropped.
@@ -342,22 +341,10 @@ class _Wait:
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
         is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
         call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
-        if name == "_exit_gen" and connection._num_transactions == 1 and (takeover := find_takeover(connection)):
-            return await _exit_outer_block(call, takeover, arguments["self"], arguments["exc_val"])
+        if name == "_exit_gen" and connection._num_transactions == 1 and self.on_block_exit:
+            hook, self.on_block_exit = self.on_block_exit, None
+            return await hook(call, arguments["self"], arguments["exc_val"])
         return await call
-
-
-async def _exit_outer_block(call: Awaitable[Any], takeover: Takeover, block: Any, error: BaseException | None) -> Any:
-    takeover.end()
-    try:
-        is_swallowed = await call
-    except Error as failure:
-        # The block was a savepoint. A program could take the driver's error for a rollback, and repeat the work.
-        takeover.report_rollback(None if error is None else failure)
-        raise
-    if error is not None or block.force_rollback:
-        takeover.report_rollback(None if is_swallowed else error)
-    return is_swallowed
 
 
 def _read_tag(cursor: Any, _: object) -> str | None:

@@ -6,12 +6,11 @@ The library's begin_twophase() is not used: it rolls back what it has prepared w
 from __future__ import annotations
 
 import abc
-import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, TypeVar
 
 import sqlalchemy
 from sqlalchemy import event, exc, util
@@ -27,23 +26,25 @@ from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find
 from ..asyncpg import AsyncpgDriver
 from ..branches import create_branch
 from ..compatibility import require_version
-from ..find_driver import MYSQL, find_driver, is_instance, unwrap
+from ..find_driver import MYSQL, find_driver, is_instance, is_sqlalchemy, unwrap
 from ..mysql import patch_mysql_drivers
 from . import private_names
 from .patches import discard_at_close, replace_method, screen_methods
 from .pools import admit_session, run_from_library
-from .takeover import BlockTakeover, find_outermost_block, own_rollback
 
 T = TypeVar("T")
 
 _UNJOINED = "the session has used a database that has not joined: join each by tx.join(name, session, bind=engine)"
 
 # The adapter that is opening its connection.
-_attaching: ContextVar[_Adapter | None] = ContextVar("gavel_attaching", default=None)
+_attaching: ContextVar[BaseAdapter | None] = ContextVar("gavel_attaching", default=None)
 
 
-class _Adapter(Adapter):
+class BaseAdapter(Adapter):
     """What connections and sessions have in common. The target is the blocking object, also for asyncio."""
+
+    #: The rollback listeners do not run if the transaction may have committed.
+    hides_unproven_rollback = True
 
     def __init__(self, target: Any, asynchronous: bool, scope: Scope) -> None:
         _check_version()
@@ -61,11 +62,6 @@ class _Adapter(Adapter):
         self._muted_events = contextlib.ExitStack()
         # The transaction belongs to an outer block, so a refused join must leave it open.
         self._is_refused = False
-        # Without registered pools, a join takes over a begin() block. This is the block's transaction object.
-        self._outer_block: Any = None
-        self._has_unsent_outer_work = False
-        # This is the program's task. The commit runs in another task.
-        self._task_id = id(asyncio.current_task()) if asynchronous and scope.allows_takeover else None
         self._replaced_close = contextlib.ExitStack()
         self._deferred_close: Callable[[], None] | None = None
 
@@ -73,8 +69,6 @@ class _Adapter(Adapter):
         self._claim = self._claim or _Claim(scope, self._target, self)
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        if not scope.policy.aligns_library_events:
-            return await self._call_library(self._create_branch, resource, bind)
         token = _attaching.set(self)
         try:
             with self._muted_events, detached():
@@ -87,7 +81,7 @@ class _Adapter(Adapter):
 
     def defer_listeners(self, target: Any, name: str) -> None:
         """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
-        if self._scope.policy.aligns_library_events and (listeners := getattr(target.dispatch, name)):
+        if listeners := getattr(target.dispatch, name):
 
             def defer(*args: Any, **kwargs: Any) -> None:
                 self._deferred_events.append(partial(listeners, *args, **kwargs))
@@ -110,8 +104,7 @@ class _Adapter(Adapter):
     async def before_prepare(self) -> None:
         for link in self._links:
             await self._call_library(link.announce_commit)
-        if self._scope.policy.is_ambient:
-            self._check_nothing_unsent()
+        self._check_nothing_unsent()
 
     def _check_nothing_unsent(self) -> None:
         scope = self._scope
@@ -136,12 +129,11 @@ class _Adapter(Adapter):
             for link in self._links:
                 await self._call_library(link.release)
         finally:
-            if not committed and self._scope.may_have_committed and self._scope.policy.aligns_library_events:
+            if not committed and self._scope.may_have_committed and self.hides_unproven_rollback:
                 with self._skip_calls("_rollback_impl"):
                     await self._call_library(self._forget_transaction)
             elif not committed and not self._is_left_to_outer_block():
-                with own_rollback():
-                    await self._call_library(self._roll_back)
+                await self._call_library(self._roll_back)
             if self._deferred_close:
                 await self._call_library(self._deferred_close)
 
@@ -151,21 +143,8 @@ class _Adapter(Adapter):
         return all(link.branch.is_enclosed and link.branch.driver.is_enclosed for link in self._links)
 
     async def after_commit(self) -> None:
-        try:
-            with self._skip_calls("_commit_impl"):
-                await self._call_library(self._commit_transaction)
-        finally:
-            self._watch_outer_blocks()
-
-    def _watch_outer_blocks(self) -> None:
-        for link in self._links:
-            if link.outer_transaction is not None:
-                takeover = BlockTakeover(link.outer_transaction, self._scope, link.branch.resource, self._task_id)
-                takeover.is_implicit = not (link.branch.has_outer_work or link.connection._trans_context_manager)
-        changed = [link.branch for link in self._links if link.branch.has_outer_work or self._has_unsent_outer_work]
-        if self._outer_block is not None and changed:
-            resources = ", ".join(branch.resource for branch in changed)
-            BlockTakeover(self._outer_block, self._scope, resources, self._task_id).watch_owner(self._target)
+        with self._skip_calls("_commit_impl"):
+            await self._call_library(self._commit_transaction)
 
     @contextlib.contextmanager
     def _skip_calls(self, method: str) -> Iterator[None]:
@@ -175,18 +154,16 @@ class _Adapter(Adapter):
                 stack.enter_context(replace_method(link.connection, method, lambda *_, **__: None))
             yield
 
-    def _link_connection(
-        self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None
-    ) -> Branch:
+    def _link_connection(self, connection: Any, resource: str, *, is_enclosed: bool) -> Branch:
         check_not_autocommit(connection.connection)
         link = _Link(connection, self._scope, resource, create_pooled_driver(connection.connection))
-        link.branch.is_enclosed, link.outer_transaction = is_enclosed, outer_transaction
-        has_outer_block = self._outer_block is not None or outer_transaction is not None
-        link.branch.driver.is_enclosed = not is_enclosed and (has_outer_block or link.branch.driver.is_enclosed)
+        link.branch.is_enclosed = is_enclosed
+        link.branch.driver.is_enclosed &= not is_enclosed
         self._links.append(link)
         return link.branch
 
-    def _refuse_outer_block(self) -> NoReturn:
+    def _join_outer_block(self, owner: Any) -> None:
+        """Runs if the program has begun a transaction on `owner`: the target, or the connection below a session."""
         self._is_refused = True
         raise ValueError(OUTER_BLOCK)
 
@@ -205,7 +182,7 @@ class _Adapter(Adapter):
         return await util.greenlet_spawn(function, *args) if self._scope.asynchronous else function(*args)
 
 
-class ConnectionAdapter(_Adapter):
+class ConnectionAdapter(BaseAdapter):
     def __init__(self, connection: Any, scope: Scope) -> None:
         asynchronous = not isinstance(connection, Connection)
         super().__init__(connection.sync_connection if asynchronous else connection, asynchronous, scope)
@@ -223,12 +200,8 @@ class ConnectionAdapter(_Adapter):
         elif not connection.in_transaction():
             self.defer_listeners(connection, "begin")
             connection.begin()
-        elif not self._scope.policy.joins_within_outer_block:
-            self._refuse_outer_block()
-        elif connection._trans_context_manager:
-            self._outer_block = find_outermost_block(connection)
-        else:  # A bare begin() looks like the automatic begin before a statement.
-            self._scope.policy.note_takeover()
+        else:
+            self._join_outer_block(connection)
         return self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
 
     def _get_transaction(self) -> Any:
@@ -254,7 +227,7 @@ class AdoptingAdapter(ConnectionAdapter):
         return self._links[0].branch
 
 
-class _SessionAdapter(_Adapter):
+class SessionAdapter(BaseAdapter):
     def __init__(self, session: Any, asynchronous: bool, scope: Scope) -> None:
         super().__init__(session, asynchronous, scope)
         if joins_itself(session):
@@ -270,6 +243,16 @@ class _SessionAdapter(_Adapter):
         # In a called service: the handler's block has ended, and has left no unsent changes.
         self._is_flushed = False
 
+    @classmethod
+    def find(cls, session: Any, scope: Scope) -> Adapter:
+        """Returns the adapter of a session. A session with several binds has one for all its joins."""
+        if is_sqlalchemy(session, "scoped_session", "async_scoped_session"):
+            session = session()
+        asynchronous = not isinstance(session, Session)
+        session = session.sync_session if asynchronous else session
+        claim = scope.claims.get(id(session))
+        return claim.adapter if isinstance(claim, _Claim) else cls(session, asynchronous, scope)
+
     def _create_branch(self, resource: str, bind: Any) -> Branch:
         session = self._target
         bind = getattr(bind, "sync_connection", None) or getattr(bind, "sync_engine", bind)
@@ -284,13 +267,9 @@ class _SessionAdapter(_Adapter):
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
         is_enclosed = is_borrowed and self._scope.is_test_mode
         if not self._links and _has_block(session):
-            self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), has_changes(session)
-            can_take_work = self._scope.allows_takeover or not self._has_unsent_outer_work
-            if not (self._scope.policy.joins_within_outer_block and can_take_work):
-                self._refuse_outer_block()
-        outer_transaction = bind.get_transaction() if is_borrowed and not is_enclosed else None
-        if outer_transaction and (not self._scope.allows_takeover or _needs_savepoint(session, bind)):
-            self._refuse_outer_block()
+            self._join_outer_block(session)
+        if is_borrowed and not is_enclosed:
+            self._join_outer_block(bind)
         if is_enclosed:
             require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
             session.join_transaction_mode = "create_savepoint"
@@ -306,7 +285,7 @@ class _SessionAdapter(_Adapter):
         if is_enclosed and connection.dialect.name == "postgresql":
             connection.exec_driver_sql("SHOW transaction_isolation")
         self._transaction = self._transaction or session.get_transaction()
-        return self._link_connection(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
+        return self._link_connection(connection, resource, is_enclosed=is_enclosed)
 
     def has_outcome_hooks(self) -> bool:
         return bool(self._target.dispatch.after_commit or self._target.dispatch.after_rollback)
@@ -398,12 +377,6 @@ def _owns_transaction(session: Any, connection: Any) -> bool:
     return getattr(session, "join_transaction_mode", "") == "control_fully" and not connection.in_nested_transaction()
 
 
-def _needs_savepoint(session: Any, connection: Any) -> bool:
-    """Reports whether the session's transaction is a savepoint, which it could not release after a commit."""
-    is_nested = connection.in_nested_transaction() and not session.in_nested_transaction()
-    return is_nested or getattr(session, "join_transaction_mode", "") == "create_savepoint"
-
-
 def find_branch(connection: Connection) -> Branch | None:
     """Returns the branch of a connection that has joined without a session."""
     claim = find_claim(connection)
@@ -441,20 +414,8 @@ def defer_begin_listeners(connection: Any, *_: object) -> None:
         adapter.defer_listeners(connection, "begin")
 
 
-def session_adapter(session: Any, scope: Scope) -> Adapter:
-    """Returns the adapter of a session. A session with several binds has one for all its joins."""
-    if is_instance(session, "sqlalchemy.orm", "scoped_session") or is_instance(
-        session, "sqlalchemy.ext.asyncio", "async_scoped_session"
-    ):
-        session = session()
-    asynchronous = not isinstance(session, Session)
-    session = session.sync_session if asynchronous else session
-    claim = scope.claims.get(id(session))
-    return claim.adapter if isinstance(claim, _Claim) else _SessionAdapter(session, asynchronous, scope)
-
-
 class _Claim(Claim):
-    def __init__(self, scope: Scope, target: object, adapter: _Adapter) -> None:
+    def __init__(self, scope: Scope, target: object, adapter: BaseAdapter) -> None:
         self.adapter = adapter
         super().__init__(scope, target)
 
@@ -464,8 +425,6 @@ class _Link:
 
     def __init__(self, connection: Any, scope: Scope, resource: str, driver: Driver) -> None:
         self.connection = connection
-        #: The connection's transaction, if a session has joined that does not own it.
-        self.outer_transaction: Any = None
         self.branch = create_branch(scope, resource, driver)
         self.branch.check_returned = lambda: connection.closed
         self._announcing = False
@@ -596,5 +555,5 @@ def check_bind_type(bind: Any) -> None:
 
 def _check_bind(session: Any, _: object, connection: Any) -> None:
     claim = find_claim(session)
-    if isinstance(claim, _Claim) and isinstance(claim.adapter, _SessionAdapter):
+    if isinstance(claim, _Claim) and isinstance(claim.adapter, SessionAdapter):
         claim.adapter.check_bind(connection)

@@ -166,7 +166,7 @@ class _SharedTransaction:
 
     def commit(self) -> None:
         own = self.own or self.ordinary
-        if own and not (own.scope.open or own.committed):  # The program repeats a failed commit().
+        if own and not (own.scope.open or own.scope.committed):  # The program repeats a failed commit().
             raise sqlalchemy.exc.PendingRollbackError("the commit has failed: call rollback() before further work")
         self.end(commits=True)
 

@@ -65,7 +65,7 @@ class OrdinarySession(OrdinaryTransaction):
                 connection.__class__ = bind._connection_cls = _derive_watched_class(connection.__class__)
             connection._gavel_ordinary = self
         except BaseException as error:
-            scope.open = False
+            scope.close()
             if self.branch is not None:
                 self.branch.release()
             scope.database_errors.record_connect_error(resource, error)
@@ -143,7 +143,7 @@ class OrdinarySession(OrdinaryTransaction):
         try:
             run_from_library(self.commit(), self.scope.asynchronous)
         finally:
-            self._return_connection(is_lost=not self.committed and self.branch.driver.status() is Status.CLOSED)
+            self._return_connection(is_lost=not self.scope.committed and self.branch.driver.status() is Status.CLOSED)
 
     def _return_connection(self, *, is_lost: bool = False) -> None:
         """The library rolls back what is still open."""

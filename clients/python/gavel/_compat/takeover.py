@@ -1,8 +1,4 @@
-"""The behaviour of version 0.3.0, which a client has until its first `register`.
-
-A join takes over the transaction of a library's enclosing block. A later rollback of that block cannot undo the commit,
-so the rollback is reported.
-"""
+"""After a join has taken over a library's block, a rollback of that block cannot undo the commit, and is reported."""
 
 from __future__ import annotations
 
@@ -12,49 +8,11 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import Committed, log
-from ._policy import Policy
-from ._scope import Scope
+from .._errors import Committed, log
+from .._scope import Scope
 
 # The key is the library's transaction object, or else its connection.
 _takeovers: weakref.WeakKeyDictionary[object, Takeover] = weakref.WeakKeyDictionary()
-
-
-class LegacyPolicy(Policy):
-    is_ambient = False
-    allows_repeated_join = False
-    joins_within_outer_block = True
-    adds_native_classes = False
-    aligns_library_events = False
-    manages_django = False
-
-    def check_work(self, work: object) -> None:
-        pass
-
-    def note_nesting(self) -> None:
-        warn_of_nesting()
-
-    def note_takeover(self) -> None:
-        warn_of_takeover()
-
-    def watch_outer_block(self, connection: object, scope: Scope, resource: str) -> None:
-        Takeover(connection, scope, resource)  # The driver sees the end of its own blocks.
-
-
-@functools.cache
-def warn_of_nesting() -> None:
-    log.warning(
-        "a transaction within another one commits separately, even if the outer one rolls back: call client.register "
-        "to make it join, or pass separate=True"
-    )
-
-
-@functools.cache
-def warn_of_takeover() -> None:
-    log.warning(
-        "join has taken over an open transaction, so an outer block cannot roll its work back: join first, or call "
-        "client.register to refuse such a join"
-    )
 
 
 def find_takeover(block: object) -> Takeover | None:

@@ -1,0 +1,1 @@
+"""The behaviour of `Client()` until its first `register`. Lower layers reach it only through `Policy`."""
