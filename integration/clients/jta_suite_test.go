@@ -11,13 +11,13 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// TestSampledJTA runs a Spring Boot application with gavel.jta: true, and checks which beans stop
-// the start with and without that setting.
+// TestSampledJTA runs a Spring Boot application with gavel.databases, and checks which beans and
+// settings stop the start.
 func TestSampledJTA(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
 	s.mustRun(t, s.shop(t, "boot3"),
-		junit("JtaModeChecks", "BootChecks", "ManagerChecks", "RuntimeChecks")...)
+		junit("JtaModeChecks", "BootChecks", "ManagerChecks", "RuntimeChecks", "SettingsChecks")...)
 }
 
 // TestJavaSeams checks the client's layers, and its use of wrappers and of other libraries' names.

@@ -35,7 +35,7 @@ func TestJTA(t *testing.T) {
 		t.Run("shop-"+boot, func(t *testing.T) {
 			s.mustRun(t, s.shop(t, boot),
 				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
-					"ManagerChecks", "RuntimeChecks")...)
+					"ManagerChecks", "RuntimeChecks", "SettingsChecks")...)
 		})
 		t.Run("factories-"+boot, func(t *testing.T) {
 			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)

@@ -11,6 +11,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.gaveltx.CommittedException;
 import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.GlobalLevel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
 import io.github.gaveltx.RefusedException;
@@ -38,6 +40,18 @@ final class OptionChecks extends Checks {
   private final DataSource pool = new DriverManagerDataSource(A);
   private final Gavel gavel =
       Gavel.builder().plainCommit(true).connectTimeout(Duration.ofMinutes(1)).build();
+
+  @Test
+  void orderOfTheOptionsDoesNotMatter() {
+    ExtendedOptions options = Options.over("bank_a").withIdempotencyKey("key")
+        .withGlobalLevel(GlobalLevel.STRICT).withTimeout(Duration.ofSeconds(7)).withRetries(2)
+        .withIsolation(Options.Isolation.REPEATABLE_READ).withReadOnly(true)
+        .withGlobalIsolation(GlobalIsolation.NONE);
+    assertEquals(new Options(List.of("bank_a"), Duration.ofSeconds(7),
+        Options.Isolation.REPEATABLE_READ, true, 2, GlobalIsolation.NONE), options.base());
+    assertEquals(GlobalLevel.STRICT, options.globalLevel());
+    assertTrue(options.hasIdempotencyKey());
+  }
 
   @Test
   void committedKeyRunsNothing() throws SQLException {

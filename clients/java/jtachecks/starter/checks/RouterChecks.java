@@ -55,7 +55,7 @@ final class RouterChecks extends Checks {
       .withUserConfiguration(GavelAutoConfiguration.class, Pools.class)
       .withPropertyValues("gavel.jta=true");
   private final ApplicationContextRunner strict =
-      lenient.withPropertyValues("gavel.strict-pools=true");
+      lenient.withPropertyValues("gavel.databases=");
 
   static class Pools {
     @Bean
@@ -150,6 +150,28 @@ final class RouterChecks extends Checks {
     take(router, "b").prepareCall("{call now()}").execute();
     jta.setStrictPools(true);
     expectAdvice(CURE, () -> replica.execute("SELECT 1"));
+  }
+
+  @Test
+  void clientChoosesWhetherPoolsAreStrict() throws Exception {
+    try (GavelJta current = new GavelJta(Gavel.connect());
+        GavelJta older = new GavelJta(Gavel.builder().build())) {
+      expectAdvice(CURE, () -> queryBothShards(current));
+      queryBothShards(older);
+      current.setStrictPools(false);
+      queryBothShards(current);
+    }
+  }
+
+  private void queryBothShards(GavelJta manager) throws Exception {
+    DataSource router = manager.dataSource("bank_a", new Shards(connect(A), connect(B)));
+    manager.begin();
+    try {
+      take(router, "a").createStatement().execute("SELECT 1");
+      take(router, "b").createStatement().execute("SELECT 1");
+    } finally {
+      manager.rollback();
+    }
   }
 
   /** The role may not call pg_control_system at the subscriber. */

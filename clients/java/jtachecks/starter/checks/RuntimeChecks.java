@@ -190,7 +190,8 @@ final class RuntimeChecks extends Checks {
 
   @Test
   void metadataHasEverySetting() throws IOException {
-    Set<String> wanted = new TreeSet<>(Set.of("gavel.strict-pools", "gavel.native-mysql"));
+    Set<String> wanted =
+        new TreeSet<>(Set.of("gavel.databases", "gavel.strict-pools", "gavel.native-mysql"));
     for (var setting : GavelProperties.class.getRecordComponents()) {
       wanted.add("gavel." + DataObjectPropertyName.toDashedForm(setting.getName()));
     }

@@ -1,5 +1,6 @@
 package io.github.gaveltx;
 
+import java.time.Duration;
 import java.util.Base64;
 import java.util.Objects;
 
@@ -47,7 +48,32 @@ public final class ExtendedOptions {
     return new ExtendedOptions(base, level, idempotencyKey);
   }
 
-  /** Sets {@link #globalLevel}. */
+  /** Sets {@link Options#timeout}. */
+  public ExtendedOptions withTimeout(Duration timeout) {
+    return withBase(base.withTimeout(timeout));
+  }
+
+  /** Sets {@link Options#isolation}. */
+  public ExtendedOptions withIsolation(Options.Isolation isolation) {
+    return withBase(base.withIsolation(isolation));
+  }
+
+  /** Sets {@link Options#readOnly}. */
+  public ExtendedOptions withReadOnly(boolean readOnly) {
+    return withBase(base.withReadOnly(readOnly));
+  }
+
+  /** Sets {@link Options#retries}. */
+  public ExtendedOptions withRetries(int retries) {
+    return withBase(base.withRetries(retries));
+  }
+
+  /** Sets {@link Options#globalIsolation}. */
+  public ExtendedOptions withGlobalIsolation(GlobalIsolation globalIsolation) {
+    return withBase(base.withGlobalIsolation(globalIsolation));
+  }
+
+  /** Sets {@link #globalLevel}, which takes precedence over {@link Options#globalIsolation}. */
   public ExtendedOptions withGlobalLevel(GlobalLevel level) {
     return new ExtendedOptions(base, level, idempotencyKey);
   }

@@ -60,6 +60,7 @@ public final class Gavel implements AutoCloseable {
   final Duration patience;
   final GlobalLevel globalIsolation;
 
+  private final boolean strictPools;
   private final TestKeys testKeys = new TestKeys();
   private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
   /**
@@ -76,15 +77,42 @@ public final class Gavel implements AutoCloseable {
     this.reporter = new FailureReporter(coordinators, background);
     this.plainCommit = builder.plainCommit;
     this.nativeMysql = builder.nativeMysql;
+    this.strictPools = builder.strictPools;
     this.testMode = builder.testMode;
     this.connectTimeout = builder.connectTimeout;
     this.patience = builder.patience;
     this.globalIsolation = builder.globalIsolation;
   }
 
-  /** Returns a builder with the settings of the environment. */
+  /**
+   * Returns a client with the settings of the environment: GAVEL_URL, GAVEL_TLS and GAVEL_TOKEN. It
+   * opens no connection until a transaction needs the coordinator.
+   *
+   * <p>A transaction at one database commits without the coordinator. If the reply to that commit
+   * is lost, you get an {@link InDoubtException} without an id, and must check the data.
+   *
+   * @throws IllegalArgumentException for an address, directory or token that cannot be used
+   */
+  public static Gavel connect() {
+    return configure().build();
+  }
+
+  /** Returns a builder that starts with the settings of {@link #connect}. */
+  public static Builder configure() {
+    return new Builder(true).plainCommit(true).nativeMysql(true);
+  }
+
+  /**
+   * Returns a builder without plain commit, native MySQL and strict pools. New programs use {@link
+   * #configure} instead.
+   */
   public static Builder builder() {
-    return new Builder();
+    return new Builder(false);
+  }
+
+  /** Reports whether a JTA manager of this client has strict pools by default. */
+  public boolean hasStrictPools() {
+    return strictPools;
   }
 
   /**
@@ -387,6 +415,7 @@ public final class Gavel implements AutoCloseable {
 
   /** The settings of a client. */
   public static final class Builder {
+    private final boolean strictPools;
     private List<String> urls =
         List.of(readVariable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
     private Path directory;
@@ -400,7 +429,8 @@ public final class Gavel implements AutoCloseable {
     private Duration patience = Duration.ofSeconds(60);
     private GlobalLevel globalIsolation = GlobalLevel.NONE;
 
-    private Builder() {
+    private Builder(boolean strictPools) {
+      this.strictPools = strictPools;
       String tls = readVariable("GAVEL_TLS", null);
       directory = tls == null ? null : Path.of(tls);
     }
@@ -460,7 +490,7 @@ public final class Gavel implements AutoCloseable {
      * Commits a transaction that uses one database with a plain COMMIT, without PREPARE and without
      * the coordinator. Such a transaction has no id, a lost answer leaves its outcome unknown, and
      * it makes strict readers retry. Transactions under a named lock or global isolation still use
-     * the coordinator. Defaults to false.
+     * the coordinator. Defaults to true, except with {@link Gavel#builder}.
      */
     public Builder plainCommit(boolean plainCommit) {
       this.plainCommit = plainCommit;
@@ -473,7 +503,7 @@ public final class Gavel implements AutoCloseable {
      * database commits in one phase, also while no coordinator is reachable. It has no id, and a
      * lost answer leaves its outcome unknown. MariaDB with a binary log still takes two phases if a
      * coordinator is reachable. A database that has opted in with {@code gavel init markers} needs
-     * no XA, neither alone nor together with PostgreSQL. Defaults to false.
+     * no XA, neither alone nor together with PostgreSQL. It has the default of plain commit.
      */
     public Builder nativeMysql(boolean nativeMysql) {
       this.nativeMysql = nativeMysql;

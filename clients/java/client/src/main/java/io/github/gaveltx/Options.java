@@ -73,12 +73,12 @@ public record Options(List<String> resources, Duration timeout, Isolation isolat
     return new Options(resources, timeout, isolation, readOnly, retries, globalIsolation);
   }
 
-  /** Calls {@link ExtendedOptions#withGlobalLevel}. Set this record's options first. */
+  /** Calls {@link ExtendedOptions#withGlobalLevel}. */
   public ExtendedOptions withGlobalLevel(GlobalLevel level) {
     return ExtendedOptions.of(this).withGlobalLevel(level);
   }
 
-  /** Calls {@link ExtendedOptions#withIdempotencyKey(String)}. Set this record's options first. */
+  /** Calls {@link ExtendedOptions#withIdempotencyKey(String)}. */
   public ExtendedOptions withIdempotencyKey(String key) {
     return ExtendedOptions.of(this).withIdempotencyKey(key);
   }

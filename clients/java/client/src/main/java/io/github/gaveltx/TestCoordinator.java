@@ -24,7 +24,7 @@ import java.util.regex.Pattern;
  *
  * <pre>{@code
  * try (var coordinator = TestCoordinator.start(Map.of("bank_a", adminA, "bank_b", adminB))) {
- *   Gavel gavel = Gavel.builder().address(coordinator.url()).build();
+ *   Gavel gavel = Gavel.configure().address(coordinator.url()).build();
  * }
  * }</pre>
  */

@@ -51,7 +51,8 @@ public final class GavelJta
   private final ThreadLocal<Duration> timeout = new ThreadLocal<>();
   /** The client of a constructor. It is null if a supplier owns the client. */
   private Gavel owned;
-  private volatile boolean strictPools;
+  /** It is null while the client's default applies. */
+  private volatile Boolean strictPools;
 
   /** Creates a manager whose transactions time out after 30 s. */
   public GavelJta(Gavel gavel) {
@@ -94,14 +95,15 @@ public final class GavelJta
 
   /**
    * Sets how a resource whose pool is a router treats a query for another database, and a router
-   * that hides its target. True refuses both. Defaults to false, which logs a warning.
+   * that hides its target. True refuses both, and false logs a warning. Defaults to true, except
+   * for a client from {@link Gavel#builder}.
    */
   public void setStrictPools(boolean strictPools) {
     this.strictPools = strictPools;
   }
 
   boolean hasStrictPools() {
-    return strictPools;
+    return strictPools == null ? gavel.get().hasStrictPools() : strictPools;
   }
 
   /**
@@ -137,7 +139,7 @@ public final class GavelJta
     }
     try {
       Duration own = timeout.get();
-      begin(own == null ? defaults : defaults.withBase(defaults.base().withTimeout(own)));
+      begin(own == null ? defaults : defaults.withTimeout(own));
     } catch (SQLException e) {
       throw JtaTransaction.wrap(SystemException::new, e);
     }

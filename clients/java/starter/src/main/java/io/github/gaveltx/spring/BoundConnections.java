@@ -27,16 +27,16 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * gavel.strict-pools, a wrong connection is refused before its statement. Otherwise it is logged.
  */
 final class BoundConnections {
-  private final GavelProperties properties;
+  private final Settings settings;
   private final BeanFactory beans;
   /** It is null without gavel.strict-pools. */
   private final ThreadBindings bindings;
   private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
-  BoundConnections(GavelProperties properties, boolean isStrict, BeanFactory beans) {
-    this.properties = properties;
+  BoundConnections(Settings settings, BeanFactory beans) {
+    this.settings = settings;
     this.beans = beans;
-    this.bindings = isStrict ? new ThreadBindings() : null;
+    this.bindings = settings.strictPools ? new ThreadBindings() : null;
   }
 
   void enterMethod(TransactionStatus method) {
@@ -90,8 +90,7 @@ final class BoundConnections {
 
   /** An independent template, factory or transaction manager also exempts its pool. */
   private boolean isIndependent(DataSource pool) {
-    return properties.independent().stream()
-        .filter(name -> beans.containsBean(name) && beans.isSingleton(name)).map(beans::getBean)
+    return settings.findIndependent(beans)
         .anyMatch(bean -> bean == pool || hasPool(new BeanWrapperImpl(bean), pool));
   }
 
@@ -139,7 +138,7 @@ final class BoundConnections {
           .values().stream().anyMatch(holder -> findConnection(holder) == connection)) {
         refuseOrWarn("DataSource " + bean + " now routes to another pool, but Spring keeps its "
             + "connection to " + first + ": use a JdbcTemplate or SqlSessionFactory for each "
-            + "database. For a primary and its standbys, name the router in gavel.resources");
+            + "database. For a primary and its standbys, name the router in " + settings.prefix);
       }
     }
   }

@@ -33,10 +33,10 @@ final class DataSources
   private interface Intercepted {}
 
   BoundConnections boundConnections;
-  /** The beans of gavel.resources by their names, once the application has started. */
+  /** The beans of the databases by their names, once the application has started. */
   final Map<String, DataSource> resourceBeans = new ConcurrentHashMap<>();
 
-  private GavelProperties properties;
+  private Settings settings;
   private ConfigurableListableBeanFactory beans;
   private final Map<String, String> resourceOfBean = new HashMap<>();
   private final Set<String> intercepted = ConcurrentHashMap.newKeySet();
@@ -47,16 +47,14 @@ final class DataSources
    */
   @Override
   public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
-    Environment environment = beans.getBean("environment", Environment.class);
-    this.properties = GavelProperties.of(environment);
+    this.settings = new Settings(beans.getBean("environment", Environment.class));
     this.beans = beans;
-    this.boundConnections =
-        new BoundConnections(properties, GavelProperties.hasStrictPools(environment), beans);
-    for (String resource : properties.resources().keySet()) {
-      String bean = properties.beanName(resource);
-      if (resourceOfBean.put(bean, resource) != null || isIndependent(bean)) {
+    this.boundConnections = new BoundConnections(settings, beans);
+    for (String resource : settings.databases.keySet()) {
+      String bean = settings.beanName(resource);
+      if (resourceOfBean.put(bean, resource) != null || settings.isIndependent(bean)) {
         throw new IllegalStateException("bean " + bean
-            + " must be named only once in gavel.resources and gavel.independent");
+            + " must be named only once in " + settings.prefix + " and gavel.independent");
       }
     }
     beans.addBeanPostProcessor(new EarlyProcessor());
@@ -67,7 +65,7 @@ final class DataSources
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
       boolean isNeeded = bean instanceof DataSource
-          && (resourceOfBean.containsKey(name) || properties.policy().guardsEarlyPools())
+          && (resourceOfBean.containsKey(name) || settings.policy.isJta())
           && !((AbstractBeanFactory) beans).getBeanPostProcessors().contains(DataSources.this);
       return isNeeded ? DataSources.this.postProcessAfterInitialization(bean, name) : bean;
     }
@@ -103,15 +101,11 @@ final class DataSources
     return intercepted.contains(bean);
   }
 
-  private boolean isIndependent(String bean) {
-    return properties.independent().contains(bean);
-  }
-
   EnlistingDataSource resource(String name) throws SQLException {
-    if (!properties.resources().containsKey(name)) {
+    if (!settings.databases.containsKey(name)) {
       return beans.getBean(GavelJta.class).dataSource(name);
     }
-    return beans.getBean(properties.beanName(name), DataSource.class)
+    return beans.getBean(settings.beanName(name), DataSource.class)
         .unwrap(EnlistingDataSource.class);
   }
 
@@ -126,7 +120,7 @@ final class DataSources
           resourceBeans.put(bean, source);
         }
       } catch (SQLException e) {
-        throw new IllegalStateException("gavel.resources." + name + " must be a bean's name, and "
+        throw new IllegalStateException(settings.prefix + "." + name + " must be a bean's name, "
             + "not an alias, and the bean must not be created before the post-processors", e);
       }
     });
@@ -139,7 +133,7 @@ final class DataSources
     }
     intercepted.add(name);
     if (bean instanceof EnlistingDataSource && !resourceOfBean.containsKey(name)
-        && !isIndependent(name)) {
+        && !settings.isIndependent(name)) {
       return bean;
     }
     ProxyFactory proxy = new ProxyFactory(bean);
@@ -162,12 +156,12 @@ final class DataSources
       String name = resourceOfBean.get(bean);
       this.bean = bean;
       this.pool = pool;
-      this.isIndependent = isIndependent(bean);
+      this.isIndependent = settings.isIndependent(bean);
       this.resource = name == null ? null : jta.dataSource(name, pool);
       this.advice = "DataSource " + bean + " would commit alone within this transaction: "
           + (name == null
-              ? "name it in gavel.resources, or allow that in gavel.independent. If it routes "
-                  + "between databases, wrap each pool in GavelJta.dataSource(name, pool) instead"
+              ? "name it in " + settings.prefix + ", or allow that in gavel.independent. If it "
+                  + "routes between databases, wrap each pool in GavelJta.dataSource(name, pool)"
               : "call getConnection() without arguments");
     }
 

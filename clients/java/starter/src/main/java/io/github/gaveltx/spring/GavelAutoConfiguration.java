@@ -50,9 +50,11 @@ public final class GavelAutoConfiguration {
   @Bean
   @ConditionalOnMissingBean
   Gavel gavel(Environment environment) {
-    GavelProperties properties = GavelProperties.of(environment);
-    Gavel.Builder builder = Gavel.builder().plainCommit(properties.plainCommit())
-        .nativeMysql(GavelProperties.hasNativeMysql(environment)).testMode(properties.testMode());
+    Settings settings = new Settings(environment);
+    GavelProperties properties = settings.properties;
+    Gavel.Builder builder = (settings.hasCurrentDefaults ? Gavel.configure() : Gavel.builder())
+        .plainCommit(settings.plainCommit).nativeMysql(settings.nativeMysql)
+        .testMode(properties.testMode());
     if (!properties.address().isEmpty()) {
       builder.address(properties.address().toArray(String[]::new));
     }
@@ -78,7 +80,7 @@ public final class GavelAutoConfiguration {
   }
 
   private static GlobalLevel readGlobalLevel(Environment environment) {
-    String level = GavelProperties.of(environment).globalIsolation();
+    String level = new Settings(environment).properties.globalIsolation();
     return level == null ? GlobalLevel.DEFAULT : GlobalLevel.parse(level);
   }
 
@@ -94,7 +96,7 @@ public final class GavelAutoConfiguration {
   static GavelJta gavelJta(ObjectProvider<Gavel> gavel, Environment environment) {
     GavelJta jta =
         new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
-    jta.setStrictPools(GavelProperties.hasStrictPools(environment));
+    jta.setStrictPools(new Settings(environment).strictPools);
     return jta;
   }
 
@@ -128,7 +130,7 @@ public final class GavelAutoConfiguration {
   @Bean
   UnmanagedBeans gavelUnmanagedBeans(
       Environment environment, ConfigurableListableBeanFactory beans, DataSources dataSources) {
-    return new UnmanagedBeans(GavelProperties.of(environment), beans, dataSources);
+    return new UnmanagedBeans(new Settings(environment), beans, dataSources);
   }
 
   @Bean
@@ -137,6 +139,6 @@ public final class GavelAutoConfiguration {
   })
   static JpaFactories gavelJpaFactories(
       Environment environment, ConfigurableListableBeanFactory beans) {
-    return new JpaFactories(GavelProperties.of(environment), beans);
+    return new JpaFactories(new Settings(environment), beans);
   }
 }

@@ -23,12 +23,13 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
   public void registerBeanDefinitions(
       AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
     boolean bootHasPool = environment.containsProperty("spring.datasource.url");
-    GavelProperties.of(environment).resources().forEach((name, resource) -> {
+    Settings settings = new Settings(environment);
+    settings.databases.forEach((name, resource) -> {
       if (resource.url() == null) {
         return;
       }
       if (bootHasPool && resource.primary()) {
-        throw new IllegalStateException("gavel.resources." + name
+        throw new IllegalStateException(settings.prefix + "." + name
             + ".primary would replace spring.datasource.url: set only one of them");
       }
       // Spring's AOT step cannot generate code for a lambda.
@@ -47,14 +48,15 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
   }
 
   static HikariDataSource newPool(String name, Environment environment) {
-    GavelProperties.Resource resource = GavelProperties.of(environment).resources().get(name);
+    Settings settings = new Settings(environment);
+    GavelProperties.Resource resource = settings.databases.get(name);
     HikariDataSource pool = new HikariDataSource();
     pool.setPoolName(name);
     pool.setJdbcUrl(resource.url());
     pool.setUsername(resource.username());
     pool.setPassword(resource.password());
     Binder.get(environment).bind(
-        ConfigurationPropertyName.adapt("gavel.resources." + name + ".hikari", '.'),
+        ConfigurationPropertyName.adapt(settings.prefix + "." + name + ".hikari", '.'),
         Bindable.ofInstance(pool));
     return pool;
   }

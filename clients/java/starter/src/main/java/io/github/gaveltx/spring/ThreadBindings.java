@@ -17,7 +17,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  */
 final class ThreadBindings {
   private static final String UNSUPPORTED = "gavel.strict-pools cannot watch the connections of "
-      + "Spring " + SpringVersion.getVersion() + ": update gavel, or remove the setting";
+      + "Spring " + SpringVersion.getVersion() + ": update gavel, or set it to false";
 
   private final ThreadLocal<Map<Object, Object>> resources;
 

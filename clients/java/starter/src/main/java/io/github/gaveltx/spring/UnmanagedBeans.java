@@ -27,13 +27,13 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
       "org.springframework.data.redis.connection.RedisConnectionFactory",
       "org.springframework.kafka.core.ProducerFactory");
 
-  private final GavelProperties properties;
+  private final Settings settings;
   private final ConfigurableListableBeanFactory beans;
   private final DataSources dataSources;
 
   UnmanagedBeans(
-      GavelProperties properties, ConfigurableListableBeanFactory beans, DataSources dataSources) {
-    this.properties = properties;
+      Settings settings, ConfigurableListableBeanFactory beans, DataSources dataSources) {
+    this.settings = settings;
     this.beans = beans;
     this.dataSources = dataSources;
   }
@@ -55,7 +55,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
         + "writes would commit separately: remove them, or allow that in gavel.independent. "
         + "Declare the DataSource of a template as a bean, send messages through GavelOutbox, "
         + "and use transacted sessions for JMS.";
-    properties.policy().refuseOrWarn(UnmanagedBeans.class, new IllegalStateException(message));
+    settings.policy.refuseOrWarn(UnmanagedBeans.class, new IllegalStateException(message));
   }
 
   private Stream<String> findAll(List<String> types) {
@@ -67,7 +67,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
   private Stream<String> findBeans(Class<?> type) {
     return Stream.of(BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, type, true, false))
         .filter(name -> !ScopedProxyUtils.isScopedTarget(name))
-        .filter(name -> !properties.independent().contains(name));
+        .filter(name -> !settings.isIndependent(name));
   }
 
   private boolean usesGavel(String manager) {
@@ -89,9 +89,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
   }
 
   private boolean isIndependent(Object bean) {
-    return properties.independent().stream()
-        .anyMatch(name -> beans.containsBean(name) && beans.isSingleton(name)
-            && beans.getBean(name) == bean);
+    return settings.findIndependent(beans).anyMatch(other -> other == bean);
   }
 
   /** Post-processors miss the beans of a parent context, and those that were created earlier. */

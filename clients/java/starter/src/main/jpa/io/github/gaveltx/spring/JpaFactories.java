@@ -30,17 +30,17 @@ final class JpaFactories
 
   private record Lookup(String[] names, Map<String, EntityManagerFactory> factories) {}
 
-  private final GavelProperties properties;
+  private final Settings settings;
   private final ConfigurableListableBeanFactory beans;
   /** It is lazy, because beans that a post-processor depends on are not post-processed. */
   private final SingletonSupplier<SessionTracker> tracker;
   private volatile Lookup lookup;
 
-  JpaFactories(GavelProperties properties, ConfigurableListableBeanFactory beans) {
-    this.properties = properties;
+  JpaFactories(Settings settings, ConfigurableListableBeanFactory beans) {
+    this.settings = settings;
     this.beans = beans;
     this.tracker = SingletonSupplier.of(
-        () -> new SessionTracker(beans.getBean(GavelJta.class), properties.policy()));
+        () -> new SessionTracker(beans.getBean(GavelJta.class), settings.policy));
   }
 
   /**
@@ -50,10 +50,10 @@ final class JpaFactories
   @Override
   public Object postProcessBeforeInitialization(Object bean, String name) {
     if (HAS_HIBERNATE && bean instanceof LocalContainerEntityManagerFactoryBean factory
-        && !properties.independent().contains(name)) {
+        && !settings.isIndependent(name)) {
       factory.getJpaPropertyMap()
           .put("hibernate.transaction.jta.platform", tracker.obtain().newPlatform());
-      if (properties.policy().hasJtaSessions() && factory.getDataSource() != null
+      if (settings.policy.isJta() && factory.getDataSource() != null
           && !wraps(factory, DataSources.Independent.class)) {
         factory.setJtaDataSource(factory.getDataSource());
       }
@@ -72,7 +72,7 @@ final class JpaFactories
   }
 
   private boolean isIndependent(String name, Object factory) {
-    return properties.independent().contains(name) || wraps(factory, DataSources.Independent.class);
+    return settings.isIndependent(name) || wraps(factory, DataSources.Independent.class);
   }
 
   /** A transaction that is begun through JTA does not ask for the factories. */
@@ -96,7 +96,7 @@ final class JpaFactories
     });
     return factories.isEmpty()
         ? Sessions.NONE
-        : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null);
+        : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null, settings.prefix);
   }
 
   /**

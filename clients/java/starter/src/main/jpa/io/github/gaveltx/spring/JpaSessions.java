@@ -11,7 +11,6 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
@@ -30,12 +29,14 @@ final class JpaSessions implements Sessions {
   private final List<Factory> factories;
   /** It is null without Hibernate. */
   private final SessionTracker tracker;
+  private final String prefix;
   private final List<HibernateSession> sessions = new ArrayList<>();
   private final Map<EntityManagerFactory, EntityManagerHolder> holders = new IdentityHashMap<>();
   /** What the thread had before, such as the holder of open-in-view. */
   private final Map<EntityManagerFactory, Object> outer = new IdentityHashMap<>();
 
-  JpaSessions(List<Factory> factories, SessionTracker tracker) {
+  JpaSessions(List<Factory> factories, SessionTracker tracker, String prefix) {
+    this.prefix = prefix;
     this.factories = factories;
     this.tracker = tracker;
   }
@@ -61,7 +62,7 @@ final class JpaSessions implements Sessions {
     String name = factory.name();
     String refused = "EntityManagerFactory " + name + " cannot take part in this transaction: ";
     if (!JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)) {
-      return newRefusal(factory.bean(), refused + "name its DataSource in gavel.resources, or "
+      return newRefusal(factory.bean(), refused + "name its DataSource in " + prefix + ", or "
           + "the factory in gavel.independent. For a routing DataSource, " + JpaFactories.USE_JTA);
     }
     if (factory.mode() == Mode.UNSUPPORTED) {
