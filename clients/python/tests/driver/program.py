@@ -100,6 +100,8 @@ class Program:
         library.banks = step.get("resources") or BANKS
         library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
         options = {"separate": True} if variant == "separate" else {}
+        if step.get("key"):
+            options["idempotency_key"] = step["key"]
         way_to_join = "" if variant in ("separate", "listener", "too-old") else variant
         try:
             with library.set_up_variant(variant):
