@@ -7,6 +7,7 @@ import functools
 import os
 import sys
 import threading
+import weakref
 from collections.abc import Callable
 from typing import Any
 
@@ -16,7 +17,7 @@ from .._errors import Aborted, log
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
 from .._mysql.ordinary import UnguardedBranch
-from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, split_text, update_next_modes
+from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, PLAIN, split_text, update_next_modes
 from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
 from .._threads import has_greenlets
@@ -30,9 +31,12 @@ _SERVER_GONE, _DEADLOCK, _UNKNOWN_ERROR = 2006, 1213, 1105
 _COM_QUERY = 3
 # These methods of a connection describe its last statement.
 _LAST_VALUES = ("insert_id", "affected_rows", "warning_count", "info")
-# A connection that never joins must not pay for parsing its long texts.
-_MAX_UNGUARDED_TEXT = 1000
+# Before a connection's first join: how many characters are searched for the first word, and for a SET TRANSACTION.
+_MAX_HEAD, _MAX_UNGUARDED_TEXT = 64, 1000
 _CLAIMS = (UnguardedBranch, Guard)
+
+# The arguments of mysqlclient's connections have the password. Debuggers and error reports would show an attribute.
+_arguments: weakref.WeakKeyDictionary[object, Any] = weakref.WeakKeyDictionary()
 
 
 class _Driver(MysqlDriver):
@@ -178,9 +182,9 @@ class MysqlclientDriver(_Driver):
         self.call_unguarded(self._connection.read_query_result)
 
     def run_separately(self, statement: str) -> None:
-        if not hasattr(self._connection, "_gavel_arguments"):
+        if self._connection not in _arguments:
             raise RuntimeError("the connection's settings are unknown: import gavel before you connect")
-        args, kwargs = self._connection._gavel_arguments
+        args, kwargs = _arguments[self._connection]
         with sys.modules["MySQLdb"].connect(*args, **kwargs) as second:
             second.query(statement)
 
@@ -214,10 +218,11 @@ def _record_next_mode(base: Any) -> None:
         def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
             result, fields = original(connection, *args, **kwargs), connection.__dict__
             if "_gavel_session" not in fields:
-                text = args[0] if args else kwargs.get("sql", kwargs.get("query", "COMMIT"))
-                text = _decode_text(text[:_MAX_UNGUARDED_TEXT])
-                modes = fields.get("_gavel_next_modes", ())
-                fields["_gavel_next_modes"] = update_next_modes(modes, text, split_text(text))
+                modes = fields.pop("_gavel_next_modes", ())
+                text = args[0] if args else kwargs.get("sql", kwargs.get("query"))
+                if text and (modes or not PLAIN.match(_decode_text(text[:_MAX_HEAD]))):
+                    text = _decode_text(text[:_MAX_UNGUARDED_TEXT])
+                    fields["_gavel_next_modes"] = update_next_modes(modes, text, split_text(text))
             return result
 
         return method
@@ -233,7 +238,7 @@ def _record_arguments(base: Any) -> None:
     @functools.wraps(original)
     def connect(connection: Any, *args: Any, **kwargs: Any) -> None:
         original(connection, *args, **kwargs)
-        connection._gavel_arguments = args, kwargs
+        _arguments[connection] = args, kwargs
 
     base.__init__ = connect
 

@@ -242,6 +242,14 @@ class Sessions(Shop):
         join(mode, "COMMIT")
         join("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE")
 
+    def test_unjoined_connection_is_left_alone(self) -> None:
+        connection = self.connect_bare()
+        with mock.patch("gavel._libraries.mysql.split_text", self.fail):
+            add_row(connection)
+            connection.cursor().execute("\n  select ';'")
+            connection.rollback()
+        self.assertEqual([name for name in vars(connection) if "gavel" in name], [])
+
     def test_mode_before_the_client_is_refused(self) -> None:
         module = "MySQLdb" if DRIVER == "mysqldb" else DRIVER
         for imports in f"gavel, {module}", f"{module}, gavel":
