@@ -6,9 +6,24 @@ import contextlib
 import socket
 import socketserver
 import threading
+from collections.abc import Iterator
+from unittest import mock
 from urllib.parse import urlsplit
 
 _PROTOCOL_3 = b"\0\3"
+
+
+@contextlib.contextmanager
+def trace_psycopg() -> Iterator[mock.Mock]:
+    """Lets OpenTelemetry trace new connections, without an exporter. Yields the function that starts a span."""
+    from opentelemetry.instrumentation.psycopg import PsycopgInstrumentor
+
+    provider, instrumentor = mock.MagicMock(), PsycopgInstrumentor()
+    instrumentor.instrument(tracer_provider=provider)
+    try:
+        yield provider.get_tracer().start_as_current_span
+    finally:
+        instrumentor.uninstrument()
 
 
 class Wire(socketserver.ThreadingTCPServer):

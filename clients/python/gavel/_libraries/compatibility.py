@@ -14,6 +14,8 @@ _LIBRARIES = ("psycopg.", "sqlalchemy.", "gavel.", "django.db.", "psycopg_pool."
 
 def is_called_by_program(caller: FrameType | None) -> bool:
     """Reports whether a frame is outside the libraries whose use of a connection gavel knows."""
+    while caller and caller.f_code.co_name == "__getattr__":  # A pool's proxy forwards its caller's access.
+        caller = caller.f_back
     return caller is None or not caller.f_globals.get("__name__", "").startswith(_LIBRARIES)
 
 

@@ -48,6 +48,14 @@ def unwrap(target: Any) -> Any:
     return getattr(method, "__self__", connection)
 
 
+def watch_new_connection(target: Any) -> None:
+    """Lets the framework's transactions on a connection begin without the guard. The program must not have had it."""
+    if is_instance(connection := unwrap(target), "psycopg", "Connection", "AsyncConnection"):
+        from .psycopg.driver import watch_pgconn
+
+        watch_pgconn(connection)
+
+
 def find_driver(target: Any) -> Driver:
     """Returns the driver of a connection, which may be inside a wrapper."""
     connection = unwrap(target)

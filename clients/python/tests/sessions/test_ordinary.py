@@ -12,11 +12,12 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
+import psycopg
 import psycopg2
 from banks import A
 from shop import MODELS, Invoice, Order, Shop, clear_tables, run_in_greenlet
 from sqlalchemy import event, exc, insert, text, util
-from wire import Wire
+from wire import Wire, trace_psycopg
 
 import gavel
 import gavel.psycopg2
@@ -170,6 +171,34 @@ class Ordinary(Drivers):
             self.expect_rows(0, 0)
         run("SELECT 1")
         self.expect_rows(2, 1)
+
+    def test_held_cursor_and_tracer_add_no_statement(self) -> None:
+        wire, start_span = self.enterContext(Wire(A)), self.enterContext(trace_psycopg())
+        self.connect(first=wire.dsn)
+        with self.engines[0].connect() as connection:
+            cursor = connection.connection.cursor()
+        wire.take_words()
+        with cursor, self.Session.begin() as session:
+            add(session, Order)
+        self.assertEqual(wire.take_words(), "BEGIN, INSERT, COMMIT")
+        self.assertIn("INSERT", str(start_span.call_args_list))
+
+    def expect_guard(self, pgconn: Any) -> None:
+        with self.assertRaises(gavel.Error), self.Session.begin() as session:
+            add(session, Order)
+            send_hidden(pgconn, "COMMIT; BEGIN")
+        self.expect_rows(0, 0)
+
+    def test_handle_of_a_creator_cannot_commit(self) -> None:
+        raw = psycopg.connect(A)
+        self.connect(creator=lambda: raw)
+        self.expect_guard(raw.pgconn)
+
+    def test_handle_of_a_proxy_cannot_commit(self) -> None:
+        self.connect()
+        with contextlib.closing(self.engines[0].raw_connection()) as proxy:
+            pgconn = proxy.pgconn
+        self.expect_guard(pgconn)
 
     def test_plain_psycopg2_has_its_guard_from_begin(self) -> None:
         self.connect("psycopg2")

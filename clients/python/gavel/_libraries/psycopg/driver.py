@@ -65,8 +65,7 @@ class PsycopgDriver(PostgresDriver):
             _require_private_names(connection)
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
-        # `needs_guard_from_begin` counts the references to pgconn, so no driver keeps one.
-        self._connection, self._fields = connection, vars(connection)
+        self._connection, self._pgconn = connection, connection.pgconn
         self.asynchronous = isinstance(connection, AsyncConnection)
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
@@ -79,7 +78,7 @@ class PsycopgDriver(PostgresDriver):
         self._plans: PsycopgPlans = connection.wait.plans
 
     def status(self) -> Status:
-        pgconn = self._fields["pgconn"]
+        pgconn = self._pgconn
         status = _STATUSES[pgconn.transaction_status]
         return Status.ACTIVE if pgconn.pipeline_status and status not in ENDED else status
 
@@ -94,13 +93,7 @@ class PsycopgDriver(PostgresDriver):
         self._connection._autocommit = is_on  # The public setter runs a whole operation to check the status.
 
     def needs_guard_from_begin(self) -> bool:
-        connection = self._connection
-        wait: _Wait = connection.wait
-        if wait.may_have_lent_pgconn:
-            if not wait.watches_pgconn:
-                connection.__class__, wait.watches_pgconn = _derive_watched_class(connection.__class__), True
-            wait.may_have_lent_pgconn = wait.has_blocked_loop or _is_pgconn_shared(self._fields)
-        return wait.may_have_lent_pgconn
+        return getattr(self._connection, "_gavel_has_lent_pgconn", True)
 
     def guard_before_lending(self, branch: UnguardedBranch) -> None:
         """Guards an ordinary transaction, because the program is about to get pgconn."""
@@ -113,8 +106,8 @@ class PsycopgDriver(PostgresDriver):
         if status is (Status.OPEN if branch.has_begun else Status.IDLE) and not branch.has_early_guard:
             # An attribute cannot await. This blocks the event loop once in the life of the connection.
             begin = [] if branch.has_begun else [self._build_begin()]
-            branch.has_begun = branch.has_early_guard = self._connection.wait.has_blocked_loop = True
-            self._fields["pgconn"].exec_("; ".join([*begin, DECLARE_GUARD]).encode())  # The adoption checks it.
+            branch.has_begun = branch.has_early_guard = True
+            self._pgconn.exec_("; ".join([*begin, DECLARE_GUARD]).encode())  # The adoption checks it.
 
     async def begin(self) -> list[str]:
         if self.asynchronous:
@@ -151,7 +144,7 @@ class PsycopgDriver(PostgresDriver):
         return not (await self._send_query(statements))[-1].get_value(0, 0).startswith(b"read ")
 
     def get_announced_pid(self) -> int:
-        return int(self._connection.pgconn.backend_pid)
+        return int(self._pgconn.backend_pid)
 
     async def submit(self, statement: str) -> None:
         cursor = self._connection.execute(statement, prepare=False)
@@ -236,7 +229,7 @@ class PsycopgDriver(PostgresDriver):
 
     def close(self) -> None:
         # A pool may have made close() return the connection to it.
-        self._connection.pgconn.finish()
+        self._pgconn.finish()
 
     def _build_begin(self) -> str:
         connection, words = self._connection, ["BEGIN"]
@@ -253,7 +246,7 @@ class PsycopgDriver(PostgresDriver):
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
-        pgconn, text = self._fields["pgconn"], "; ".join(statements)
+        pgconn, text = self._pgconn, "; ".join(statements)
         pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
         if should_pause:
             await pause()
@@ -274,17 +267,18 @@ def _require_private_names(connection: Any) -> None:
     _BLOCK.require(block(connection))
 
 
-def _is_pgconn_shared(fields: dict[str, Any]) -> bool:
-    """Reports whether anything except its connection may refer to a pgconn. A cursor counts too."""
-    count, unshared = getattr(sys, "getrefcount", None), {"pgconn": object()}
-    return count is None or count(fields["pgconn"]) > count(unshared["pgconn"])
+def watch_pgconn(connection: Any) -> None:
+    """Must come before the program gets a new connection. Other connections always have their guard from BEGIN."""
+    if not hasattr(connection, "_gavel_has_lent_pgconn"):
+        connection.__class__, connection._gavel_has_lent_pgconn = _derive_watched_class(connection.__class__), False
 
 
 @cache
 def _derive_watched_class(base: Any) -> Any:
     def get_pgconn(connection: Any) -> Any:
-        if sys._getframe(1).f_globals.get("__package__") != "psycopg" and is_called_by_program(sys._getframe(1)):
-            connection.wait.may_have_lent_pgconn = True
+        caller = sys._getframe(1)
+        if caller.f_globals.get("__package__") != "psycopg" and is_called_by_program(caller):
+            connection._gavel_has_lent_pgconn = True
             claim = get_claim_by_id(id(connection))
             if isinstance(claim, UnguardedBranch) and isinstance(claim.driver, PsycopgDriver):
                 claim.driver.guard_before_lending(claim)
@@ -301,10 +295,6 @@ def _read_row(result: Any) -> Row:
 class _Wait:
     """Stands for `wait` of one connection, from its first join on."""
 
-    #: The program may have taken pgconn, and kept it.
-    may_have_lent_pgconn = True
-    watches_pgconn = False
-    has_blocked_loop = False
     #: Wraps the next end of an outermost transaction() block. It takes the call, the block and the block's error.
     on_block_exit: Callable[..., Awaitable[Any]] | None = None
 

@@ -18,7 +18,7 @@ from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
 from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..compatibility import require_version
-from ..find_driver import unwrap
+from ..find_driver import unwrap, watch_new_connection
 from . import private_names
 from .adapters import (
     check_bind_type,
@@ -60,6 +60,8 @@ class EngineSource(Source):
         _track_edits()
         session_sources[id(self)] = self
         if type(self) is EngineSource:  # The variants of an engine share its dialect.
+            if not hasattr(blocking.dialect, "_gavel_source"):
+                blocking.dialect.connect = functools.partial(_connect_watched, blocking.dialect.connect)
             blocking.dialect._gavel_source = self
 
     def has_unjoined_changes(self, scope: Scope) -> bool:
@@ -197,6 +199,13 @@ class SessionSource(EngineSource):
     async def _remove_scoped_session(self) -> None:
         if self._is_scoped:
             await self._await_result(self.factory.remove())
+
+
+def _connect_watched(connect: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """The pool's event "connect" would also report the connections that the program's `creator` has had."""
+    connection = connect(*args, **kwargs)
+    watch_new_connection(getattr(connection, "driver_connection", connection))
+    return connection
 
 
 def get_pooled_driver(pooled: Any) -> Driver:

@@ -6,6 +6,7 @@ from typing import Any
 
 from django.db.backends.postgresql import base
 
+from ..._libraries.find_driver import watch_new_connection
 from .._backend import EngineWrapper
 
 __all__ = ["DatabaseWrapper"]
@@ -28,3 +29,12 @@ class DatabaseWrapper(EngineWrapper, base.DatabaseWrapper):  # type: ignore[misc
 
             params.setdefault("connection_factory", Connection)
         return params
+
+    def get_new_connection(self, conn_params: Any) -> Any:
+        connection = super().get_new_connection(conn_params)
+        watch_new_connection(connection)
+        return connection
+
+    def _configure_connection(self, connection: Any) -> Any:
+        watch_new_connection(connection)  # The program can take a connection from Django's pool before Django does.
+        return super()._configure_connection(connection)

@@ -130,3 +130,6 @@ class TestDifferential(TransactionTestCase):
                 expected, found = Run("plain", "plain").observe(program), Run("default", "billing").observe(program)
                 if found != expected:
                     self.assertEqual(found, expected, f"seed {seed}:\n{pformat(program)}")
+                if "expose" in repr(program):  # Later transactions on these connections would not be ordinary.
+                    connections["default"].close()
+                    connections["billing"].close()

@@ -6,17 +6,20 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import Any
-from unittest import mock
+from unittest import mock, skipIf
 
 from django.db import DataError, IntegrityError, OperationalError, connection, connections, transaction
 from django.test import TransactionTestCase
-from wire import Wire
+from django.test.utils import CaptureQueriesContext
+from wire import Wire, trace_psycopg
 
 import gavel.django
 from gavel.django._registration import get_client
 
 from ..models import Invoice, Order, count_both, create_both
 from .live import query, reconfigure
+
+needs_psycopg3 = skipIf(os.environ.get("DRIVER") == "psycopg2", "psycopg2 always has its guard")
 
 
 def call_in_thread(function: Callable[[], object]) -> None:
@@ -42,9 +45,9 @@ def commit_below_driver() -> None:
 class TestOrdinary(TransactionTestCase):
     databases = frozenset({"default", "billing"})
 
-    def open_wire(self) -> Wire:
+    def open_wire(self, **settings: object) -> Wire:
         wire: Wire = self.enterContext(Wire(os.environ["BANK_A"]))
-        self.enterContext(reconfigure("default", PORT=wire.port))
+        self.enterContext(reconfigure("default", PORT=wire.port, **settings))
         count_both()
         wire.take_words()
         return wire
@@ -68,6 +71,43 @@ class TestOrdinary(TransactionTestCase):
             raise KeyError
         self.assertEqual(wire.take_words(), "BEGIN, SELECT, COMMIT, BEGIN, select, ROLLBACK")
         self.assertEqual(callback.call_count, 2)
+
+    def expect_no_guard(self, wire: Wire) -> None:
+        with connection.cursor() as closed, connection.cursor() as held:
+            held.execute("SELECT 1")
+            closed.close()
+            transaction.atomic(Order.objects.create)()
+        self.assertEqual(wire.take_words(), "SELECT, BEGIN, INSERT, COMMIT")
+
+    @needs_psycopg3
+    def test_held_cursor_adds_no_statement(self) -> None:
+        self.expect_no_guard(self.open_wire())
+
+    @needs_psycopg3
+    def test_debug_cursor_adds_no_statement(self) -> None:
+        wire = self.open_wire()
+        with CaptureQueriesContext(connection) as queries:
+            self.expect_no_guard(wire)
+        self.assertEqual([entry["sql"].split()[0] for entry in queries], ["SELECT", "BEGIN", "INSERT", "COMMIT"])
+
+    @needs_psycopg3
+    def test_tracer_adds_no_statement(self) -> None:
+        with trace_psycopg() as start_span:
+            self.expect_no_guard(self.open_wire())
+        self.assertIn("INSERT", str(start_span.call_args_list))
+
+    @needs_psycopg3
+    def test_pooled_connection_is_guarded_only_after_lending(self) -> None:
+        wire = self.open_wire(OPTIONS={"pool": {"min_size": 1}})
+        self.addCleanup(connection.close_pool)
+        self.expect_no_guard(wire)
+        connection.close()
+        connection.close_pool()
+        connection.pool.open()
+        with connection.pool.connection() as raw:
+            self.assertTrue(raw.pgconn)
+        transaction.atomic(Order.objects.create)()
+        self.assertIn("DECLARE", wire.take_words())
 
     def test_each_adoption_survives_its_savepoint(self) -> None:
         ways: list[Callable[[], object]] = [
