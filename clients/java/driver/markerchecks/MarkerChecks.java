@@ -167,7 +167,13 @@ final class MarkerChecks {
     List<Transfer.Work> commits = List.of(c -> Banks.run(c, "CALL commits()"),
         c -> Banks.run(c, "CALL switches()"), c -> Banks.run(c, "DO 1; COMMIT"),
         c -> Banks.run(c, "DO 1; SET autocommit = 1; SET autocommit = 0"),
-        c -> c.unwrap(findDriverType()).commit());
+        c -> c.unwrap(findDriverType()).commit(), c -> {
+          runAll(c, "CALL keeps()", "DO 1");
+          c.unwrap(findDriverType()).setAutoCommit(true);
+        }, c -> {
+          runAll(c, "CALL keeps()", "DO 1");
+          c.unwrap(findDriverType()).commit();
+        });
     for (Transfer.Work commit : commits) {
       String context = "commit " + commits.indexOf(commit);
       Transfer transfer = new Transfer();
@@ -290,9 +296,13 @@ final class MarkerChecks {
     Transfer transfer = new Transfer();
     try (Gateway gateway = new Gateway()) {
       gateway.edit = (request, response) ->
-          response.replaceAll("\"resource\": *\"" + DELEGATE + "\"", "\"readOnly\": true, $0");
-      assertEquals("25006", assertThrows(AbortedException.class,
-          () -> transfer.run(gateway.gavel, pool)).getSQLState());
+          response.replace("mayDelegate", "unknown")
+              .replaceAll("\"resource\": *\"" + DELEGATE + "\"", "\"readOnly\": true, $0");
+      // The first transfer begins without XA, and without READ ONLY.
+      for (String state : List.of("40001", "25006")) {
+        assertEquals(state, assertThrows(SQLException.class,
+            () -> transfer.run(gateway.gavel, pool)).getSQLState());
+      }
       gateway.gavel.transaction(Options.over(), tx -> {
         Banks.run(tx.join(DELEGATE, pool), "SELECT * FROM ledger");
         return transfer.credit(tx, POSTGRES, Transfer.POSTGRES_POOL);

@@ -25,13 +25,15 @@ import java.util.UUID;
  */
 final class DelegateBranch extends OrdinaryBranch {
   private static final String RETRYABLE = "40001";
+  private static final String COMMITS = "Com_commit";
 
   private final Set<String> withoutGrant;
   private volatile boolean isAlone;
   private volatile boolean isInFramework;
-  /** A procedure or a text of several statements has run. The counters show whether it commits. */
-  private volatile boolean hasUnseenStatements;
-  private boolean hasOnlyQueries = true;
+  /** COUNT_COMMITS before statements that can hide a commit. It is null after their check. */
+  private volatile Map<String, String> countsBeforeCall;
+  /** The number of COMMIT statements before the first such statement, or null. */
+  private String commitsBeforeFirstCall;
   /** A statement has failed with an error after which the server may have rolled back. */
   private boolean hasRollbackError;
   /** No work has been committed, and the program runs no further statements. */
@@ -121,21 +123,41 @@ final class DelegateBranch extends OrdinaryBranch {
       throw failByStray("COMMIT, ROLLBACK or a statement that commits implicitly (such as CREATE, "
           + "TRUNCATE or LOCK TABLES)", null);
     }
-    hasOnlyQueries = hasOnlyQueries && MysqlText.isQuery(text);
-    if (needsCount(text)) {
-      hasUnseenStatements = true;
-      // The counters miss autocommit, and they are not read before a text that they would disturb.
-      mayHaveCommitted |= MysqlText.setsAutoCommit(text)
-          || boundariesBeforeCall == null && MysqlText.mayReadLastResult(text);
-    } else {
-      mayHaveCommitted |=
-          !MysqlText.keepsTransaction(text) || MysqlText.mayHaveSecondStatement(text);
+    mayHaveCommitted |= !needsWatch(text)
+        && (!MysqlText.keepsTransaction(text) || MysqlText.mayHaveSecondStatement(text));
+  }
+
+  private boolean needsWatch(String text) {
+    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text));
+  }
+
+  /** The client's statements would replace a value such as ROW_COUNT(), so none precedes it. */
+  @Override
+  void watchProcedures(List<String> texts) throws SQLException {
+    if (texts.stream().noneMatch(this::needsWatch)) {
+      if (countsBeforeCall != null && texts.stream().noneMatch(
+          text -> MysqlText.mayReadLastResult(text) || MysqlText.mayReadDiagnostics(text))) {
+        checkCalls();
+      }
+    } else if (countsBeforeCall == null) {
+      mayHaveCommitted |= texts.stream().anyMatch(MysqlText::mayReadLastResult);
+      if (!mayHaveCommitted) {
+        countsBeforeCall = session.readCounters(MysqlSql.COUNT_COMMITS);
+        if (commitsBeforeFirstCall == null) {
+          commitsBeforeFirstCall = countsBeforeCall.get(COMMITS);
+        }
+        session.query(MysqlSql.SET_CALL_GUARD);
+      }
     }
   }
 
-  @Override
-  boolean needsCount(String text) {
-    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text));
+  /** Must precede each SET, which the counters cannot tell from a procedure's SET autocommit. */
+  private void checkCalls() throws SQLException {
+    if (countsBeforeCall != null) {
+      mayHaveCommitted |= !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall)
+          && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD);
+      countsBeforeCall = null;
+    }
   }
 
   /**
@@ -148,6 +170,13 @@ final class DelegateBranch extends OrdinaryBranch {
     boolean mayHaveEnded = MysqlSql.FATAL.contains(number) || MysqlSql.CONFLICTS.contains(number);
     if (isUnchecked()) {
       hasRollbackError |= mayHaveEnded;
+    } else if (mayHaveEnded) {
+      try {
+        checkCalls();
+      } catch (SQLException e) {
+        error.addSuppressed(e);
+        return false;
+      }
     }
     return !MysqlErrors.isDisconnect(error)
         && (isUnchecked() || !mayHaveEnded || super.hasSurvived(error));
@@ -161,7 +190,7 @@ final class DelegateBranch extends OrdinaryBranch {
 
   @Override
   void acceptSlot(Slot enlisted) throws SQLException {
-    if (!enlisted.mayDelegate() && !enlisted.readOnly()) {
+    if (!enlisted.mayDelegate() && !slot.readOnly()) {
       withoutGrant.add(slot.resource());
       throw new SQLException("the transaction began without XA, but the coordinator cannot grant "
           + "this resource the commit (the coordinator or sidecar is too old, or it runs with "
@@ -189,6 +218,7 @@ final class DelegateBranch extends OrdinaryBranch {
   private void lockIfNeeded() throws SQLException {
     if (needsLock()) {
       forgetOnError(() -> {
+        checkCalls();
         ensureLock();
         session.checkRegistered(slot);
         return null;
@@ -218,6 +248,7 @@ final class DelegateBranch extends OrdinaryBranch {
       throw new SQLException("the server's transaction has ended before the commit", RETRYABLE, e);
     }
     isIntact = true;
+    countsBeforeCall = null;
   }
 
   /** Fails the transaction unless all work is still open here. It must precede every prepare. */
@@ -241,10 +272,6 @@ final class DelegateBranch extends OrdinaryBranch {
     if (slot.readOnly()) {
       checkNoFailure();
       checkGuard();
-      // A transaction that began alone is not READ ONLY at the server.
-      if (!transaction.options.readOnly() && (hasWritten || !hasOnlyQueries)) {
-        throw new SQLException("the resource is read-only, so only queries may run there", "25006");
-      }
       return null;
     }
     lockIfNeeded();
@@ -343,23 +370,22 @@ final class DelegateBranch extends OrdinaryBranch {
     List<String> now = session.query("SELECT CONNECTION_ID(), @@autocommit");
     if (!now.get(0).equals(session.server().session())) {
       session.forget();
-      return !mayHaveCommitted && !hasUnseenStatements;
+      return !mayHaveCommitted && countsBeforeCall == null;
     }
+    checkCalls();
     if (mayHaveCommitted || !now.get(1).equals("0")) {
       return false;
     }
-    if (!hasUnseenStatements) {
-      return firstError != null || hasRollbackError;
-    }
-    // The counters omit CREATE TABLE and DROP TABLE at a MySQL that does not detach.
-    return (session.server().isMariaDb() || session.server().detaches())
-        && Long.valueOf(session.countBoundaries()).equals(boundariesBeforeCall);
+    // A procedure's handler can hide a deadlock.
+    return commitsBeforeFirstCall == null ? firstError != null || hasRollbackError
+        : commitsBeforeFirstCall.equals(session.readCounters(MysqlSql.COUNT_COMMITS).get(COMMITS));
   }
 
   /** Without the session, nothing can show that a statement has not committed. */
   @Override
   boolean isUnproven() {
-    return unproven || !isIntact && !isUnchecked() && (mayHaveCommitted || hasUnseenStatements);
+    return unproven || !isIntact && !isUnchecked()
+        && (mayHaveCommitted || countsBeforeCall != null);
   }
 
   @Override

@@ -38,9 +38,9 @@ abstract class MysqlBranch extends Branch {
   volatile boolean isClean;
   /** The session holds the user lock under the branch's name. */
   boolean isLocked;
-  /** It is null until the first statement for which {@link #needsCount} is true. */
-  Long boundariesBeforeCall;
 
+  /** It is null until the first statement that may call a procedure. */
+  private Map<String, String> boundariesBeforeCall;
   private final long joinedAt = System.nanoTime();
   private final PoolStalls poolStalls;
   /** It is null unless the driver replays transactions. */
@@ -253,11 +253,7 @@ abstract class MysqlBranch extends Branch {
           + "back to a savepoint, or end the transaction", "25P02", earlier);
     }
     try {
-      // The count would change an argument such as ROW_COUNT().
-      if (boundariesBeforeCall == null && texts.stream().anyMatch(this::needsCount)
-          && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
-        boundariesBeforeCall = session.countBoundaries();
-      }
+      watchProcedures(texts);
       T result = call.run();
       firstError = null;
       return result;
@@ -270,9 +266,13 @@ abstract class MysqlBranch extends Branch {
     }
   }
 
-  /** Reports whether the server's counters must show later what the text has run. */
-  boolean needsCount(String text) {
-    return isNative && MysqlText.mayCall(text);
+  /** Precedes each statement of the program, so a later check can see what a procedure has run. */
+  void watchProcedures(List<String> texts) throws SQLException {
+    // The count would change an argument such as ROW_COUNT().
+    if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
+        && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
+      boundariesBeforeCall = session.readCounters(MysqlSql.COUNT_ENDS);
+    }
   }
 
   /** Reports whether the transaction can continue after the error of a statement. */
@@ -350,7 +350,8 @@ abstract class MysqlBranch extends Branch {
 
   /** A procedure's handler can hide that XA has rejected a statement, and skip the other work. */
   void checkProcedures() throws SQLException {
-    if (boundariesBeforeCall != null && session.countBoundaries() != boundariesBeforeCall) {
+    if (boundariesBeforeCall != null
+        && !session.readCounters(MysqlSql.COUNT_ENDS).equals(boundariesBeforeCall)) {
       throw failByStray("START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure", null);
     }
   }

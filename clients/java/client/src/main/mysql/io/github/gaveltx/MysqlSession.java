@@ -6,6 +6,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.WeakHashMap;
@@ -85,7 +86,7 @@ final class MysqlSession {
   /** A read-only resource needs no tables. Any other branch reports later that they are missing. */
   private Facts readOptIn() throws SQLException {
     try {
-      List<String> row = query(MysqlSql.IDENTIFY);
+      List<String> row = queryIdentity();
       return row.isEmpty() ? readServer(Mode.XA) : parseIdentity(row);
     } catch (SQLException e) {
       if (!MysqlErrors.isSetupMissing(e)) {
@@ -194,9 +195,20 @@ final class MysqlSession {
     }
   }
 
+  private List<String> queryIdentity() throws SQLException {
+    try {
+      return query(MysqlSql.IDENTIFY);
+    } catch (SQLException e) {
+      if (!MysqlErrors.isSetupMissing(e)) {
+        throw e;
+      }
+      return query(MysqlSql.IDENTIFY_WITHOUT_OPT_IN);
+    }
+  }
+
   private List<String> readIdentity() throws SQLException {
     try {
-      List<String> row = query(MysqlSql.IDENTIFY);
+      List<String> row = queryIdentity();
       if (row.isEmpty()) {
         throw new SQLException("the table gavel.identity is empty" + setupFix(), "55000");
       }
@@ -264,15 +276,27 @@ final class MysqlSession {
     }
   }
 
-  /** Counts BEGIN, COMMIT, ROLLBACK and DDL statements, even if they have failed in a procedure. */
-  long countBoundaries() throws SQLException {
-    try (Statement statement = createStatement();
-        ResultSet rows = statement.executeQuery(MysqlSql.COUNT_ENDS)) {
-      long count = 0;
+  /** Returns the result of a SHOW STATUS. It also counts statements that failed in a procedure. */
+  Map<String, String> readCounters(String sql) throws SQLException {
+    try (Statement statement = createStatement(); ResultSet rows = statement.executeQuery(sql)) {
+      Map<String, String> counters = new HashMap<>();
       while (rows.next()) {
-        count += rows.getLong(2);
+        counters.put(rows.getString(1), rows.getString(2));
       }
-      return count;
+      return counters;
+    }
+  }
+
+  /** Runs a RELEASE SAVEPOINT, and reports whether the savepoint existed. */
+  boolean tryRelease(String sql) throws SQLException {
+    try {
+      query(sql);
+      return true;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
+        throw e;
+      }
+      return false;
     }
   }
 

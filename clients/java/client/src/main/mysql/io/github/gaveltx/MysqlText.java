@@ -26,8 +26,7 @@ final class MysqlText {
       Pattern.compile("(?i)autocommit(?<!\\wautocommit|[^@]@autocommit)`?\\s*+:?=");
   private static final Pattern HARMLESS = Pattern.compile(START + "(?:(?:CREATE|DROP)" + TEMPORARY
       + "|(?:USE|PREPARE|DEALLOCATE|GET|LOAD\\s++(?:DATA|XML))\\b)");
-  private static final Pattern QUERY =
-      Pattern.compile(START + "[(\\s]*+(?:SELECT|WITH|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\\b");
+  private static final Pattern DIAGNOSTICS = Pattern.compile(START + "(?:SHOW|GET)\\b");
   private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
   private static final Pattern CALL = Pattern.compile("(?i)(?:CALL|EXECUTE|BEGIN)\\b");
   private static final Pattern LAST_RESULT =
@@ -60,13 +59,12 @@ final class MysqlText {
         || SET.matcher(text).lookingAt() && !setsAutoCommit(text);
   }
 
-  /** Reports whether a text does not look like a write. A function or a WITH can still write. */
-  static boolean isQuery(String text) {
-    return QUERY.matcher(text).lookingAt() && !mayHaveSecondStatement(text);
+  static boolean mayReadDiagnostics(String text) {
+    return DIAGNOSTICS.matcher(text).lookingAt();
   }
 
   /** Reports whether any statement of the text may assign autocommit. */
-  static boolean setsAutoCommit(String text) {
+  private static boolean setsAutoCommit(String text) {
     return AUTOCOMMIT.matcher(text).find();
   }
 

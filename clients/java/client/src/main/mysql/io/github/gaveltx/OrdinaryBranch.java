@@ -74,12 +74,7 @@ class OrdinaryBranch extends MysqlBranch {
 
   @Override
   void rollBackOpen() throws SQLException {
-    try {
-      session.query(MysqlSql.CHECK_GUARD);
-    } catch (SQLException e) {
-      if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
-        throw e;
-      }
+    if (!session.tryRelease(MysqlSql.CHECK_GUARD)) {
       unproven = !wasRolledBack();
     }
     session.query(MysqlSql.ROLLBACK);
