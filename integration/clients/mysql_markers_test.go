@@ -29,7 +29,7 @@ const (
 	// markerDrivers has one bare driver of each language, including Go.
 	markerDrivers = mysqlDrivers + " pgx"
 	// keyedDrivers pass the key of a transaction step to the client.
-	keyedDrivers = "pgx"
+	keyedDrivers = "pgx pymysql"
 )
 
 // markerRow runs a check at the delegate, with the option that each client needs for markers.
@@ -84,8 +84,8 @@ func markerMutants() []mutant {
 	}
 	return []mutant{
 		m("commits", commit, "can_grant and branch.may_delegate()", "False", "has a marker"),
-		m("hidden-commit", branch, "self.driver.run(sql.COUNT_ENDS) != counts)", "False)",
-			"in a procedure"),
+		m("hidden-commit", "_mysql/ordinary", "!= self.counts", "is None", "in a procedure"),
+		m("no-privilege", "_mysql/driver", "sql.IDENTIFY_WITHOUT_OPT_IN", "sql.IDENTIFY", half),
 		m("hidden-rollback", branch, "self.run_internal(delegate.try_end)", "True", half),
 		m("no-grant", commit, "self._service.xa_resources.add(resource)", "", half),
 		m("no-privilege", "_mysql/driver", "self.run(sql.CAN_DELEGATE)", `["1"]`, half),

@@ -157,21 +157,25 @@ func pythonMarkerMutants() []mutant {
 	}
 	reconnect := m(ordinary, "driver.get_thread_id() != session.identified_thread", "False",
 		"test_reconnect_before_the_block")
-	reconnect.library = "mysqldb"
+	silent := m(ordinary, "if self._driver.is_autocommit():", "if False:", "test_silent_reconnect")
+	reconnect.library, silent.library = "mysqldb", "mysqldb"
 	return []mutant{
-		reconnect,
+		reconnect, silent,
 		m(guard, "self.scope.follows_framework and", "False and", "test_lone_session"),
 		m(branch, " or self.is_unchecked():\n            return\n        self.discard",
 			":\n            return\n        self.discard", "test_guard_is_the_only"),
 		m(commit, "self._try_delegate(branch, enlistment)", "pass", "test_only_the_second"),
 		m(branch, "not self.run_internal(delegate.try_end)", "False", "test_deadlock_before"),
-		m(ordinary, "self.may_have_committed |= not is_safe", "pass", "test_hidden_commit"),
-		m(branch, "self.driver.run(sql.COUNT_ENDS) != counts", "False", "test_hidden_commit"),
-		m(ordinary, "if self._driver.is_autocommit():", "if False:", "test_own_block_notices"),
+		m(ordinary, "CANNOT_COMMIT.match(statement)", "True", "test_hidden_commit"),
+		m(ordinary, "!= self.counts", "is None", "test_hidden_commit"),
+		m(guard, "self.continue_text(delegate.check_calls)", "pass", "test_deadlock_after"),
+		m(ordinary, "self.check_calls()\n        self._", "self._", "test_deadlock_after"),
+		m(guard, "READS_DIAGNOSTICS.search", "XA.match", "test_check_of_a_call"),
+		m("_scope", "claim.may_keep_changes()", "False", "test_lone_failure"),
 		m(guard, "COMMITS.match(statement)", "False", "test_text_that_commits"),
 		m(commit, "list(self._enlistments), False", "list(self._enlistments), True",
 			"test_text_that_commits"),
-		m(branch, " and delegate.may_have_written:", " and False:", "test_read_only"),
+		m("_branch/enlistment", " and not self.read_only", "", "test_read_only"),
 		m(guard, "number not in sql.CONFLICTS", "False", "test_own_block_survives"),
 		m(ordinary, "if self._restores_autocommit:", "if False:", "test_own_block_survives"),
 		m(driver, "in self.session.next_modes:", "in ():", "test_pending_mode"),

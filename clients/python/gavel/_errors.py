@@ -40,7 +40,10 @@ class Refused(Error):
 
 
 class Aborted(Error):
-    """The transaction was rolled back. None of its changes remain."""
+    """The transaction was rolled back. None of its changes remain.
+
+    As without gavel, a framework's transaction at one MySQL database keeps the changes that its DDL has committed.
+    """
 
     #: The resource that refused, and the error code of its database, or "".
     resource: str

@@ -215,8 +215,9 @@ class Scope:
         about.setdefault("reason", (isinstance(cause, Error) and cause.reason) or "PARTICIPANT_VOTED_NO")
         kind = LockLost if about["reason"] == "LOCK_LOST" else Aborted
         place = f" because of {resource}" if resource else ""
-        message = f"{self} was rolled back{place}: {why}; none of its changes remain"
-        error = kind(message, id=self.id, resource=resource, **about)
+        is_partial = any(claim.may_keep_changes() for claim in list(self.claims.values()))
+        effect = "changes before a statement that commits (such as DDL)" if is_partial else "none of its changes"
+        error = kind(f"{self} was rolled back{place}: {why}; {effect} remain", id=self.id, resource=resource, **about)
         error.__cause__ = cause
         return error
 
@@ -325,6 +326,10 @@ class Claim:
     def release(self) -> None:
         if _claims.get(id(self.target)) is self:
             del _claims[id(self.target)]
+
+    def may_keep_changes(self) -> bool:
+        """Reports whether a framework's transaction may have committed in part, as it could without gavel."""
+        return False
 
     def is_returned(self) -> bool:
         """Reports whether the target went back to its pool. Code that has it now has got it from there."""

@@ -202,13 +202,11 @@ class Committer:
                 await branch.promote()
 
     def _check_grant_possible(self, resource: str) -> None:
-        enlistment = self._enlistments[resource]
-        if enlistment.may_delegate:
+        if self._enlistments[resource].may_delegate:
             return
         self._service.xa_resources.add(resource)
         self._service.delegate_resources.discard(resource)
-        if not enlistment.read_only:
-            raise self.scope.fail(_NO_GRANT, resource=resource, sqlstate="40001", retryable=True)
+        raise self.scope.fail(_NO_GRANT, resource=resource, sqlstate="40001", retryable=True)
 
     def require_mode(self, asynchronous: bool) -> None:
         """Raises if blocking code and asyncio code would share the transaction."""
@@ -503,8 +501,7 @@ class Committer:
 
     def _find_decider(self) -> Branch | None:
         """Returns the delegate if its marker decides the transaction."""
-        delegate = self._delegate
-        return delegate if delegate and self.scope.id and not self._enlistments[delegate.resource].read_only else None
+        return self._delegate if self.scope.id else None
 
     def _insert_marker(self, delegate: Branch, votes: list[Vote]) -> None:
         """Adds the delegate's vote, which is No until its COMMIT is sent."""

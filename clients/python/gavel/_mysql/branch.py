@@ -186,20 +186,14 @@ class MysqlBranch(Guard):
         if not self.run_internal(delegate.try_end):
             self._check_hidden_commit()
             raise self.scope.fail(_LOST_GUARD, resource=self.resource, sqlstate="40001", retryable=True)
-        if self._enlistment.read_only and delegate.may_have_written:  # It has begun before that was known.
-            raise self.scope.fail("the resource is read-only", resource=self.resource, sqlstate="25006")
 
     def _check_hidden_commit(self) -> None:
         """Records a hazard unless none of the work of an ordinary transaction can have committed."""
-        delegate, counts = self.delegate, self._end_counts
-        if not delegate or delegate.has_ended or self.is_unchecked() or not (delegate.may_have_committed or counts):
+        delegate = self.delegate
+        if not delegate or self.is_unchecked() or not (delegate.may_have_committed or delegate.counts):
             return
-
-        def is_clean() -> bool:
-            return delegate.try_end() or not (delegate.may_have_committed or self.driver.run(sql.COUNT_ENDS) != counts)
-
         try:
-            if self.watch_call(is_clean):
+            if self.watch_call(delegate.is_uncommitted):
                 return
         except Exception as error:
             log.warning("the transaction at %s could not be checked for a hidden commit: %r", self.resource, error)

@@ -154,7 +154,7 @@ class MysqlDriver(Driver):
         self.run(sql.CHECK_IDLE)
         read_at = time.monotonic()
         with self.explain_setup():
-            row = self.run(sql.IDENTIFY if writer else sql.READ_SERVER)
+            row = self._read_identity() if writer else self.run(sql.READ_SERVER)
         if not row:
             raise self._create_setup_error("the table gavel.identity is empty")
         self._record_server(row, read_at)
@@ -181,17 +181,20 @@ class MysqlDriver(Driver):
         """Is `identify` for a branch that is not enlisted. It keeps the program's pending SET TRANSACTION."""
         self.run(sql.CHECK_IDLE)
         read_at = time.monotonic()
-        try:
-            row = self.run(sql.IDENTIFY)
-        except Exception as error:
-            if get_error_number(error) not in sql.NO_ACCESS:
-                raise
-            row = []  # Only a branch that may be prepared needs gavel's tables.
-        self._record_server(row or self.run(sql.READ_SERVER), read_at)
+        # Only a branch that may be prepared needs gavel's tables.
+        self._record_server(self._read_identity(sql.READ_SERVER) or self.run(sql.READ_SERVER), read_at)
         self.run(sql.COMMIT)
         self.session.may_have_transaction = False
         for statement in self.session.next_modes:
             self.run(statement)
+
+    def _read_identity(self, fallback: str = sql.IDENTIFY_WITHOUT_OPT_IN) -> list[str]:
+        try:
+            return self.run(sql.IDENTIFY)
+        except Exception as error:
+            if get_error_number(error) not in sql.NO_ACCESS:
+                raise
+        return self.run(fallback)
 
     def _record_server(self, row: list[str], read_at: float) -> None:
         session, server = self.session, Server(row, read_at)
@@ -202,7 +205,7 @@ class MysqlDriver(Driver):
 
     def refresh_identity(self) -> None:
         """Notices a restore, and the end of the opt-in. It must not run within a transaction."""
-        read_at, row = time.monotonic(), self.run(sql.IDENTIFY)
+        read_at, row = time.monotonic(), self._read_identity()
         self.session.server = self.server.merge(row, read_at) if row else None
         self.run_command(sql.COMMIT)
 

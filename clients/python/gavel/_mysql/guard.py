@@ -26,6 +26,7 @@ from .text import (
     PASSES_COUNT,
     PLAIN,
     PROGRAM,
+    READS_DIAGNOSTICS,
     ROLLBACK_TO,
     SESSION_MODE,
     SET,
@@ -78,7 +79,8 @@ class Guard(Branch):
         #: They run before each statement of the program.
         self.statement_hooks: dict[object, Callable[[], None]] = {}
         self._last_statements: list[str] = []
-        # The result of _count_ends before the first stored program.
+        self._has_called = False
+        # With XA, the result of _count_ends before the first stored program.
         self._end_counts: list[str] = []
         self._cancel_mutex = threading.Lock()
         self._cancel: Future[None] | None = None
@@ -89,6 +91,9 @@ class Guard(Branch):
     def is_unchecked(self) -> bool:
         """Reports whether the branch must behave as the framework's own transaction."""
         return self.delegate is not None and self.scope.follows_framework and not self.barrier
+
+    def may_keep_changes(self) -> bool:
+        return bool(self.delegate and self.delegate.may_have_committed and self.is_unchecked())
 
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Sends statements of the program."""
@@ -107,11 +112,24 @@ class Guard(Branch):
             if self.barrier:
                 run_blocking(self.barrier.wait())
             self._end_stream()
-            if is_checked and not self._end_counts and any(map(PROGRAM.match, self._last_statements)):
-                self._end_counts = self._count_ends()
+            if is_checked:
+                self._watch_programs(self._last_statements)
             if self.delegate:
-                self.delegate.record_text(text, self._last_statements, watches_programs=is_checked)
+                self.delegate.record_text(text, self._last_statements)
             return self.continue_text(send)
+
+    def _watch_programs(self, statements: list[str]) -> None:
+        """Runs the checks around stored programs that are due before the statements."""
+        delegate, calls = self.delegate, any(map(PROGRAM.match, statements))
+        self._has_called |= calls
+        if not delegate:
+            if calls and not self._end_counts:
+                self._end_counts = self._count_ends()
+        elif calls:
+            if not (delegate.counts or delegate.may_have_committed or PASSES_COUNT.match(statements[0])):
+                self.continue_text(delegate.watch_calls)
+        elif delegate.counts and not (statements and READS_DIAGNOSTICS.search(statements[0])):
+            self.continue_text(delegate.check_calls)
 
     def continue_text(self, send: Callable[[], T]) -> T:
         """Makes a call that reads results. It also runs after the transaction has failed."""
@@ -242,7 +260,7 @@ class Guard(Branch):
                 raise self.fail(OTHER_LEVEL)
             if self.is_unnamed:
                 raise fail_without_name(self.scope, "run a statement that might commit")
-        if statements and not self._end_counts and PASSES_COUNT.match(statements[0]):
+        if statements and not self._has_called and PASSES_COUNT.match(statements[0]):
             raise self.fail(_REPLACED_COUNT)
         self.may_have_committed |= self.is_unnamed and ";" in text and "\\" in text
         return statements
@@ -276,6 +294,8 @@ class Guard(Branch):
         if self.delegate and number not in sql.CONFLICTS:
             return True
         try:
+            if self.delegate:
+                self.watch_call(self.delegate.check_calls)
             return self.is_enclosed or not self.watch_call(
                 lambda: self.driver.try_run(sql.CHECK_IDLE, sql.IN_TRANSACTION)
             )

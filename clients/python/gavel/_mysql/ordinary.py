@@ -23,7 +23,7 @@ from .._tasks import run_blocking
 from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
 from .server import OTHER_DATABASE, CheckError
-from .text import CANNOT_COMMIT, PROGRAM, READ, split_text
+from .text import CANNOT_COMMIT, PROGRAM, split_text
 from .transactions import BranchName, UnnamedTransaction
 
 T = TypeVar("T")
@@ -32,9 +32,10 @@ T = TypeVar("T")
 class DelegateTransaction(UnnamedTransaction):
     #: It is set once the coordinator knows the branch.
     name: BranchName | None = None
-    #: A statement has run that may commit. Stored programs count only if the caller does not watch them.
+    #: A statement has run that may commit. A watched stored program counts only after `check_calls`.
     may_have_committed = False
-    may_have_written = False
+    #: The result of COUNT_COMMITS, from `watch_calls` until `check_calls` has succeeded.
+    counts: list[str] | None = None
     _restores_autocommit = False
     # A step has failed that relies on the cached facts about the server.
     _doubts_server = False
@@ -62,27 +63,44 @@ class DelegateTransaction(UnnamedTransaction):
             driver.set_modes(modes)
         driver.run_command(sql.SET_GUARD)
 
-    def record_text(self, text: str, statements: list[str], *, watches_programs: bool) -> None:
+    def record_text(self, text: str, statements: list[str]) -> None:
         """Must come before the program's text is sent."""
         for statement in statements:
-            if not READ.match(statement):
-                self.may_have_written = True
-                is_safe = CANNOT_COMMIT.match(statement) or (watches_programs and PROGRAM.match(statement))
-                self.may_have_committed |= not is_safe
+            if not (CANNOT_COMMIT.match(statement) or (self.counts and PROGRAM.match(statement))):
+                self.may_have_committed = True
         if ";" in text and "\\" in text and not self._driver.has_backslash_escapes():  # The statements may be others.
-            self.may_have_written = self.may_have_committed = True
+            self.may_have_committed = True
+
+    def watch_calls(self) -> None:
+        """Precedes a stored program. Without it, a later deadlock could not be told from the program's commit."""
+        counts = self._driver.run(sql.COUNT_COMMITS)
+        self._driver.run_command(sql.SET_CALL_GUARD)
+        self.counts = counts
+
+    def check_calls(self) -> None:
+        """Must precede each SET, which would count. CHECK_CALL_GUARD is second, because it drops later savepoints."""
+        if self.counts and not self.has_ended and self._driver.run(sql.COUNT_COMMITS) != self.counts:
+            self.may_have_committed |= not self._driver.try_run(sql.CHECK_CALL_GUARD, sql.UNKNOWN_SAVEPOINT)
+        self.counts = None
+
+    def is_uncommitted(self) -> bool:
+        """Reports whether none of the work can have committed. Only ROLLBACK may follow."""
+        if not self.try_end():
+            self.check_calls()
+        return self.has_ended or not self.may_have_committed
 
     def record_success(self) -> None:
-        """A procedure, or the library's automatic reconnect, can turn autocommit on."""
+        """The library's automatic reconnect can turn autocommit on."""
         if self._driver.is_autocommit():
             self.may_have_committed = True
 
     def lock(self, scope: Scope, enlistment: Enlistment) -> BranchName:
         """Takes the user lock within the open transaction. It may be repeated."""
         self.name = self.name or BranchName(self._driver, scope, enlistment.name)
+        self.check_calls()
         self._doubts_server = True
         self.name.lock()
-        if not (enlistment.read_only or self._driver.server.is_registered(enlistment)):
+        if not self._driver.server.is_registered(enlistment):
             raise CheckError("3D000", OTHER_DATABASE)
         self._doubts_server = False
         return self.name
@@ -151,7 +169,7 @@ class UnguardedBranch(OrdinaryBranch):
             try:
                 if scope.is_ordinary and (transaction := self.transaction or self._try_start()):
                     driver.session.is_streaming, self.last_statements = False, split_text(text)
-                    transaction.record_text(text, self.last_statements, watches_programs=False)
+                    transaction.record_text(text, self.last_statements)
                     result = driver.call_unguarded(send)
                     transaction.record_success()
                     if scope.last_sqlstate:
@@ -191,6 +209,9 @@ class UnguardedBranch(OrdinaryBranch):
     def is_unchecked(self) -> bool:
         """Is `Guard.is_unchecked`."""
         return True
+
+    def may_keep_changes(self) -> bool:
+        return bool(self.transaction and self.transaction.may_have_committed)
 
     def is_intact(self) -> bool:
         return self.driver.status() is not Status.CLOSED

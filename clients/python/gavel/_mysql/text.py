@@ -23,6 +23,10 @@ END = re.compile(rf"(?!{_ROLLBACK_TO}\b)(?:COMMIT|ROLLBACK)\b", re.I)
 #: The statement may run a handler for errors.
 PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
 PASSES_COUNT = re.compile(r"(?:CALL|EXECUTE)\b.*\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I | re.S)
+#: The statement reads facts about the previous statement, which a statement of gavel would replace.
+READS_DIAGNOSTICS = re.compile(
+    r"\b(?:ROW_COUNT|FOUND_ROWS)\s*\(|^GET\b|^SHOW\b.*\b(?:WARNINGS|ERRORS)\b|@@[\w.]*(?:warning|error)_count", re.I
+)
 #: MariaDB's SET STATEMENT can run any statement.
 SET = re.compile(r"SET\b(?!\s+STATEMENT\b)", re.I)
 NEXT_MODE = re.compile(r"SET\s+(?:TRANSACTION|@@(?:tx|transaction)_(?:isolation|read_only))\b", re.I)
@@ -39,11 +43,6 @@ _SESSION_ONLY = (
     rf"|(?:USE|PREPARE|DEALLOCATE|DROP\s+PREPARE|GET|KILL|{_ROLLBACK_TO})\b"
 )
 _TEMPORARY_DDL = r"(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?\b"
-#: The statement cannot commit, and only a function that it calls could change rows.
-READ = re.compile(
-    rf"[(\s]*(?!INSERT|UPDATE|DELETE|REPLACE|WITH\b.*\b(?:UPDATE|DELETE)\b)(?:{PLAIN_WORDS})\b|{_SESSION_ONLY}",
-    re.I | re.S,
-)
 CANNOT_COMMIT = re.compile(
     rf"{_WITH_SETTINGS}(?:[(\s]*(?:{PLAIN_WORDS}|LOAD\s+(?:DATA|XML))\b|{_SESSION_ONLY}|{_TEMPORARY_DDL})", re.I | re.S
 )

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from at_mysql import DRIVER, add_row, kill_session
+from at_mysql import DRIVER, add_row, await_end, kill_session
 from banks import NAMES
 from driver.library import parse_mysql_url
 from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables, read_rows
@@ -191,17 +191,56 @@ class Markers(Shop):
                 branch["readOnly"] = branch["resource"] == NAMES[0]
             return response
 
-        def copy(statement: str) -> None:
-            self.client._service.xa_resources.clear()
+        with self.intercept(mark_read_only), self.assertRaisesRegex(gavel.Aborted, "cannot grant"):
             with self.Session.begin() as session:
-                run(session, statement)
+                run(session, "SELECT add_order(1)")
                 session.execute(insert(Invoice).values(id=1))
+        self.expect_rows(0, 0)
 
-        with self.intercept(mark_read_only):
-            self.assertRaisesRegex(gavel.Aborted, "read-only", copy, ADD(1))
-            self.client._service.prefetched.close()
-            copy("SELECT id FROM session_order")
-        self.expect_rows(0, 1)
+    def test_lone_failure_says_that_ddl_has_committed(self) -> None:
+        for choose_path in self.list_paths():
+            for statement, kept, says in ("DO 0", 0, "none of its"), ("DROP TABLE IF EXISTS scratch", 1, "such as DDL"):
+                choose_path()
+                with self.assertRaisesRegex(gavel.Aborted, says), self.Session.begin() as session:
+                    id = run(session, ADD(1), statement, "SELECT CONNECTION_ID()").scalar()
+                    OBSERVERS[0].execute(f"KILL {id}")
+                    await_end(id)
+                    self.assertRaises(exc.DBAPIError, run, session, ADD(2))
+                self.expect_rows(kept, 0)
+                clear_tables()
+
+    def test_check_of_a_call_keeps_the_diagnostics(self) -> None:
+        for model in MODELS:
+            with self.client.transaction(), self.Session.begin() as session:
+                call = "CALL try_statement({})".format
+                self.assertEqual(run(session, call(repr(ADD(7))), "SELECT ROW_COUNT()", at=model).scalar(), 1)
+                self.assertTrue(run(session, call("'DO 1 / 0'"), "SHOW WARNINGS", at=model).all())
+                run(session, ADD("8), (9"), call("CONCAT('SET @rows = ', ROW_COUNT())"), at=model)
+                self.assertEqual(run(session, "SELECT @rows", at=model).scalar(), 2)
+
+    def test_deadlock_after_a_call_is_a_rollback(self) -> None:
+        for joins in False, True:
+            with self.assertRaisesRegex(gavel.Aborted, "deadlock"), self.client.transaction() as tx:
+                tx.join(NAMES[0]).execute(text("PREPARE deadlock FROM 'ROLLBACK'"))
+                tx.join(NAMES[0]).execute(text("CALL try_statement('SET @a = 1')"))
+                tx.join(NAMES[0]).execute(text("SELECT ROW_COUNT()" if joins else "DO 0"))
+                if joins:
+                    tx.join(NAMES[1])
+                tx.join(NAMES[0]).execute(text("EXECUTE deadlock"))
+
+    def test_silent_reconnect_is_no_rollback(self) -> None:
+        if DRIVER == "pymysql":
+            self.skipTest("only mysqlclient reconnects silently")
+        self.client._service.delegate_resources.update(NAMES)
+        with self.engines[0].connect() as pooled:
+            connection = pooled.connection.dbapi_connection
+        connection.ping(True)
+        with self.assertRaises(gavel.Heuristic), self.Session.begin() as session:
+            run(session, "DO 0")
+            kill_session(connection)
+            run(session, ADD(1))
+            session.execute(insert(Invoice).values(id=1))
+        self.expect_rows(1, 0)
 
     def test_own_block_survives_errors_and_settings(self) -> None:
         for name in NAMES:
