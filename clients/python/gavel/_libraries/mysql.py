@@ -58,12 +58,12 @@ class _Driver(MysqlDriver):
     def run(self, statement: str) -> list[str]:
         self.save_last_values()
         cursor = self._cursor_class(self._connection)
-        self.call_unguarded(lambda: cursor.execute(statement))
+        self.call_unguarded(cursor.execute, statement)
         values = [value for row in cursor.fetchall() for value in row] if cursor.description else [cursor.lastrowid]
         return [value.decode(errors="replace") if isinstance(value, bytes) else str(value) for value in values]
 
     def run_command(self, statement: str) -> None:
-        self.call_unguarded(functools.partial(self._connection._gavel_base.query, self._connection, statement))
+        self.call_unguarded(self._connection._gavel_query, statement)
 
     def count_affected_rows(self) -> int:
         return int(self._connection._gavel_base.affected_rows(self._connection))
@@ -117,7 +117,7 @@ class PymysqlDriver(_Driver):
         return getattr(error, "sqlstate", None) or "HY000"  # Older versions drop it.
 
     def send(self, statement: str) -> None:
-        self.call_unguarded(lambda: self._connection._execute_command(_COM_QUERY, statement))
+        self.call_unguarded(self._connection._execute_command, _COM_QUERY, statement)
 
     def await_reply(self, timeout: float | None) -> bool:
         return await_readable(self._connection._sock.fileno(), timeout)
@@ -173,7 +173,7 @@ class MysqlclientDriver(_Driver):
         return str(getattr(error, "sqlstate", None) or self._connection.sqlstate())
 
     def send(self, statement: str) -> None:
-        self.call_unguarded(lambda: self._connection.send_query(statement))
+        self.call_unguarded(self._connection.send_query, statement)
 
     def await_reply(self, timeout: float | None) -> bool:
         return await_readable(self._connection.fileno(), timeout)
@@ -225,6 +225,7 @@ def _record_next_mode(base: Any) -> None:
                     fields["_gavel_next_modes"] = update_next_modes(modes, text, split_text(text))
             return result
 
+        vars(method)["_gavel_original"] = original
         return method
 
     base.query, base.commit, base.rollback = map(wrap, (base.query, base.commit, base.rollback))
@@ -406,6 +407,7 @@ def _derive_guarded_class(base: Any) -> type:
     members: dict[str, Any] = {name: guard(name, call) for name, call in _INTERCEPTORS.items() if hasattr(base, name)}
     members.update({name: keep_value(name) for name in _LAST_VALUES if hasattr(base, name)})
     members["open"] = property(lambda self: not self._gavel_session.is_closed and base.open.__get__(self))
+    members["_gavel_query"] = getattr(base.query, "_gavel_original", base.query)
     members["_gavel_is_open"] = base.open
     members["closed"] = property(lambda self: not self.open)
     return type(base.__name__, (base,), {"_gavel_base": base, **members})

@@ -119,12 +119,12 @@ class MysqlDriver(Driver):
     async def reset(self) -> None:
         self.run(sql.ROLLBACK)
 
-    def call_unguarded(self, send: Callable[[], T]) -> T:
+    def call_unguarded(self, send: Callable[..., T], *args: object) -> T:
         """Calls the library, and gives the server's error its SQLSTATE."""
         session, before = self.session, self.session.sender
         try:
             session.sender = threading.get_ident()
-            return send()
+            return send(*args)
         except Exception as error:
             if number := get_error_number(error):
                 vars(error)["sqlstate"] = "40001" if number in sql.CONFLICTS else self.read_sqlstate(error)
