@@ -107,7 +107,7 @@ type burstCase struct {
 	maxWait time.Duration
 }
 
-// TestBursts also logs the figures of docs/internals/pools.md.
+// TestBursts also logs the failures and the longest wait of each load.
 func TestBursts(t *testing.T) {
 	runBursts(t, []burstCase{
 		{burst{callers: 40, step: fastStep, rows: 3}, time.Second},

@@ -1,20 +1,20 @@
 package conformance
 
 import (
-	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/participant/participanttest"
 	"github.com/gavel-tx/gavel/participant/service/servicetest"
 )
 
-// Adapter is a column of the page.
+// Adapter is a row of the page's table.
 type Adapter struct {
 	// Record is the name that the adapter's test passes to Keep.
 	Record string
-	// Title is the column heading, Packages implement the adapter, and Owner owns its branches.
+	// Title is the row's heading, Packages implement the adapter, and Owner owns its branches.
 	Title    string
 	Packages []string
 	Owner    string
@@ -22,7 +22,7 @@ type Adapter struct {
 	Tested string
 }
 
-// Adapters are the columns of the page, from left to right.
+// Adapters are the rows of the page's table.
 func Adapters() []Adapter {
 	return []Adapter{
 		{"postgres", "postgres", []string{"participant/postgres"},
@@ -43,27 +43,21 @@ func Adapters() []Adapter {
 	}
 }
 
-// marks maps each result to its symbol on the page.
-var marks = map[participanttest.Answer]string{
-	participanttest.Passed: "✓", participanttest.PassedInstead: "(✓)",
-	participanttest.NotAsked: "–",
-}
-
-// absent marks a case that applies only to services.
-const absent = "–"
-
-// Tables renders the page's two tables from the records in dir.
-func Tables(dir string) (string, error) {
+// Table renders the page's table from the records in dir. It fails unless each record has passed
+// every current case of its suite.
+func Table(dir string) (string, error) {
 	records := map[string]Record{}
 	for _, a := range Adapters() {
 		r, err := readRecord(filepath.Join(dir, a.Record+".json"))
+		if err == nil {
+			err = a.checkCases(r)
+		}
 		if err != nil {
 			return "", fmt.Errorf("run the suite of %s with -rewrite: %w", a.Packages, err)
 		}
 		records[a.Record] = r
 	}
-	cases, err := casesTable(records)
-	return capabilitiesTable(records) + "\n" + cases, err
+	return capabilitiesTable(records), nil
 }
 
 func capabilitiesTable(records map[string]Record) string {
@@ -94,61 +88,22 @@ func yesOrNo(b bool) string {
 	return "no"
 }
 
-func casesTable(records map[string]Record) (string, error) {
-	var b strings.Builder
-	b.WriteString("| case | requirement |")
-	for _, a := range Adapters() {
-		fmt.Fprintf(&b, " %s |", a.Title)
+// checkCases verifies that a record has a good result for each case of the adapter's suite.
+func (a Adapter) checkCases(r Record) error {
+	cases := participanttest.Cases()
+	if slices.Contains(a.Packages, "participant/service") {
+		cases = append(cases, servicetest.Cases()...)
 	}
-	b.WriteString("\n|---|---|" + strings.Repeat("---|", len(Adapters())) + "\n")
-	common := participanttest.Cases()
-	extra := servicetest.Cases()
-	var errs []error
-	for _, a := range Adapters() {
-		errs = append(errs, checkCaseCount(a, records[a.Record], len(common), len(extra)))
+	if len(r.Cases) != len(cases) {
+		return fmt.Errorf("the record has %d cases, and the suite has %d", len(r.Cases), len(cases))
 	}
-	for i, c := range append(common, extra...) {
-		fmt.Fprintf(&b, "| %s | %s |", c.Name, describeRequirement(c))
-		for _, a := range Adapters() {
-			mark := absent
-			if cases := records[a.Record].Cases; i < len(cases) {
-				if cases[i].Case != c.Name || marks[cases[i].Answer] == "" {
-					errs = append(errs, fmt.Errorf("%s has %q (%s) where the suite has %q; run "+
-						"it with -rewrite", a.Record, cases[i].Case, cases[i].Answer, c.Name))
-				}
-				mark = marks[cases[i].Answer]
-			}
-			fmt.Fprintf(&b, " %s |", mark)
+	good := []participanttest.Answer{participanttest.Passed, participanttest.PassedInstead,
+		participanttest.NotAsked}
+	for i, got := range r.Cases {
+		if got.Case != cases[i].Name || !slices.Contains(good, got.Answer) {
+			return fmt.Errorf("the record has %q (%s) where the suite has %q", got.Case,
+				got.Answer, cases[i].Name)
 		}
-		b.WriteString("\n")
-	}
-	return b.String(), errors.Join(errs...)
-}
-
-// checkCaseCount verifies that a record has as many cases as its suite. Otherwise a missing case
-// would be rendered as not applicable.
-func checkCaseCount(a Adapter, r Record, common, extra int) error {
-	want := common
-	for _, p := range a.Packages {
-		if p == "participant/service" {
-			want = common + extra
-		}
-	}
-	if len(r.Cases) != want {
-		return fmt.Errorf("%s has %d cases, its suite %d; run it with -rewrite", a.Record,
-			len(r.Cases), want)
 	}
 	return nil
-}
-
-// describeRequirement returns what a case requires of adapters with and without its trait.
-func describeRequirement(c participanttest.Case) string {
-	text := fmt.Sprintf("%s (%s)", c.Demands, c.Promise)
-	switch {
-	case c.Instead != "":
-		text += fmt.Sprintf("; without *%s*: %s", c.Needs, c.Instead)
-	case c.Needs != "":
-		text += fmt.Sprintf("; needs *%s*", c.Needs)
-	}
-	return text
 }

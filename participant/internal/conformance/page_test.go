@@ -30,7 +30,7 @@ func TestPage(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatalf("%s has no place for the tables", page)
 	}
-	tables, err := Tables("records")
+	tables, err := Table("records")
 	if err != nil {
 		t.Fatal(err)
 	}

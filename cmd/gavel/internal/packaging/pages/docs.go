@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"io"
@@ -18,12 +17,12 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
-// What the pages say above their tables.
+// The texts around the generated parts of the pages.
 var (
 	//go:embed errors.md
 	errorsHead string
 	//go:embed configuration.md
-	configurationHead string
+	configurationFormat string
 )
 
 // errorsPage is docs/reference/errors.md: the catalogue that `gavel help errors` prints. Each
@@ -38,52 +37,39 @@ func errorsPage() string {
 			fmt.Fprintf(&b, "\n## Transactions that were rolled back\n\nAfter these errors, %s.\n",
 				usualEffect)
 		}
-		fmt.Fprintf(&b, "\n### %s\n\n- Cause: %s (gRPC code %s).\n", e.Word, e.What, e.Code)
+		fmt.Fprintf(&b, "\n### %s\n\n%s (`%s`).\n", e.Word, capitalize(e.What), e.Code)
 		if e.Data != usualEffect {
-			fmt.Fprintf(&b, "- Data: %s.\n", e.Data)
+			fmt.Fprintf(&b, "**%s.**\n", capitalize(e.Data))
 		}
-		fmt.Fprintf(&b, "- What to do: %s\n", e.Do)
+		fmt.Fprintln(&b, e.Do)
 	}
 	return b.String()
 }
+
+func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 // configurationPage is docs/reference/commands.md: every command, and the coordinator's flags.
 func configurationPage() string {
 	root := cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: os.Getenv, Now: time.Now})
-	var b strings.Builder
-	b.WriteString(configurationHead)
-	var commands []*cobra.Command
-	var collect func(*cobra.Command)
-	collect = func(c *cobra.Command) {
-		if c.Hidden {
-			return
+	var commands, flags []string
+	for _, c := range listSubcommands(root) {
+		var names []string
+		for _, sub := range listSubcommands(c) {
+			names = append(names, "`"+sub.Name()+"`")
 		}
-		if c.Runnable() && c.Name() != "help" && c.Parent().Name() != "completion" {
-			commands = append(commands, c)
-		}
-		for _, sub := range c.Commands() {
-			collect(sub)
-		}
-	}
-	for _, c := range root.Commands() {
-		collect(c)
-	}
-	// The servers come first: their settings are what most readers look for.
-	slices.SortStableFunc(commands, func(x, y *cobra.Command) int {
-		return cmp.Compare(order(x), order(y))
-	})
-	for _, c := range commands {
-		fmt.Fprintf(&b, "\n## %s\n\n%s.\n", c.CommandPath(), c.Short)
+		commands = append(commands,
+			fmt.Sprintf("| `%s` | %s | %s |", c.Name(), c.Short, strings.Join(names, ", ")))
 		if c.Name() == "coordinator" {
-			fmt.Fprintf(&b, "\n| flag | default | what it is |\n|---|---|---|\n%s\n",
-				strings.Join(flagRows(c), "\n"))
+			flags = flagRows(c)
 		}
 	}
-	return b.String()
+	return fmt.Sprintf(configurationFormat, strings.Join(commands, "\n"), strings.Join(flags, "\n"))
 }
 
-func order(c *cobra.Command) int {
-	return slices.Index([]string{"participant", "coordinator"}, c.Name()) * -1
+func listSubcommands(c *cobra.Command) []*cobra.Command {
+	return slices.DeleteFunc(slices.Clone(c.Commands()), func(sub *cobra.Command) bool {
+		return !sub.IsAvailableCommand()
+	})
 }
 
 // flagRows returns the visible flags of a command.

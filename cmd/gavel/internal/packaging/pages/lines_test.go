@@ -24,7 +24,7 @@ func TestLogLines(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n## ")
 	var explained []string
 	for line := range strings.Lines(table) {
-		if cells := strings.Split(line, " | "); len(cells) == 3 && cells[0] != "| Message" {
+		if cells := strings.Split(line, " | "); len(cells) == 2 && cells[0] != "| Message" {
 			explained = append(explained, strings.TrimPrefix(cells[0], "| "))
 		}
 	}

@@ -66,6 +66,7 @@ func movedPages() map[string]string {
 		"operations/staging":           "operations/backup",
 		"internals/glossary":           "internals/design",
 		"operations/connections":       "operations/maintenance",
+		"reference/features":           "reference/versions",
 		"reference/input":              "reference/settings",
 		"guides/python-services":       "guides/services",
 		"guides/java-services":         "guides/services",
