@@ -234,9 +234,9 @@ bench-pglog: build ## measure only the log in PostgreSQL and replicas; five minu
 	$(RUN_PGLOG)
 
 .PHONY: bench-overhead
-bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one database, for docs; five minutes
+bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one database, for docs; six minutes
 	mkdir -p $(BENCH)
-	$(GO) run ./benchmarks/overhead -rounds 41 -out $(BENCH)/overhead.md
+	$(GO) run ./benchmarks/overhead -rounds 25 -out $(BENCH)/overhead.md
 	$(call publish_section,$(BENCH)/overhead.md)
 
 .PHONY: bench-sdk

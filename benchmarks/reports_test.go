@@ -33,8 +33,9 @@ func TestEveryFigureIsReported(t *testing.T) {
 			"| coordinator process | 32 | REPEATABLE READ |",
 			"| embedded coordinator | 32 | STRICT |",
 			"| coordinator process | 32 | SERIALIZABLE |"}},
-		"overhead": {"./overhead -workers overhead -only Django",
-			[]string{"| Django, write | **", "| Django, read | **"}},
+		"overhead": {"./overhead -workers overhead -only Django|Spring", []string{
+			"| Django | **", "| Django, held cursor | **", "| Django on psycopg2 | **",
+			"| Spring with JPA | **", "| Spring with JPA, against Narayana | **"}},
 		"etcd": {"./shared " + faults + "-duration 50ms -takeovers 1 -records 1000", []string{
 			"| records forced", "| p50 of a transfer", "| kill -9 of", "owner hangs",
 			"with 1,000 records", "a log in etcd 3."}},

@@ -2,10 +2,10 @@
 //
 //	make bench-overhead
 //
-// It starts two workers for each framework, with the last argument "own" or "gavel", and measures
-// them in turn. For each input line, "write" or "read", a worker runs a batch of transactions. It
-// prints the CPU time of one transaction in microseconds, first its own and then its database
-// session's. The program needs Linux.
+// It starts a worker for each transaction manager of a framework, and measures the workers in turn.
+// A worker's last argument is "gavel", "own" or "narayana". For each input line, "write" or "read",
+// a worker runs a batch of transactions. It prints the CPU time of one transaction in microseconds,
+// first its own and then its database session's. The program needs Linux.
 package main
 
 import (
@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -32,22 +33,39 @@ type framework struct {
 	isAtMariaDB bool
 }
 
+const spring = "Spring with JPA"
+
 var frameworks = []framework{
 	{"Django", "python django", false},
+	{"Django, held cursor", "python django-cursor", false},
+	{"Django on psycopg2", "python django psycopg2", false},
 	{"SQLAlchemy", "python sqlalchemy", false},
 	{"SQLAlchemy, two binds", "python sqlalchemy-binds", false},
-	{"Spring with JPA", "spring/run", false},
+	{spring, "spring/run", false},
 	{"MariaDB, Django on mysqlclient", "python django mysqldb", true},
 	{"MariaDB, Django on PyMySQL", "python django pymysql", true},
 	{"MariaDB, SQLAlchemy on mysqlclient", "python sqlalchemy mysqldb", true},
 	{"MariaDB, SQLAlchemy on PyMySQL", "python sqlalchemy pymysql", true},
 }
 
+// manager has the last argument of a worker, and the title of the row that compares gavel with it.
+type manager struct{ argument, title string }
+
+// listManagers returns gavel first.
+func (f framework) listManagers() []manager {
+	managers := []manager{{"gavel", ""}, {"own", f.name}}
+	if f.name == spring {
+		managers = append(managers, manager{"narayana", f.name + ", against Narayana"})
+	}
+	return managers
+}
+
 func main() { section.Main(run) }
 
 type benchmark struct {
 	section.Section
-	workers, only string
+	workers string
+	only    regexp.Regexp
 	// atMariaDB starts with the first framework that needs it.
 	atMariaDB *rig.Rig
 }
@@ -56,7 +74,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	var b benchmark
 	fs := b.NewFlagSet("overhead", time.Second, out)
 	fs.StringVar(&b.workers, "workers", "benchmarks/overhead", "the folder of the workers")
-	fs.StringVar(&b.only, "only", "", "measure the frameworks whose names contain this text")
+	fs.TextVar(&b.only, "only", regexp.MustCompile(""), "measure only the frameworks that match")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -94,19 +112,20 @@ const introduction = `
 ## One database under a framework
 
 The table has the CPU time of one transaction with gavel, as a multiple of the time with the
-framework's own engine, session class or JpaTransactionManager. **Above 1, gavel costs more.** Plain
-commit is on, and one caller uses one PostgreSQL, or one MariaDB with markers. Each figure is the
-median of %d rounds in which both programs ran in turn, with minimum and maximum in brackets. At
-PostgreSQL, Python uses psycopg 3; psycopg2 costs more, because gavel guards each transaction.
+framework's own engine, session class or JpaTransactionManager. **Above 1, gavel costs more.** The
+time without gavel follows each ratio. One caller uses one PostgreSQL, or one MariaDB with markers,
+for %d rounds. Python's default driver is psycopg 3. With "held cursor", the program keeps a
+reference to a closed cursor. Narayana runs the same Spring application, with Agroal.
 
 `
 
 func (b *benchmark) measureAll(ctx context.Context) error {
 	fmt.Fprintf(b.Report, introduction, b.Rounds)
-	b.AddRow("one database", "application", "without gavel", "server", "without gavel")
+	b.AddRow("one database", "write: application", "write: server", "read: application",
+		"read: server")
 	b.AddRow("---", "---", "---", "---", "---")
 	for _, f := range frameworks {
-		if !strings.Contains(f.name, b.only) {
+		if !b.only.MatchString(f.name) {
 			continue
 		}
 		if err := b.measureFramework(ctx, f); err != nil {
@@ -121,31 +140,54 @@ func (b *benchmark) measureFramework(ctx context.Context, f framework) error {
 	if err != nil {
 		return err
 	}
-	var workers [2]worker
-	for i, engine := range []string{"own", "gavel"} {
-		if workers[i], err = b.startWorker(ctx, r, f.command+" "+engine); err != nil {
+	managers := f.listManagers()
+	workers, rows := make([]worker, len(managers)), make([][]string, len(managers))
+	for i, m := range managers {
+		if workers[i], err = b.startWorker(ctx, r, f.command+" "+m.argument); err != nil {
 			return err
 		}
+		rows[i] = []string{m.title}
 	}
 	for _, workload := range []string{"write", "read"} {
-		var application, backend [2][]float64
-		for range 1 + b.Rounds { // The first round warms the workers up.
-			for i, w := range workers {
-				own, server, err := w.runBatch(workload)
-				if err != nil {
-					return err
-				}
-				application[i], backend[i] = append(application[i], own), append(backend[i], server)
-			}
+		times, err := b.measureWorkload(workers, workload)
+		if err != nil {
+			return err
 		}
-		row := []string{f.name + ", " + workload}
-		for _, times := range [][2][]float64{application, backend} {
-			row = append(row, section.FormatRatio(times[1][1:], times[0][1:]),
-				fmt.Sprintf("%.0f µs", bench.SpreadOf(times[0][1:]).Median))
+		for i, base := range times {
+			rows[i] = append(rows[i], formatCost(times[0].application, base.application),
+				formatCost(times[0].server, base.server))
 		}
+	}
+	for _, row := range rows[1:] {
 		b.AddRow(row...)
 	}
 	return nil
+}
+
+// cpuTimes has the microseconds of one transaction in each round.
+type cpuTimes struct{ application, server []float64 }
+
+const warmUpRounds = 2
+
+func (b *benchmark) measureWorkload(workers []worker, workload string) ([]cpuTimes, error) {
+	times := make([]cpuTimes, len(workers))
+	for round := range warmUpRounds + b.Rounds {
+		for i, w := range workers {
+			application, server, err := w.runBatch(workload)
+			if err != nil {
+				return nil, err
+			}
+			if round >= warmUpRounds {
+				times[i].application = append(times[i].application, application)
+				times[i].server = append(times[i].server, server)
+			}
+		}
+	}
+	return times, nil
+}
+
+func formatCost(times, base []float64) string {
+	return fmt.Sprintf("%s, %.0f µs", section.FormatRatio(times, base), bench.SpreadOf(base).Median)
 }
 
 type worker struct {

@@ -1,6 +1,7 @@
 """Runs transactions at one of two configured databases.
 
-worker.py django|sqlalchemy|sqlalchemy-binds [mysqldb|pymysql] own|gavel
+worker.py django|django-cursor [psycopg2|mysqldb|pymysql] own|gavel
+worker.py sqlalchemy|sqlalchemy-binds [mysqldb|pymysql] own|gavel
 """
 
 from __future__ import annotations
@@ -14,19 +15,22 @@ from typing import Any
 from urllib.parse import urlsplit
 
 URLS = {name: os.environ[name.upper()] for name in ("bank_a", "bank_b")}
-RUNS = 200
+RUNS = 100
 DRIVER = sys.argv[2] if len(sys.argv) > 3 else "psycopg"
 BACKEND_SQL = (
     "SELECT pg_backend_pid()"
-    if DRIVER == "psycopg"
+    if DRIVER.startswith("psycopg")
     else "SELECT tid FROM information_schema.processlist WHERE id = CONNECTION_ID()"
 )
 
 #: Runs one transaction. The argument says whether it writes.
 Workload = Callable[[bool], None]
 
+#: Closed cursors that the program still references, as after a `with` block at module level.
+held_cursors: list[object] = []
 
-def start_django(uses_gavel: bool) -> tuple[Workload, int]:
+
+def start_django(uses_gavel: bool, holds_cursor: bool) -> tuple[Workload, int]:
     """Returns the workload and the process id of its backend."""
     import django
     from django.conf import settings
@@ -45,6 +49,9 @@ def start_django(uses_gavel: bool) -> tuple[Workload, int]:
         import pymysql
 
         pymysql.install_as_MySQLdb()
+    elif DRIVER == "psycopg2":
+        # Django uses psycopg2 only if the import of psycopg fails.
+        sys.modules["psycopg"] = None  # type: ignore[assignment]
     settings.configure(DATABASES={"default": describe("bank_a"), "other": describe("bank_b")})
     django.setup()
 
@@ -62,6 +69,8 @@ def start_django(uses_gavel: bool) -> tuple[Workload, int]:
                 account.save()
 
     with connection.cursor() as cursor:
+        if holds_cursor:
+            held_cursors.append(cursor)
         cursor.execute(BACKEND_SQL)
         return run, cursor.fetchone()[0]
 
@@ -108,7 +117,10 @@ def read_cpu_times(backend: int) -> tuple[float, float]:
 
 def main() -> None:
     name, uses_gavel = sys.argv[1], sys.argv[-1] == "gavel"
-    run, backend = start_django(uses_gavel) if name == "django" else start_sqlalchemy(uses_gavel, "binds" in name)
+    if name.startswith("django"):
+        run, backend = start_django(uses_gavel, holds_cursor=name == "django-cursor")
+    else:
+        run, backend = start_sqlalchemy(uses_gavel, has_binds=name == "sqlalchemy-binds")
     for line in sys.stdin:
         writes, before = line.strip() == "write", read_cpu_times(backend)
         for _ in range(RUNS):

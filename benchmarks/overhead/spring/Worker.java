@@ -21,9 +21,9 @@ import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /**
- * Runs JPA transactions at one database. The argument is "own" for JpaTransactionManager, or
- * "gavel". Each input line names a workload. The answer is the CPU time of one transaction in
- * microseconds, in the threads of the application and in its backend.
+ * Runs JPA transactions at one database. The argument is "own" for JpaTransactionManager,
+ * "narayana" or "gavel". Each input line names a workload. The answer is the CPU time of one
+ * transaction in microseconds, in the threads of the application and in its backend.
  */
 @EnableAutoConfiguration
 public class Worker {
@@ -37,21 +37,30 @@ public class Worker {
     long bal;
   }
 
-  private static String readJdbcUrl(String variable) {
+  static String readJdbcUrl(String variable) {
     URI url = URI.create(System.getenv(variable));
     return "jdbc:postgresql://" + url.getHost() + ":" + url.getPort() + url.getPath() + "?user="
         + url.getRawUserInfo().replace(":", "&password=");
   }
 
-  private static ConfigurableApplicationContext startApplication(boolean hasGavel) {
-    String pool = hasGavel ? "gavel.resources.a" : "spring.datasource";
-    return new SpringApplicationBuilder(Worker.class).properties("gavel.enabled=" + hasGavel,
-        pool + ".url=" + readJdbcUrl("BANK_A"), pool + ".hikari.maximum-pool-size=1",
-        "gavel.resources.a.primary=true", "gavel.resources.b.url=" + readJdbcUrl("BANK_B"),
+  private static String[] listProperties(String manager) {
+    return switch (manager) {
+      case "own" -> new String[] {"spring.datasource.url=" + readJdbcUrl("BANK_A"),
+        "spring.datasource.hikari.maximum-pool-size=1"};
+      case "narayana" -> new String[] {"spring.main.sources=overhead.Narayana"};
+      case "gavel" -> new String[] {"gavel.resources.a.url=" + readJdbcUrl("BANK_A"),
+        "gavel.resources.a.hikari.maximum-pool-size=1", "gavel.resources.a.primary=true",
         "gavel.jta=true", "gavel.strict-pools=true", "gavel.plain-commit=true",
-        "gavel.native-mysql=true", "spring.flyway.enabled=false", "spring.main.banner-mode=off",
-        "spring.jpa.properties.hibernate.cache.use_second_level_cache=false",
-        "logging.level.root=off").run();
+        "gavel.resources.b.url=" + readJdbcUrl("BANK_B")};
+      default -> throw new IllegalArgumentException("unknown manager " + manager);
+    };
+  }
+
+  private static ConfigurableApplicationContext startApplication(String manager) {
+    return new SpringApplicationBuilder(Worker.class).properties(listProperties(manager))
+        .properties("spring.flyway.enabled=false", "spring.main.banner-mode=off",
+            "spring.jpa.properties.hibernate.cache.use_second_level_cache=false",
+            "logging.level.root=off").run();
   }
 
   /** The application's time leaves out the threads of the compiler and the garbage collector. */
@@ -64,7 +73,7 @@ public class Worker {
   }
 
   public static void main(String[] args) throws IOException {
-    try (var context = startApplication(args[0].equals("gavel"))) {
+    try (var context = startApplication(args[0])) {
       var entities = SharedEntityManagerCreator
           .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
       var writer = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
