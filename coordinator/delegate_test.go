@@ -167,6 +167,37 @@ func TestDelegate(t *testing.T) {
 	})
 }
 
+// validating is a resource at which every serializable branch is valid.
+type validating struct {
+	*fakeDB
+	participant.Isolator
+}
+
+func (validating) ValidateMarks(_ context.Context, marks []string) ([]bool, error) {
+	return slices.Repeat([]bool{true}, len(marks)), nil
+}
+
+// The delegate has no vote to validate, so its reads could be stale.
+func TestSerializableTransactionGetsNoGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _, use := delegateWorld(t)
+		c := w.open(use, func(cfg *Config) {
+			cfg.Resources[0].Manager = validating{fakeDB: w.dbs["a"]}
+		})
+		begun, err := c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"a", "b"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		vote := w.dbs["a"].prepare(begun.Branches[0].Name)
+		vote.Mark = "mark"
+		r, err := c.Commit(t.Context(),
+			txn.CommitRequest{ID: begun.ID, Votes: []txn.BranchVote{vote}, Delegate: 2})
+		if err != nil || r.Grant != nil || r.Outcome != txn.OutcomeRolledBack {
+			t.Errorf("want a rollback without a grant: %+v, %v", r, err)
+		}
+	})
+}
+
 // TestDelegateAcrossRestart: whoever wrote the marker first has decided, and the next epoch finds
 // out who did.
 func TestDelegateAcrossRestart(t *testing.T) {

@@ -57,8 +57,9 @@ type delegate struct{}
 // A MySQL resource decides only with a grant. Released clients may propose it, but run XA there.
 func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	r := m.byName[name]
-	if r == nil || !m.canUseDelegate(r) || len(t.branches) < 2 || !t.hasBranch(r.RM, "") ||
-		m.findFullResource(t.branches) != nil || r.Kind == kindWithoutTimelines {
+	if r == nil || r.down || !m.canUseDelegate(r) || len(t.branches) < 2 ||
+		!t.hasBranch(r.RM, "") || m.findFullResource(t.branches) != nil ||
+		r.Kind == kindWithoutTimelines {
 		return
 	}
 	t.plan = txn.PlanDelegate
@@ -72,7 +73,7 @@ func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 }
 
 func (m *Machine) canUseDelegate(r *resource) bool {
-	return !m.cfg.Classic && m.logHasRoom && r.canDelegate && !r.isUnavailable()
+	return !m.cfg.Classic && m.logHasRoom && r.canDelegate && !r.held && !r.refused
 }
 
 // appendDelegate appends a DELEGATE record with all current branches, the delegate's first.

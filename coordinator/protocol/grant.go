@@ -44,7 +44,8 @@ func validateGrantRequest(t *transaction, r txn.CommitRequest) error {
 // startGrant switches to the delegate plan. All other branches must have voted (rule G1).
 //
 // The delegate's branch is never prepared, so the classic plan cannot commit it. If the delegate
-// plan is not available, the transaction rolls back retryably.
+// plan is not available, the transaction rolls back retryably. A failed call to the delegate does
+// not prevent the grant: one broken connection causes it, and the client commits without a call.
 func (m *Machine) startGrant(t *transaction) {
 	d := t.branch(t.delegateNo)
 	r := m.resources[d.rm-1]
