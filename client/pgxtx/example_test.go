@@ -98,3 +98,85 @@ func ExampleDB_Tx() {
 	// Output:
 	// <nil> 101
 }
+
+// With an idempotency key, a repeated request does not transfer the money again.
+func Example_idempotencyKey() {
+	poolA, poolB, c, done := exampleBank()
+	defer done()
+	bankA, bankB := pgxtx.New("bank_a", poolA), pgxtx.New("bank_b", poolB)
+	transfer := func(ctx context.Context) error {
+		fmt.Println("transferring")
+		const add = `UPDATE acct SET bal = bal + $1 WHERE id = $2`
+		if _, err := bankA.Exec(ctx, add, -30, "alice"); err != nil {
+			return err
+		}
+		_, err := bankB.Exec(ctx, add, 30, "bob")
+		return err
+	}
+	key := client.IdempotencyKey("shop/order-4711", []byte(`{"amount": 30}`))
+	for range 2 {
+		fmt.Println(c.InTx(context.Background(), transfer, key, client.Retry(3)))
+	}
+	// Output:
+	// transferring
+	// <nil>
+	// <nil>
+}
+
+// The function's error rolls the transaction back. InTx wraps that error.
+func Example_rollback() {
+	poolA, _, c, done := exampleBank()
+	defer done()
+	bankA, errFrozen := pgxtx.New("bank_a", poolA), errors.New("the account is frozen")
+	ctx := context.Background()
+	err := c.InTx(ctx, func(ctx context.Context) error {
+		if _, err := bankA.Exec(ctx, `UPDATE acct SET bal = 0 WHERE id = 'alice'`); err != nil {
+			return err
+		}
+		return errFrozen
+	})
+	fmt.Println(errors.Is(err, errFrozen))
+	var alice int
+	err = poolA.QueryRow(ctx, `SELECT bal FROM acct WHERE id = 'alice'`).Scan(&alice)
+	fmt.Println(alice, err)
+	// Output:
+	// true
+	// 100 <nil>
+}
+
+// ReadTx never sees half of a transfer, so the total is right while transfers run.
+func Example_consistentRead() {
+	poolA, poolB, c, done := exampleBank()
+	defer done()
+	bankA, bankB := pgxtx.New("bank_a", poolA), pgxtx.New("bank_b", poolB)
+	var a, b int
+	err := c.ReadTx(context.Background(), func(ctx context.Context) error {
+		const sum = `SELECT sum(bal) FROM acct`
+		return errors.Join(bankA.QueryRow(ctx, sum).Scan(&a), bankB.QueryRow(ctx, sum).Scan(&b))
+	}, bankA, bankB)
+	fmt.Println(a+b, err)
+	// Output:
+	// 400 <nil>
+}
+
+// Queued statements are sent with the commit. A missing account rolls the transfer back.
+func ExampleDB_QueueExactly() {
+	poolA, poolB, c, done := exampleBank()
+	defer done()
+	bankA, bankB := pgxtx.New("bank_a", poolA), pgxtx.New("bank_b", poolB)
+	for _, payee := range []string{"bob", "nobody"} {
+		err := c.InTx(context.Background(), func(ctx context.Context) error {
+			const add = `UPDATE acct SET bal = bal + $1 WHERE id = $2`
+			return errors.Join(bankA.QueueExactly(ctx, 1, add, -30, "alice"),
+				bankB.QueueExactly(ctx, 1, add, 30, payee))
+		})
+		if aborted, ok := errors.AsType[*client.AbortedError](err); ok {
+			fmt.Println(payee, "was refused by", aborted.Resource)
+		} else {
+			fmt.Println(payee, err)
+		}
+	}
+	// Output:
+	// bob <nil>
+	// nobody was refused by bank_b
+}
