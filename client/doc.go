@@ -34,7 +34,7 @@
 //	function      branches      then
 //	error, panic  any           every session is rolled back, and the coordinator is informed
 //	nil           none          nothing is sent
-//	nil           one           its plain COMMIT decides; the coordinator is never called
+//	nil           one           its plain COMMIT decides; for XA, see sqltx.NewMySQL
 //	nil           several       branches that only read keep their locks, and end last
 //	                no writer   nothing else is needed
 //	                one writer  its plain COMMIT decides
@@ -75,7 +75,7 @@
 //	event                        effect
 //	a statement fails            the transaction can only roll back, even if the function ignores
 //	                             the error, unless it rolls back to an earlier savepoint.
-//	                             sqltx.NativeMySQL lets the server decide instead
+//	                             With sqltx.NewMySQL, the server decides instead
 //	a lock is not available      as above; the error names the holder if the statement waited 200
 //	                             ms or longer, except at MariaDB and MySQL
 //	panic, runtime.Goexit        rolled back; the panic continues

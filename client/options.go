@@ -110,7 +110,7 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // prepared. So transactions that queue updates of the same rows at several databases may deadlock,
 // as without this option.
 //
-// A MySQL or MariaDB database with markers decides without this option; see sqltx.NativeMySQL.
+// A MySQL or MariaDB database with markers decides without this option; see sqltx.NewMySQL.
 //
 // Set up the database with `gavel init markers`. The branch must be able to commit with a marker,
 // which pgxtx.DB supports. The option has no effect if the resource is not among the first two of

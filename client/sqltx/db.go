@@ -87,7 +87,8 @@ func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true }
 
 // NativeMySQL gives a DB from [New] the behaviour of [NewMySQL], which new programs use instead. It
 // has no effect at PostgreSQL. Without it, each failed statement rolls the transaction back, and
-// each commit takes two phases.
+// each commit takes two phases. The commit also closes a connection that has used SET, CALL, a user
+// variable, GET_LOCK or a temporary table.
 func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
 
 // NewMySQL returns a DB for a pool of github.com/go-sql-driver/mysql, at MySQL or MariaDB. It opens

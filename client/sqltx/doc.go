@@ -2,8 +2,7 @@
 // is a *sql.DB and the name under which the coordinator knows its database.
 //
 //	accounts := sqltx.New("bank_a", db, sqltx.PostgreSQL)    // db of the driver "pgx"
-//	stock := sqltx.New("stock", other, sqltx.MariaDB,        // or MySQL: go-sql-driver's "mysql"
-//		sqltx.NativeMySQL())
+//	stock := sqltx.NewMySQL("stock", other)                  // of go-sql-driver's "mysql"
 //
 //	err := c.InTx(ctx, func(ctx context.Context) error {     // c is a client.Client
 //		_, err := accounts.ExecContext(ctx, `UPDATE acct SET bal = bal - $1`, 30)
@@ -32,7 +31,7 @@
 //
 // # Behaviour
 //
-//	an error is ignored  the transaction rolls back anyway, in every branch. Only the application
+//	an error is ignored  at PostgreSQL the transaction rolls back anyway. Only the application
 //	                     sees client-side errors after a response, such as a Scan of NULL into an
 //	                     int: those must be returned
 //	panic                every branch is rolled back, and the panic continues
@@ -52,17 +51,11 @@
 //	                     noticed. The driver prepares frequent statements automatically. Open
 //	                     has statements that can be used in every transaction
 //
-// # MariaDB
+// # MySQL and MariaDB
 //
-// The rules of MariaDB are in participant/mysql/xabranch, and its Schema sets the server up. Set
-// [NativeMySQL], which changes the first three of these differences from PostgreSQL:
+// [NewMySQL] describes errors, session state and markers. A branch that uses XA at MariaDB differs
+// from PostgreSQL in these ways:
 //
-//	the coordinator      decides even if the branch is the only one: MariaDB needs the name of a
-//	                     branch before its first statement, so the first call waits for it
-//	a failed statement   makes the branch roll back, unless a savepoint from before it is rolled
-//	                     back to. MariaDB itself would commit the rest
-//	session state        ends with a prepared branch: the connection is closed after SET, CALL, a
-//	                     user variable, GET_LOCK or a temporary table
 //	a branch that reads  is prepared like any other, unless client.ReadOnly is set: then it is
 //	                     only rolled back
 //	CREATE, LOCK TABLES  and other statements that commit are refused by the server. Temporary

@@ -23,7 +23,7 @@ import (
 
 const takeOne = `UPDATE goods SET n = n - 1 WHERE id = 'apples'`
 
-// nativeShop is a shop with the option NativeMySQL.
+// nativeShop is a shop whose stock comes from NewMySQL.
 type nativeShop struct {
 	*spiedShop
 	server *mariahost.Server
@@ -33,7 +33,7 @@ type nativeShop struct {
 
 func (s *nativeShop) open(t *testing.T) {
 	s.spiedShop = newSpiedShop(t, s.server)
-	s.stock = sqltx.New("stock", s.goods, sqltx.MySQL, sqltx.NativeMySQL())
+	s.stock = sqltx.NewMySQL("stock", s.goods)
 }
 
 func refuseBegin(context.Context, txn.BeginRequest) (txn.Begun, error) {

@@ -34,7 +34,7 @@ import (
 const goDriverVariable = "GAVEL_TEST_GO_DRIVER"
 
 // goLibrary is the other side in the rows about services.
-// At MySQL and MariaDB it uses sqltx, with NativeMySQL.
+// At MySQL and MariaDB it uses sqltx.NewMySQL.
 var goLibrary = &library{name: "pgx",
 	has: []trait{ambient, callsServices, servesCalls, oneMySQLMode, callsOverGRPC}}
 
@@ -127,7 +127,7 @@ func newGoApp(p program) (*goApp, error) {
 			if err != nil {
 				return nil, err
 			}
-			app.mysql[bank] = sqltx.New(bank, pool, sqltx.MariaDB, sqltx.NativeMySQL(),
+			app.mysql[bank] = sqltx.NewMySQL(bank, pool,
 				sqltx.AllowAutocommit())
 			continue
 		}

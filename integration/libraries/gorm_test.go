@@ -182,7 +182,7 @@ func TestGormWithoutAContext(t *testing.T) {
 func TestGormCleanupAfterKilledStatement(t *testing.T) {
 	w, pool := banktest.NewWithMaria(t), banktest.MariaPool(t)
 	db := openGormWith(t, mysql.New(mysql.Config{
-		Conn: openDB(t, sqltx.New("bank_m", pool, sqltx.MariaDB, sqltx.NativeMySQL()))}))
+		Conn: openDB(t, sqltx.NewMySQL("bank_m", pool))}))
 	limited, err := db.DB()
 	if err != nil {
 		t.Fatal(err)

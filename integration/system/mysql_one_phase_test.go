@@ -82,7 +82,7 @@ func newInsertLoad(t *testing.T, primary *mariahost.Server) *insertLoad {
 	pool := r.Databases[0].SQL
 	pool.SetMaxIdleConns(crashWriters)
 	return &insertLoad{t: t, primary: primary, root: connectMySQL(t, primary, "root"),
-		client: client.New(c), db: sqltx.New("bank", pool, sqltx.MySQL, sqltx.NativeMySQL())}
+		client: client.New(c), db: sqltx.NewMySQL("bank", pool)}
 }
 
 // insert runs a transaction with a new key, and records its outcome.

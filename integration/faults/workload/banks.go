@@ -75,7 +75,7 @@ func (a *application) moveBetweenBanks(ctx context.Context, n int64, random *ran
 
 func (a *application) connectDelegate() error {
 	pool, err := sql.Open("mysql", a.config.Databases[1])
-	a.mariaDB = sqltx.New(rig.BankB, pool, sqltx.MySQL, sqltx.NativeMySQL())
+	a.mariaDB = sqltx.NewMySQL(rig.BankB, pool)
 	return err
 }
 

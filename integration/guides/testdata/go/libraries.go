@@ -39,7 +39,7 @@ func useORM(ctx context.Context) error {
 func useMySQL(ctx context.Context) error {
 	db := must(sql.Open("pgx", os.Getenv("BANK_A")))
 	stockDB := must(sql.Open("mysql", os.Getenv("STOCK")))
-	// {{go.md: sqltx.MariaDB}}
+	// {{go.md: sqltx.NewMySQL}}
 	return c.InTx(ctx, func(ctx context.Context) error {
 		_, debitErr := bankA.ExecContext(ctx, debit)
 		_, creditErr := stock.ExecContext(ctx, credit)

@@ -357,7 +357,7 @@ func (s *setup) openTrialBranch(ctx context.Context, d *database) (trialBranch, 
 	}
 	if t.Kind == resource.KindMySQL {
 		pool := s.openMySQL(t)
-		db := sqltx.New(d.name, pool, sqltx.MariaDB, sqltx.NativeMySQL())
+		db := sqltx.NewMySQL(d.name, pool)
 		return trialBranch{close: func() { _ = pool.Close(); t.Password.Stop() },
 			write: func(ctx context.Context) error {
 				// The branch's own row in gavel.branch is its write.
