@@ -41,7 +41,7 @@ _CONNECTION = PrivateNames(
     "_rollback_gen",
     "_num_transactions",
     "_pipeline",
-    optional=["_set_", "_set_autocommit_gen", "_executemany"],
+    optional=["_set_", "_close_gen", "_set_autocommit_gen", "_executemany"],
 )
 # The guard recognizes these generators by their names, and reads their arguments.
 _CURSOR = PrivateNames(
@@ -329,7 +329,7 @@ class _Wait:
         # Until a generator starts, its variables are its arguments.
         arguments = dict(operation.gi_frame.f_locals) if name in _OPERATIONS_WITH_TEXT else {}
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
-        is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
+        is_work = not name.startswith(("_set_", "_close_gen"))  # Modes and the close of a cursor change no data.
         call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
         if name == "_exit_gen" and connection._num_transactions == 1 and self.on_block_exit:
             hook, self.on_block_exit = self.on_block_exit, None

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from django.db.backends.postgresql import base
 
 from ..._libraries.find_driver import watch_new_connection
+from ..._scope import Scope
 from .._backend import EngineWrapper
 
 __all__ = ["DatabaseWrapper"]
@@ -21,6 +23,19 @@ class DatabaseWrapper(EngineWrapper, base.DatabaseWrapper):  # type: ignore[misc
 
     To extend another PostgreSQL backend, inherit from this class first, and from that backend's class second.
     """
+
+    def chunked_cursor(self) -> Any:
+        cursor, block = super().chunked_cursor(), self.gavel_adapter or self.gavel_ordinary
+        if block and not cursor.withhold:
+            cursor.close = partial(self._close_chunked_cursor, cursor.cursor, block.scope)
+        return cursor
+
+    def _close_chunked_cursor(self, cursor: Any, scope: Scope) -> None:
+        """The server drops the cursor at the end of its transaction. A CLOSE would then make a later block fail."""
+        if scope.open:
+            cursor.close()
+        elif self.Database.__name__ == "psycopg":
+            self.Database.Cursor.close(cursor)
 
     def get_connection_params(self) -> Any:
         params = super().get_connection_params()

@@ -1,6 +1,7 @@
 """A block at one database, and its adoption. It needs CACHE=off, and the runner of live.py."""
 
 import contextlib
+import itertools
 import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -200,6 +201,22 @@ class TestOrdinary(TransactionTestCase):
                 self.assertIsInstance(inner.exception, OperationalError)
             self.assertIsInstance(outer.exception, gavel.Aborted)
         self.assertEqual(count_both(), (0, 0))
+
+    def test_closing_an_earlier_iterator_does_not_fail_a_block(self) -> None:
+        create_both()
+        enclosures: list[Any] = [transaction.atomic, contextlib.nullcontext]
+        for enclose, used in itertools.product(enclosures, ("default", "billing")):
+            with self.subTest(enclose=enclose.__name__, used=used):
+                orders, invoices = count_both()
+                with enclose():
+                    rows = Invoice.objects.iterator(chunk_size=1)
+                    next(rows)
+                with transaction.atomic():
+                    query(used, "SELECT 1")
+                    rows.close()
+                    create_both()
+                self.assertEqual(count_both(), (orders + 1, invoices + 1))
+                self.assertEqual(query("billing", "SELECT count(*) FROM pg_cursors WHERE name ~ 'django'"), 0)
 
     def test_inner_block_cannot_hide_a_lost_connection(self) -> None:
         for work in Order.objects.create, bool:
