@@ -17,12 +17,8 @@ import gavel
 import psycopg
 from psycopg_pool import ConnectionPool
 
-# With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
-# has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
-client = gavel.Client(plain_commit=True)
 
-
-def transfer(sender, receiver, amount):
+def transfer(client, sender, receiver, amount):
     with client.transaction("bank_a", "bank_b") as tx:
         add(tx.join("bank_a"), sender, -amount)
         add(tx.join("bank_b"), receiver, amount)
@@ -36,10 +32,9 @@ def add(connection, account, amount):
 
 def main(sender, receiver, amount):
     with ConnectionPool(os.environ["BANK_A"], min_size=1) as a, ConnectionPool(os.environ["BANK_B"], min_size=1) as b:
-        client.register("bank_a", a)
-        client.register("bank_b", b)
+        client = gavel.connect({"bank_a": a, "bank_b": b})
         try:
-            transfer(sender, receiver, int(amount))
+            transfer(client, sender, receiver, int(amount))
         except gavel.InDoubt as e:
             print(e, file=sys.stderr)
             sys.exit(5)

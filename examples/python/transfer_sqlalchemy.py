@@ -18,10 +18,6 @@ from sqlalchemy import BigInteger, create_engine, make_url
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.orm import Mapped, mapped_column, registry, sessionmaker
 
-# With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
-# has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
-client = gavel.Client(plain_commit=True)
-
 
 class Account:
     __tablename__ = "acct"
@@ -40,8 +36,7 @@ class AccountB(Account): ...
 
 a = create_engine(make_url(os.environ["BANK_A"]).set(drivername="postgresql+psycopg"))
 b = create_engine(make_url(os.environ["BANK_B"]).set(drivername="postgresql+psycopg"))
-client.register("bank_a", a)
-client.register("bank_b", b)
+client = gavel.connect({"bank_a": a, "bank_b": b})
 Session = sessionmaker(class_=gavel.sqlalchemy.Session, binds={AccountA: a, AccountB: b})
 
 

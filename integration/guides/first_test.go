@@ -16,7 +16,10 @@ func TestFirstProgramsAreComplete(t *testing.T) {
 	t.Parallel()
 	r, python := startDev(t), languages.PythonEnvironment(t, root)
 	r.env["PATH"] = filepath.Dir(python) + ":" + r.env["PATH"]
-	r.env["PYTHONPATH"] = languages.PythonClient(t, root, python)
+	r.env["PYTHONPATH"] = t.TempDir()
+	// pip builds the wheel, and installs it outside the clone.
+	r.run(`python -m pip install --no-index --no-build-isolation --no-cache-dir \
+		--target "$PYTHONPATH" "$CLONE/clients/python"`)
 	for _, guide := range []struct{ program, transcript string }{
 		{"{{python.md: import ConnectionPool}}", "{{python.md: $ python}}"},
 		{"{{sqlalchemy.md: import gavel.sqlalchemy}}", "{{sqlalchemy.md: $ python}}"},

@@ -18,10 +18,12 @@ func TestPython(t *testing.T) {
 	r.env["PYTHONPATH"] = t.TempDir()
 	// pip inverts PIP_NO_BUILD_ISOLATION, so 0 selects the build tools of the environment.
 	r.run(`cd "$CLONE"; export PIP_TARGET=$PYTHONPATH PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
-		{{python.md: pip install}}`)
+		{{python.md: pip install}}
+		PIP_TARGET=$(mktemp -d) {{django.md: pip install}}`)
 	r.startTLSProxy()
 	r.reserveService("http://127.0.0.1:5000")
 	r.replace("    ...", "    move(tx)", `("shop", "billing")`, `("bank_a", "bank_b")`,
+		`{"shop": db.engine, "billing":`, `{"bank_a": db.engine, "bank_b":`,
 		`("shop"`, `("bank_a"`, `register("billing"`, `register("bank_b"`,
 		`join("billing"`, `join("bank_b"`)
 	// A loaded machine can exceed the timeouts of the guide and of httpx.

@@ -25,9 +25,7 @@ class Invoice:
 
 URLS = [url.replace("postgres:", "postgresql+psycopg:") for url in (BANK_A, BANK_B)]
 shop, billing = map(create_engine, URLS)
-client = gavel.Client(plain_commit=True)
-client.register("bank_a", shop)
-client.register("bank_b", billing)
+client = gavel.connect({"bank_a": shop, "bank_b": billing})
 Session = sessionmaker(class_=gavel.sqlalchemy.Session, binds={Order: shop, Invoice: billing})
 
 
@@ -46,9 +44,8 @@ def use_block() -> None:
 def use_asyncio() -> None:
     from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
-    client, (shop, billing) = gavel.Client(), map(create_async_engine, URLS)
-    client.register("bank_a", shop)
-    client.register("bank_b", billing)
+    shop, billing = map(create_async_engine, URLS)
+    client = gavel.connect({"bank_a": shop, "bank_b": billing})
     # {{sqlalchemy.md: async_sessionmaker}}
 
     async def main() -> None:
@@ -71,7 +68,7 @@ def use_flask() -> None:
     import flask
     import flask_sqlalchemy
 
-    client, app = gavel.Client(), flask.Flask(__name__)
+    app = flask.Flask(__name__)
     app.config.update(SQLALCHEMY_DATABASE_URI=URLS[0], SQLALCHEMY_BINDS={"billing": URLS[1]})
     Invoice.__table__.metadata.info["bind_key"] = "billing"
     # {{sqlalchemy.md: session_options}}
@@ -81,7 +78,7 @@ def use_flask() -> None:
 
 
 def join_plain_session() -> None:
-    client, (shop, billing) = gavel.Client(), map(create_engine, URLS)
+    client, (shop, billing) = gavel.connect(), map(create_engine, URLS)
     # {{older-modes.md: the same session}}
 
 

@@ -16,7 +16,7 @@ CREDIT = "UPDATE acct SET bal = bal + 30 WHERE id = 'bob'"
 
 
 def create_client() -> gavel.Client:
-    client = gavel.Client(plain_commit=True)
+    client = gavel.connect()
     for name, url in {"bank_a": BANK_A, "bank_b": BANK_B}.items():
         pool = ConnectionPool(url, min_size=1, open=True)
         atexit.register(pool.close)
@@ -52,7 +52,6 @@ def use_asyncio() -> None:
         await connection.execute(CREDIT)
 
     async def main() -> None:
-        client = gavel.Client(plain_commit=True)
         # {{python.md: asyncpg.create_pool}}
 
     asyncio.run(main())
@@ -97,7 +96,7 @@ def serialize() -> None:
 
 
 def execute() -> None:
-    client = gavel.Client()
+    client = gavel.connect()
     # {{clients.md: client.execute}}
 
 

@@ -2,4 +2,4 @@
 
 import gavel
 
-client = gavel.Client(token="for-production")
+client = gavel.connect(token="for-production")
