@@ -185,7 +185,7 @@ func (s sample) checkPython(t *testing.T) {
 	if s.hasDatabaseTests() {
 		// The tests import two private names, and expect all private modules in one package.
 		languages.Output(t, "sed", "-i", "-e", "s/^from gavel._commit /from gavel._core.commit /",
-			"-e", "s/^from gavel._branch /from gavel._compat.policy /",
+			"-e", "s/^from gavel._branch import/from gavel._errors import warn_once as/",
 			"-e", `s/get("__package__") == "gavel"/get("__name__", "").startswith("gavel")/`,
 			filepath.Join(dir, tests, "test_blocking.py"))
 	}

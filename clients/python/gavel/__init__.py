@@ -14,11 +14,10 @@ the error is InDoubt, Heuristic or Committed.
 from __future__ import annotations
 
 import importlib
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ._branch.enlistment import Isolation
-from ._client import Client, default_client
+from ._client import Client, bind_default_client
 from ._client import connect as connect
 from ._core.lock import Lock
 from ._core.options import GlobalIsolation
@@ -46,8 +45,6 @@ __all__ = [
     "wait",
 ]  # fmt: skip
 
-T = TypeVar("T")
-
 if not TYPE_CHECKING:  # With it, a type checker would accept any name.
 
     def __getattr__(name: str) -> object:
@@ -57,79 +54,9 @@ if not TYPE_CHECKING:  # With it, a type checker would accept any name.
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
-def transaction(
-    *resources: str,
-    timeout: float = 30.0,
-    label: str = "",
-    isolation: Isolation | None = None,
-    global_isolation: GlobalIsolation | None = None,
-    read_only: bool = False,
-    separate: bool = False,
-    idempotency_key: str | None = None,
-    idempotency_body: bytes | str = b"",
-) -> Transaction:
-    """Is `Client.transaction` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    return default_client().transaction(
-        *resources, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, read_only=read_only, separate=separate,
-        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
-    )  # fmt: skip
-
-
-def run(
-    work: Callable[[Transaction], T],
-    *resources: str,
-    retries: int = 3,
-    timeout: float = 30.0,
-    label: str = "",
-    isolation: Isolation | None = None,
-    global_isolation: GlobalIsolation | None = None,
-    read_only: bool = False,
-    separate: bool = False,
-    idempotency_key: str | None = None,
-    idempotency_body: bytes | str = b"",
-) -> T:
-    """Is `Client.run` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    return default_client().run(
-        work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, read_only=read_only, separate=separate,
-        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
-    )  # fmt: skip
-
-
-async def run_async(
-    work: Callable[[AsyncTransaction], Awaitable[T]],
-    *resources: str,
-    retries: int = 3,
-    timeout: float = 30.0,
-    label: str = "",
-    isolation: Isolation | None = None,
-    global_isolation: GlobalIsolation | None = None,
-    read_only: bool = False,
-    separate: bool = False,
-    idempotency_key: str | None = None,
-    idempotency_body: bytes | str = b"",
-) -> T:
-    """Is `Client.run_async` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    return await default_client().run_async(
-        work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation, read_only=read_only, separate=separate,
-        idempotency_key=idempotency_key, idempotency_body=idempotency_body,
-    )  # fmt: skip
-
-
-def lock(name: str, *, ttl: float = 15.0, wait: float = 0.0, label: str = "") -> Lock:
-    """Is `Client.lock` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    return default_client().lock(name, ttl=ttl, wait=wait, label=label)
-
-
-def execute(
-    *statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = "", group: bool = False
-) -> Executed:
-    """Is `Client.execute` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    return default_client().execute(*statements, key=key, timeout=timeout, label=label, group=group)
-
-
-def wait(id: str, *, patience: float | None = None) -> None:
-    """Is `Client.wait` of a shared `Client()`. New programs call the method on the result of `connect`."""
-    default_client().wait(id, patience=patience)
+transaction = bind_default_client(Client.transaction)
+run = bind_default_client(Client.run)
+run_async = bind_default_client(Client.run_async)
+lock = bind_default_client(Client.lock)
+execute = bind_default_client(Client.execute)
+wait = bind_default_client(Client.wait)

@@ -7,7 +7,7 @@ import inspect
 import os
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._branch.enlistment import Isolation
 from ._compat.policy import LegacyPolicy
@@ -30,6 +30,11 @@ from ._transport.credentials import TLS
 from ._transport.idempotency import create_key
 from ._transport.prefetch import BeginRequest
 from ._transport.service import TransactionService
+
+if TYPE_CHECKING:  # Python 3.9 lacks these.
+    from typing_extensions import Concatenate, ParamSpec
+
+    P = ParamSpec("P")
 
 T = TypeVar("T")
 
@@ -316,3 +321,20 @@ def connect(
 def default_client() -> Client:
     """Returns the client with the settings of the environment."""
     return Client()
+
+
+def bind_default_client(method: Callable[Concatenate[Client, P], T]) -> Callable[P, T]:
+    """Returns the module-level function for a method. The client reads the environment at the first call."""
+    name = method.__name__
+
+    def call(*args: Any, **kwargs: Any) -> Any:
+        return getattr(default_client(), name)(*args, **kwargs)
+
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        return await call(*args, **kwargs)
+
+    function: Callable[..., Any] = call_async if inspect.iscoroutinefunction(method) else call
+    functools.update_wrapper(function, method.__get__(Client))  # The signature of a bound method has no `self`.
+    function.__module__, function.__qualname__ = "gavel", name
+    function.__doc__ = f"Calls `Client.{name}` of a shared `Client()`. New programs use the result of `gavel.connect`."
+    return function

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import logging
 import sys
 from typing import Any
@@ -110,6 +111,11 @@ class LockHeld(Refused):
 
 class LockLost(Aborted):
     """The transaction was rolled back, because its lock has or may have a newer holder. Acquire the lock again."""
+
+
+@functools.cache
+def warn_once(message: str) -> None:
+    log.warning(message)
 
 
 def sqlstate(error: BaseException | None) -> str:

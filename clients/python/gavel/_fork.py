@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import threading
+import weakref
 from collections.abc import Callable
+from typing import Any
 
 
 class ProcessMutex:
@@ -17,6 +19,8 @@ class ProcessMutex:
         return self._mutexes.setdefault(os.getpid(), threading.RLock())
 
 
+#: The child calls the method `reset` of each of these objects.
+resettables: weakref.WeakSet[Any] = weakref.WeakSet()
 _resets: list[Callable[[], None]] = []
 _process = os.getpid()
 _mutex = ProcessMutex()
@@ -33,7 +37,7 @@ def reset_if_forked() -> None:
         return
     with _mutex.get():
         if current != _process:
-            for reset in _resets:
+            for reset in [*_resets, *(target.reset for target in resettables)]:
                 reset()
             _process = current
 

@@ -10,8 +10,6 @@ class Policy:
 
     #: All code within a block belongs to its transaction: inner blocks join, and work that would escape is refused.
     is_ambient = True
-    #: An object may join while a library's own block is open on it.
-    joins_within_outer_block = False
     #: Errors also have the class that the library would raise.
     adds_native_classes = True
     #: Django's databases are watched: they join at their first statement, and set_rollback raises no error.

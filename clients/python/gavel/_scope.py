@@ -156,7 +156,7 @@ class Scope:
     @property
     def allows_takeover(self) -> bool:
         """Reports whether a join may commit the work of a library's outer block."""
-        return self.policy.joins_within_outer_block and not self.is_test_mode
+        return not (self.policy.is_ambient or self.is_test_mode)
 
     def enter(self) -> None:
         self.state = State.OPEN

@@ -4,6 +4,7 @@ It reads the source, so the text does not depend on the version of Python.
 """
 
 import ast
+import copy
 import sys
 from pathlib import Path
 
@@ -84,6 +85,11 @@ def definitions(file):
         if isinstance(node, ast.ImportFrom) and node.level == 1 and file.stem in ("__init__", "sqlalchemy"):
             other = definitions(file.parent / f"{node.module.replace('.', '/')}.py")
             found.update({n.asname or n.name: other[n.name] for n in node.names})
+        elif isinstance(node, ast.Assign) and text(node.value).startswith("bind_default_client("):
+            name = node.value.args[0].attr
+            method = copy.deepcopy(next(m for m in found["Client"].body if getattr(m, "name", "") == name))
+            del method.args.args[0]
+            found[text(node.targets[0])] = method
         elif isinstance(node, ast.Assign):
             found[text(node.targets[0])] = node.value
         elif isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)):
@@ -96,7 +102,8 @@ for file in Path(sys.argv[1]).rglob("*.py"):
     if not all(map(is_public, module.split("."))):
         continue
     names = definitions(file)
-    for name in ast.literal_eval(names["__all__"]):
+    # connect is public, but a star import must not shadow a driver's function with it.
+    for name in [*ast.literal_eval(names["__all__"]), *(names.keys() & {"connect"})]:
         node = names[name]
         name = f"{module}.{name}".replace("__init__.", "")
         if isinstance(node, ast.ClassDef):

@@ -97,8 +97,8 @@ class Committer:
         # What the transaction has taken from registered pools, by session factory or else by source.
         self._leases: dict[object, tuple[Source, Any]] = {}
         self._join_mutexes: dict[object, threading.Lock] = {}
-        # Resources at which the program prepares the work.
-        self._manual: set[str] = set()
+        #: Resources at which the program prepares the work.
+        self.manual_resources: set[str] = set()
         self._enlist_mutex = threading.Lock()
         self._needs_slots = False
         # The fields of EnlistBranch that name a called service's part.
@@ -278,14 +278,18 @@ class Committer:
 
     def _may_hold_rows(self, *ignored: str) -> bool:
         """Reports whether a global transaction may hold rows, apart from the ignored resources."""
-        others = {*self._joined, *self._manual}.difference(ignored)
+        others = {*self._joined, *self.manual_resources}.difference(ignored)
         return not self.scope.is_test_mode and (bool(others) or self.has_calls or self.scope.is_part)
 
     @contextlib.contextmanager
     def _watch_connect(self, resource: str) -> Iterator[None]:
         """Returns the block in which a library may wait for a connection."""
-        with self.scope.database_errors.watch_connect(resource), self.watch_outage(resource):
-            yield
+        try:
+            with self.watch_outage(resource):
+                yield
+        except Exception as error:
+            self.scope.database_errors.record_connect_error(resource, error)
+            raise
 
     def watch_outage(self, resource: str) -> contextlib.AbstractContextManager[None]:
         """Returns a block that an outage of the resource ends, if the transaction holds rows elsewhere."""
@@ -325,7 +329,7 @@ class Committer:
         self._check_open()
         if self.scope.policy.is_ambient and resource in self.handles and self.handles[resource] is target:
             return _do_nothing()
-        if resource in self._joined or resource in self._manual:
+        if resource in self._joined or resource in self.manual_resources:
             raise ValueError(f"a connection to {resource} has joined already")
         adapter = self.scope.policy.find_adapter(target, self.scope, bind)
         adapter = adapter or self.options.registry.find_adapter(target, self.scope, bind)
@@ -358,10 +362,6 @@ class Committer:
         if adapter not in self.adapters:
             self.adapters.append(adapter)
             self._unreleased.append(adapter)
-
-    @property
-    def has_manual_branches(self) -> bool:
-        return bool(self._manual)
 
     async def _attach_adapter(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
@@ -407,7 +407,7 @@ class Committer:
                 f"begin_statements and prepare_statements need PostgreSQL, but {resource} is at MySQL or MariaDB: pass "
                 "a connection of PyMySQL or mysqlclient to tx.join"
             )
-        self._manual.add(resource)
+        self.manual_resources.add(resource)
         if preparing:
             await self._await_slots([resource])
         return enlistment
@@ -450,7 +450,7 @@ class Committer:
         if not self.active:
             raise RuntimeError(NOT_OPEN)
         self.active = False
-        self.options.note_branches(len(self._joined) + len(self._manual) + len(self.remote_votes))
+        self.options.note_branches(len(self._joined) + len(self.manual_resources) + len(self.remote_votes))
         # With asyncio, the rest of the commit runs in another task, which has other scoped sessions.
         self._check_sessions_joined()
 
@@ -579,7 +579,7 @@ class Committer:
             self._service.failures.count_local_commit()
 
     def _log_outcome(self, *, is_heuristic: bool = False) -> None:
-        has_work = self._joined or self._manual or self.has_calls
+        has_work = self._joined or self.manual_resources or self.has_calls
         if has_work and not (self._is_logged or self.scope.is_part):
             self._is_logged = True
             log_outcome(self.scope, is_heuristic=is_heuristic)
@@ -776,7 +776,7 @@ class Committer:
         for resource, known in self._enlistments.items():
             if resource in self._joined:
                 continue
-            if known.read_only or resource not in self._manual:
+            if known.read_only or resource not in self.manual_resources:
                 votes.append({"branch": known.number, "vote": "VOTE_READ_ONLY"})
             elif self.has_calls or self.scope.is_part:
                 # As without a vote, the coordinator checks whether the program has prepared the branch.

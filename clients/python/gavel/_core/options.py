@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import functools
 from typing import Literal, NamedTuple, get_args
 
 from .._branch.enlistment import Isolation
-from .._errors import log
+from .._errors import warn_once
 from .source import Registry
 
 #: The isolation of a transaction over all of its databases.
@@ -65,12 +64,7 @@ class Options(NamedTuple):
 
     def note_branches(self, count: int) -> None:
         if count > 1 and self.isolation == "serializable" and not self.has_snapshots:
-            _warn_of_local_serializable()
-
-
-@functools.cache
-def _warn_of_local_serializable() -> None:
-    log.warning(
-        'isolation="serializable" applies to each database alone, so a rule that spans databases can be violated: '
-        'pass global_isolation="serializable"'
-    )
+            warn_once(
+                'isolation="serializable" applies to each database alone, so a rule that spans databases can be '
+                'violated: pass global_isolation="serializable"'
+            )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import inspect
 from collections.abc import Coroutine, Iterable, Mapping
 from types import TracebackType
@@ -12,7 +11,7 @@ from typing import Any, TypeVar, cast, overload
 from .._branch.branch import STRAY_COMMIT
 from .._branch.enlistment import Isolation
 from .._branch.texts import ManualStatements
-from .._errors import Aborted, log
+from .._errors import Aborted, log, warn_once
 from .._scope import NOT_OPEN, current_scope
 from .._tasks import run_blocking, run_to_end
 from .._transport.prefetch import BeginRequest
@@ -92,7 +91,10 @@ class Transaction:
                 self._awaits_exit = False
                 return
             if committer.scope.policy.is_ambient and current_scope() is None:
-                _warn_of_lost_context()
+                warn_once(
+                    "a block has ended in another context than it began in, so inner blocks and statements without "
+                    "tx.join may have committed separately: open the block in the thread or task that does the work"
+                )
             if error is None:
                 self.commit()
             else:
@@ -413,14 +415,6 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     if cancelled or is_stray or can_retry_call:
         failure = scope.error()
         raise (committer.add_native_class(failure) if isinstance(failure, Aborted) else failure) from error
-
-
-@functools.cache
-def _warn_of_lost_context() -> None:
-    log.warning(
-        "a block has ended in another context than it began in, so inner blocks and statements without tx.join may "
-        "have committed separately: open the block in the thread or task that does the work"
-    )
 
 
 def _build_begin_sql(statements: ManualStatements, isolation: Isolation | None) -> str:

@@ -296,7 +296,7 @@ def _admit_statement(database: Any) -> None:
 
 
 def _may_have_joined_directly(database: Any, scope: Scope) -> bool:
-    return is_claimed(unwrap(database.connection)) or bool(scope.owner.has_manual_branches)
+    return is_claimed(unwrap(database.connection)) or bool(scope.owner.manual_resources)
 
 
 def fail_as_unjoined(scope: Scope, resource: str) -> Exception:
@@ -634,4 +634,4 @@ class Savepoints:
 def has_other_work(scope: Scope, earlier_calls: int, databases: int) -> bool:
     """Reports whether another service or library may have worked since savepoints were set at that many databases."""
     has_calls = scope.pending_calls or scope.finished_calls > earlier_calls
-    return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > databases)
+    return bool(has_calls or scope.owner.manual_resources or len(scope.owner.adapters) > databases)

@@ -36,7 +36,7 @@ _NOT_SUPPORTED = "0A000"
 _PREPARE_CURES = (
     "For NOTIFY, use gavel's outbox: call pg_notify after `SET LOCAL search_path = public, gavel, "
     "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
-    "tables, exported snapshots and postgres_fdw need a transaction at one database, with plain_commit=True"
+    "tables, exported snapshots and postgres_fdw need a transaction at one database, with a plain commit"
 )
 
 _READ_MARKER_AND_START = f"{sql.READ_MARKER}, EXTRACT(epoch FROM pg_catalog.now())::text"

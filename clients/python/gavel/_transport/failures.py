@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
-import weakref
-from collections.abc import Iterator
 from contextvars import Context, copy_context
 from typing import Any, NamedTuple
 
 from .._errors import LOCK_LOST_STATES, Error, log, sqlstate
-from .._fork import register_reset, reset_if_forked
+from .._fork import reset_if_forked, resettables
 from .._threads import start_thread
 from .coordinators import Coordinators
 from .responses import CallError
@@ -56,16 +53,8 @@ class DatabaseErrors:
         """Reports whether the resource's last statement has failed."""
         return resource in self._unrecovered
 
-    @contextlib.contextmanager
-    def watch_connect(self, resource: str) -> Iterator[None]:
-        """Records the error of a block that takes a connection, unless it is a refusal of this package."""
-        try:
-            yield
-        except Exception as error:
-            self.record_connect_error(resource, error)
-            raise
-
     def record_connect_error(self, resource: str, error: BaseException) -> None:
+        """Records the error of an attempt to take a connection, unless it is a refusal of this package."""
         if isinstance(error, Exception) and not isinstance(error, (Error, TypeError, ValueError)):
             self.record(resource, sqlstate(error))
 
@@ -86,7 +75,7 @@ class FailureReporter:
     def __init__(self, coordinators: Coordinators) -> None:
         self._coordinators = coordinators
         self.reset()
-        _reporters.add(self)
+        resettables.add(self)  # The parent of a fork reports its own failures.
 
     def reset(self) -> None:
         self._mutex = threading.Lock()
@@ -156,15 +145,3 @@ class FailureReporter:
                 context.run(self._coordinators.notify, "ReportFailures", request, _REPORT_TIMEOUT)
             except CallError as error:
                 log.debug("a failure report was dropped: %s", error)
-
-
-_reporters: weakref.WeakSet[FailureReporter] = weakref.WeakSet()
-
-
-def _reset_reporters() -> None:
-    for reporter in list(_reporters):
-        reporter.reset()
-
-
-# The parent reports its own failures.
-register_reset(_reset_reporters)

@@ -8,13 +8,12 @@ import json
 import secrets
 import threading
 import time
-import weakref
 from collections.abc import Callable, Mapping
 from contextvars import Context, copy_context
 from typing import Any
 
 from .._errors import log
-from .._fork import register_reset, reset_if_forked
+from .._fork import reset_if_forked, resettables
 from .._threads import start_thread
 from .http import Attempt, Endpoint
 from .responses import CallError, decode_response, is_valid, parse_seconds
@@ -38,7 +37,7 @@ class KeepAlive:
         self._endpoints: dict[str, Endpoint] = {}
         self._own_attempts: set[Attempt] = set()
         self.reset()
-        _instances.add(self)
+        resettables.add(self)  # Parent and child die separately, so each needs its own id and connection.
 
     def reset(self) -> None:
         while self._own_attempts:
@@ -192,15 +191,3 @@ class KeepAlive:
     def _close_connections(self) -> None:
         for endpoint in self._endpoints.values():
             endpoint.close()
-
-
-_instances: weakref.WeakSet[KeepAlive] = weakref.WeakSet()
-
-
-def _reset_instances() -> None:
-    for instance in list(_instances):
-        instance.reset()
-
-
-# Parent and child die separately, so each needs its own id and connection.
-register_reset(_reset_instances)

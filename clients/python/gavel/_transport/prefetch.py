@@ -7,12 +7,11 @@ import functools
 import json
 import threading
 import time
-import weakref
 from contextvars import Context
 from typing import Any, NamedTuple
 
 from .._errors import log
-from .._fork import ProcessMutex, register_reset, reset_if_forked
+from .._fork import ProcessMutex, reset_if_forked, resettables
 from .._threads import start_thread
 from .coordinators import Coordinators, Timeouts
 from .idempotency import IdempotencyKey
@@ -60,7 +59,7 @@ class PrefetchCache:
     def __init__(self, coordinators: Coordinators) -> None:
         self._coordinators = coordinators
         self.reset()
-        _caches.add(self)
+        resettables.add(self)  # Parent and child must not use the same transaction.
 
     def reset(self) -> None:
         self._mutex = threading.Lock()
@@ -133,19 +132,8 @@ class PrefetchCache:
                         return  # The other calls would wait for the same timeout.
 
 
-_caches: weakref.WeakSet[PrefetchCache] = weakref.WeakSet()
-
-
 @atexit.register
 def _close_caches() -> None:
-    for cache in list(_caches):
-        cache.close()
-
-
-def _reset_caches() -> None:
-    for cache in list(_caches):
-        cache.reset()
-
-
-# Parent and child must not use the same transaction.
-register_reset(_reset_caches)
+    for cache in list(resettables):
+        if isinstance(cache, PrefetchCache):
+            cache.close()

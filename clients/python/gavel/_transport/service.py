@@ -67,8 +67,7 @@ class TransactionService:
             if failure.is_outage_of(unused):
                 resources = tuple(name for name in request.resources if not failure.is_outage_of([name]))
                 return self.begin(request._replace(resources=resources), has_work, used)
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             raise _create_refused(failure, _EARLIER_CALL if request.key else "") from failure.__cause__
         if request.key and "existing" in begun:
             self._await_existing(begun["transactionId"], begun["existing"])
@@ -81,10 +80,7 @@ class TransactionService:
             self.wait(id, _APPLY_WAIT, until_applied=True)
 
     def enlist(self, id: str, request: Mapping[str, Any], has_work: bool) -> dict[str, Any]:
-        headers = HAS_WORK if has_work else ""
-        return self._call_with_retries(
-            "EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers
-        )
+        return self._call_with_retries("EnlistBranch", {"transactionId": id, **request}, HAS_WORK if has_work else "")
 
     def find_outage(self, resource: str, enlistment: Mapping[str, str] | None) -> Refused | None:
         """Returns the refusal if a database has an outage.
@@ -106,7 +102,7 @@ class TransactionService:
 
     def announce_calls(self, id: str) -> None:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""
-        self._call_with_retries("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
+        self._call_with_retries("AwaitCommits", {"transactionId": id, "calls": True})
 
     def commit(
         self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool, elapsed: float = 0.0
@@ -120,8 +116,7 @@ class TransactionService:
         try:
             response = self._send_commit(_build_commit(id, votes, has_calls), timeouts, prefetch)
         except CallError as failure:
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             if not failure.is_final:
                 raise _create_in_doubt(id, str(failure), failure.reason) from failure.__cause__
         else:
@@ -154,8 +149,7 @@ class TransactionService:
         try:
             return dict(self._send_commit(request, timeouts, prefetch)["transaction"])
         except CallError as failure:
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             log.warning(_NO_DECISION, id, failure)
             return {}
 
@@ -169,8 +163,7 @@ class TransactionService:
         try:
             return dict(self.coordinators.call(REQUEST_GRANT, request, timeouts)["grant"])
         except CallError as failure:
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             why = f"the commit was not granted: {failure}"
             raise Refused(why, id=id, reason=failure.reason, retryable=not failure.is_final) from failure.__cause__
 
@@ -248,8 +241,7 @@ class TransactionService:
         try:
             return Executed.decode(self.coordinators.call("ExecuteTransaction", request, timeouts, once=True))
         except CallError as failure:
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             if failure.is_uncertain:
                 raise InDoubt(
                     f"the outcome is unknown, and the transaction may have committed: {failure}; repeat the call with "
@@ -285,19 +277,16 @@ class TransactionService:
             time.sleep(pause)
             pause = min(pause * 1.6, 1.0)
 
-    def _call_with_retries(
-        self, method: str, request: Mapping[str, Any], attempt: float, headers: str = ""
-    ) -> dict[str, Any]:
+    def _call_with_retries(self, method: str, request: Mapping[str, Any], headers: str = "") -> dict[str, Any]:
         """Makes a call that may be retried, and decides nothing."""
-        timeouts = Timeouts(attempt, self.connect_timeout, self.connect_timeout)
+        timeouts = Timeouts(self.connect_timeout + _MARGIN, self.connect_timeout, self.connect_timeout)
         try:
             return self.coordinators.call(method, request, timeouts, headers=headers)
         except CallError as failure:
             if failure.reason == "ROLLED_BACK":
                 id = request["transactionId"]
                 raise Aborted(str(failure), id=id, reason=failure.reason, retryable=self._can_retry(id)) from None
-            if failure.is_outcome:
-                _raise_outcome(failure)
+            _raise_if_outcome(failure)
             raise _create_refused(failure, "") from failure.__cause__
 
     def _can_retry(self, id: str) -> bool:
@@ -332,8 +321,9 @@ def _create_in_doubt(id: str, why: str, reason: str) -> InDoubt:
     )
 
 
-def _raise_outcome(failure: CallError) -> NoReturn:
-    """Raises the outcome that a response reports."""
+def _raise_if_outcome(failure: CallError) -> None:
+    if not failure.is_outcome:
+        return
     metadata = failure.metadata
     id = metadata.get("transaction_id")
     if failure.reason == "HEURISTIC_OUTCOME":

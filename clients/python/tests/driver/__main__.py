@@ -54,6 +54,12 @@ if importlib.util.find_spec("uvicorn"):
     importlib.import_module("driver.services")
 
 
+def needs_older_mode(request: dict[str, Any]) -> bool:
+    """Unregistered databases of Django and warnings of inner blocks need that mode. The oldest libraries use it."""
+    is_older = request["library"].startswith(("django", "debian")) or "'do': 'warnings'" in repr(request["steps"])
+    return is_older and not request.get("registered")
+
+
 def create_client(request: dict[str, Any]) -> gavel.Client:
     settings = {
         "url": request["coordinators"],
@@ -63,14 +69,14 @@ def create_client(request: dict[str, Any]) -> gavel.Client:
         "connect_timeout": request["connect_timeout_ms"] / 1000,
         "global_isolation": request.get("global_isolation", "none"),
     }
-    if not request.get("registered"):  # These programs expect the older mode.
+    if needs_older_mode(request):
         return gavel.Client(**settings, plain_commit=request.get("plain_commit", False))
     return gavel.connect(**settings) if request.get("plain_commit") else gavel.connect(**settings, plain_commit=False)
 
 
 def get_client(request: dict[str, Any]) -> gavel.Client:
     ignored = ["steps"] if request.get("registered") else ["steps", "databases"]
-    key = repr({name: value for name, value in request.items() if name not in ignored})
+    key = repr((needs_older_mode(request), {name: value for name, value in request.items() if name not in ignored}))
     if key not in clients:
         clients[key] = create_client(request)
         if request.get("registered"):

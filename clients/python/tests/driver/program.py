@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import gavel.testing
-from gavel._compat.policy import warn_of_nesting
+from gavel._errors import warn_once
 
 from .library import BANKS, Library, run_blocking
 
@@ -135,7 +135,7 @@ class Program:
     async def do_warnings(self, step: Step, tx: Any) -> None:
         records: list[logging.LogRecord] = []
         collect: Any = records.append
-        warn_of_nesting.cache_clear()
+        warn_once.cache_clear()
         logging.getLogger("gavel").addFilter(collect)
         try:
             await self.steps(step, tx)

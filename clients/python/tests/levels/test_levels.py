@@ -21,7 +21,8 @@ import gavel
 import gavel.httpx
 import gavel.testing
 import gavel.wsgi
-from gavel._core.options import SNAPSHOT_LEVELS, _warn_of_local_serializable
+from gavel._core.options import SNAPSHOT_LEVELS
+from gavel._errors import warn_once
 from gavel._transport.responses import CallError
 
 
@@ -299,7 +300,7 @@ class TestRules(Levels):
         self.assertEqual(self.changes(), (-30, 30))
 
     def test_local_level_warns_once_across_databases(self) -> None:
-        _warn_of_local_serializable.cache_clear()
+        warn_once.cache_clear()
         local: Any = {"isolation": "serializable", "global_isolation": "none"}
         with self.assertLogs("gavel") as logs:
             self.transact(self.transfer)

@@ -44,9 +44,8 @@ class Registered(Banks):
     def setUp(self) -> None:
         super().setUp()
         self.pool, self.engine = ConnectionPool(A, min_size=1, max_size=2, open=True), create_engine(url(B, "psycopg"))
-        self.sessions, self.client = sessionmaker(self.engine), gavel.Client(plain_commit=True)
-        self.client.register("bank_a", self.pool)
-        self.client.register("bank_b", self.sessions)
+        self.sessions = sessionmaker(self.engine)
+        self.client = gavel.connect({"bank_a": self.pool, "bank_b": self.sessions})
         for close in self.pool.close, self.engine.dispose, self.client.close:
             self.addCleanup(close)
 

@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_asyn
 from sqlalchemy.orm import Session, declarative_base, sessionmaker
 
 import gavel.testing
-from gavel._compat.policy import warn_of_takeover
+from gavel._errors import warn_once
 
 Account: Any = type(
     "Account",
@@ -57,7 +57,7 @@ class TestPsycopg(Takeovers):
         self.finish(self.a)
 
     def test_earlier_work_commits_with_one_warning(self) -> None:
-        warn_of_takeover.cache_clear()
+        warn_once.cache_clear()
         with self.assertLogs("gavel") as logs, self.a.transaction():
             self.transfer()
             self.transfer()
@@ -118,7 +118,7 @@ class TestSqlAlchemy(Takeovers):
 
     def test_earlier_work_commits(self) -> None:
         for create in self.owners:
-            warn_of_takeover.cache_clear()
+            warn_once.cache_clear()
             with create() as a:
                 with self.assertLogs("gavel"), a.begin():
                     self.transfer(a)

@@ -2,7 +2,7 @@ from django.apps import AppConfig
 
 import gavel.django
 
-client = gavel.Client(plain_commit=True)
+client = gavel.connect()
 
 
 class Config(AppConfig):

@@ -12,7 +12,7 @@ DRIVER = os.environ["DRIVER"]
 if DRIVER == "psycogreen":
     importlib.import_module("psycogreen.gevent").patch_psycopg()
 
-client, engines = gavel.Client(plain_commit=True), []
+client, engines = gavel.connect(), []
 for name in "bank_a", "bank_b":
     scheme = "postgresql+psycopg:" if DRIVER == "psycopg" else "postgresql+psycopg2:"
     engines.append(create_engine(os.environ[name.upper()].replace("postgres:", scheme, 1), poolclass=NullPool))

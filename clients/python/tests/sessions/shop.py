@@ -59,10 +59,9 @@ class Shop(unittest.TestCase):
 
     def connect(self, driver: str = "psycopg", *, plain_commit: bool = True, first: str = A, **options: Any) -> None:
         create: Any = create_async_engine if "async" in driver else create_engine
-        self.client = self.enterContext(gavel.Client(plain_commit=plain_commit))
         self.engines = [create(url(dsn, driver), **options) for dsn in (first, B)]
-        for name, engine in zip(NAMES, self.engines):
-            self.client.register(name, engine)
+        self.client = self.enterContext(gavel.connect(dict(zip(NAMES, self.engines)), plain_commit=plain_commit))
+        for engine in self.engines:
             if create is create_engine:
                 self.addCleanup(engine.dispose)
         self.binds: Any = {model: getattr(e, "sync_engine", e) for model, e in zip(MODELS, self.engines)}

@@ -86,7 +86,7 @@ class Frameworks(Shop):
         asyncio.run(self.use_api("asyncpg"))
 
     def test_flask_sqlalchemy(self) -> None:
-        app, client = flask.Flask(__name__), self.enterContext(gavel.Client(plain_commit=True))
+        app, client = flask.Flask(__name__), self.enterContext(gavel.connect())
         app.config["SQLALCHEMY_BINDS"] = {name: url(dsn, "psycopg2") for name, dsn in zip(NAMES, (A, B))}
         app.logger.disabled = True
         db = flask_sqlalchemy.SQLAlchemy(app, session_options={"class_": FlaskSession})
