@@ -171,7 +171,7 @@ var pythonMutants = []mutant{
 		new:  "",
 		says: "the transaction ended with {Kind:heuristic"},
 	{behaviour: "evidence-of-rollback", library: "psycopg", file: "gavel/_transport/service.py",
-		old:  "if has_no or _has_prepared_branch(votes):",
+		old:  `if has_no or any(vote["vote"] == "VOTE_YES" for vote in votes):`,
 		new:  "if False:",
 		says: "sent no evidence"},
 	{behaviour: "scarce-slots", library: "psycopg", file: "gavel/_core/commit.py",

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import abc
-from collections.abc import Callable, Mapping
+import threading
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from .._errors import Error
@@ -182,13 +183,24 @@ class Branch(Claim, abc.ABC):
 class OrdinaryBranch(Claim, abc.ABC):
     """A library's own transaction, which a Branch can adopt."""
 
-    resource: str
-    driver: Driver
     is_provisional = True
     #: Only the library can start a pipeline, so no code of the program runs within it.
     allows_pipelines = False
     #: For asyncio, where a mutex of the thread does not keep an adoption from a running call.
     running_calls = 0
+
+    def __init__(
+        self,
+        scope: Scope,
+        resource: str,
+        driver: Driver,
+        mutex: threading.RLock,
+        adopt: Callable[[], Coroutine[Any, Any, None]],
+    ) -> None:
+        Claim.__init__(self, scope, driver.key)
+        self.resource, self.driver, self.adopt = resource, driver, adopt
+        #: It is held from the admission of a call to its end, so another thread cannot adopt the branch meanwhile.
+        self.mutex = mutex
 
     @abc.abstractmethod
     def is_intact(self) -> bool:

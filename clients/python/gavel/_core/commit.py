@@ -70,7 +70,8 @@ class Committer:
     ) -> None:
         """With the scope of an ordinary transaction as `adopted`, it needs no `begin`."""
         self.scope = adopted or Scope(service.coordinators, held_locks.get(), asynchronous)
-        self.scope.is_isolated, self.scope.connect_timeout = options.is_isolated, service.connect_timeout
+        self.scope.is_isolated = options.global_isolation == "read committed"
+        self.scope.connect_timeout = service.connect_timeout
         self.scope.committer, self.scope.policy = self, options.registry.policy
         if options.registry.is_test_mode and not adopted:
             self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()

@@ -29,11 +29,6 @@ class Options(NamedTuple):
     read_only: bool = False
 
     @property
-    def is_isolated(self) -> bool:
-        """The transaction is read committed across databases."""
-        return self.global_isolation == "read committed"
-
-    @property
     def has_snapshots(self) -> bool:
         return self.global_isolation in SNAPSHOT_LEVELS
 

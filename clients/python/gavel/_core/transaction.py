@@ -178,9 +178,7 @@ class Transaction:
 
     def begin_sql(self, resource: str) -> str:
         """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
-        return _build_begin_sql(
-            run_blocking(_enlist_manual(self._require_blocking(), resource)), self._options.isolation
-        )
+        return run_blocking(_build_begin_sql(self._require_blocking(), resource, self._options.isolation))
 
     def prepare_sql(self, resource: str) -> str:
         """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
@@ -328,7 +326,7 @@ class AsyncTransaction:
 
     async def begin_sql(self, resource: str) -> str:
         """Is `Transaction.begin_sql`."""
-        return _build_begin_sql(await _enlist_manual(self._committer, resource), self._isolation)
+        return await _build_begin_sql(self._committer, resource, self._isolation)
 
     async def prepare_sql(self, resource: str) -> str:
         """Is `Transaction.prepare_sql`."""
@@ -417,7 +415,8 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
         raise (committer.add_native_class(failure) if isinstance(failure, Aborted) else failure) from error
 
 
-def _build_begin_sql(statements: ManualStatements, isolation: Isolation | None) -> str:
+async def _build_begin_sql(committer: Committer, resource: str, isolation: Isolation | None) -> str:
+    statements = await _enlist_manual(committer, resource)
     if isolation is not None:
         raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
     return str(statements.mark())

@@ -75,7 +75,7 @@ class MysqlBranch(Guard):
         driver.record_socket()  # After a reconnect, LOCK finds another session.
         if isinstance(earlier, UnguardedBranch) and earlier.transaction:
             self._transaction = self.delegate = earlier.transaction
-            self._state, self._last_statements = _State.OPEN, earlier.last_statements
+            self._state, self._last_statements = _State.OPEN, list(earlier.last_statements)
             self.is_delegate = self.has_begun = True
 
     async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:

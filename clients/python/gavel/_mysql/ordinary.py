@@ -10,15 +10,14 @@ which lacks the guard's savepoint. A framework's transaction that stays alone se
 from __future__ import annotations
 
 import base64
-import threading
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
 from .._branch.branch import OrdinaryBranch
 from .._branch.driver import Status
 from .._branch.enlistment import Enlistment
 from .._errors import Error, sqlstate
-from .._scope import Claim, Scope
+from .._scope import Scope
 from .._tasks import run_blocking
 from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
@@ -149,23 +148,12 @@ class UnguardedBranch(OrdinaryBranch):
 
     driver: MysqlDriver
     transaction: DelegateTransaction | None = None
-
-    def __init__(
-        self,
-        scope: Scope,
-        resource: str,
-        driver: MysqlDriver,
-        mutex: threading.RLock,
-        adopt: Callable[[], Coroutine[Any, Any, None]],
-    ) -> None:
-        Claim.__init__(self, scope, driver.key)
-        self.resource, self.driver, self._mutex, self._adopt = resource, driver, mutex, adopt
-        self.last_statements: list[str] = []
+    last_statements: Sequence[str] = ()
 
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Is `Guard.run_text`. If the connection needs XA, or the transaction has failed, a Guard takes over."""
         scope, driver = self.scope, self.driver
-        with self._mutex:
+        with self.mutex:
             try:
                 if scope.is_ordinary and (transaction := self.transaction or self._try_start()):
                     driver.session.is_streaming, self.last_statements = False, split_text(text)
@@ -180,7 +168,7 @@ class UnguardedBranch(OrdinaryBranch):
             except BaseException as error:
                 self._record_failure(error)
                 raise
-            run_blocking(self._adopt())
+            run_blocking(self.adopt())
         guard: Any = scope.claims[id(driver.key)]
         if guard is self:
             raise scope.error() if scope.has_failed() else scope.late_error()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import copy
-import functools
 import threading
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Mapping
@@ -14,7 +13,7 @@ from .._branch.barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
 from .._branch.driver import ENDED, Status
 from .._branch.enlistment import Enlistment
 from .._branch.watchdog import watchdog
-from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate
+from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate, warn_once
 from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
 from .driver import PostgresDriver, PrepareResult, Row
@@ -43,6 +42,10 @@ _READ_MARKER_AND_START = f"{sql.READ_MARKER}, EXTRACT(epoch FROM pg_catalog.now(
 
 # For each connection: whether SQL in its database can write elsewhere.
 _can_write_elsewhere: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
+_EARLY_SNAPSHOT = (
+    "above READ COMMITTED, a plain connection of psycopg2 may have taken its snapshot before its first query: "
+    "connect with connection_factory=gavel.psycopg2.Connection"
+)
 
 
 class PostgresBranch(Guard):
@@ -248,7 +251,7 @@ class PostgresBranch(Guard):
             async with self._interposing():
                 await self._untag_session()
         elif self.driver.allows_hidden_calls and self.keeps_snapshot and self.has_cursor and lead.has_query:
-            _warn_of_early_snapshot()
+            warn_once(_EARLY_SNAPSHOT)
 
     async def after_opening_text(self, opening: Opening, lead: Lead, error: Exception | None) -> None:
         opening.add(lead, has_failed=error is not None)
@@ -396,7 +399,7 @@ class PostgresBranch(Guard):
             self._report_late_lock(follows_passive=opening.has_passive)
         if locks != self._known_locks:
             self.opening = None  # They have had a query.
-        _warn_of_early_snapshot()
+        warn_once(_EARLY_SNAPSHOT)
 
     def _report_late_lock(self, *, follows_passive: bool) -> None:
         """Earlier versions have accepted each lock after a passive statement, so that lock only gets a warning."""
@@ -576,11 +579,3 @@ class PostgresBranch(Guard):
         if await self.run_internal(lambda: self.driver.fetch([sql.READ_MARKER])) != [self.statements.marker]:
             self.note_end(proven=await self.run_internal(self.driver.is_sealed))
             raise self.scope.error()
-
-
-@functools.cache
-def _warn_of_early_snapshot() -> None:
-    log.warning(
-        "above READ COMMITTED, a plain connection of psycopg2 may have taken its snapshot before its first query: "
-        "connect with connection_factory=gavel.psycopg2.Connection"
-    )

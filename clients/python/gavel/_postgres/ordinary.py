@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-import threading
-from collections.abc import Callable, Coroutine
-from typing import Any
 
 from .._branch.branch import OrdinaryBranch
 from .._branch.driver import Status
 from .._errors import Error, sqlstate
-from .._scope import Claim, Scope
+from .._scope import Scope
 from .driver import PostgresDriver
 from .opening import QUERY_STARTS, Lead, Opening
 
@@ -47,19 +44,6 @@ class UnguardedBranch(OrdinaryBranch):
     has_early_guard = False
     #: The statements before the first query, if there were any.
     opening: Opening | None = None
-
-    def __init__(
-        self,
-        scope: Scope,
-        resource: str,
-        driver: PostgresDriver,
-        mutex: threading.RLock,
-        adopt: Callable[[], Coroutine[Any, Any, None]],
-    ) -> None:
-        Claim.__init__(self, scope, driver.key)
-        self.resource, self.driver, self.adopt = resource, driver, adopt
-        #: It is held from the admission of a call to its end, so another thread cannot adopt the branch meanwhile.
-        self.mutex = mutex
 
     def admit_query(self, text: object) -> bool:
         """Is `admit` for the usual text of an ORM, without parsing. After False, `admit` decides."""

@@ -207,7 +207,7 @@ class TransactionService:
         """
         try:
             has_no = any(vote["vote"] == "VOTE_NO" for vote in votes)  # After a grant, only the delegate's no decides.
-            if has_no or _has_prepared_branch(votes):
+            if has_no or any(vote["vote"] == "VOTE_YES" for vote in votes):
                 # A writer's missing vote or a no rolls back too, and the coordinator keeps the evidence.
                 if not has_no and writers <= {vote["branch"] for vote in votes}:
                     votes = sorted(votes, key=lambda vote: vote["vote"] == "VOTE_YES")
@@ -303,10 +303,6 @@ def _build_commit(id: str, votes: list[Vote], has_calls: bool) -> dict[str, Any]
     if has_calls:  # A branch without a vote may belong to a repeated request, and must not commit.
         request["complete"] = True
     return request
-
-
-def _has_prepared_branch(votes: list[Vote]) -> bool:
-    return any(vote["vote"] == "VOTE_YES" for vote in votes)
 
 
 def _create_refused(failure: CallError, more: str) -> Refused:

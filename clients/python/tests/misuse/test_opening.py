@@ -21,7 +21,7 @@ from psycopg import sql
 
 import gavel
 import gavel.psycopg2
-from gavel._postgres.branch import _warn_of_early_snapshot
+from gavel._errors import warn_once
 
 LOCK = "LOCK TABLE acct IN SHARE MODE"
 REPEATABLE_READ = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
@@ -199,7 +199,7 @@ class TestBlocking(Opening):
 
     def test_hidden_first_query_is_warned_of(self) -> None:
         a = self.connect(psycopg2.connect)
-        _warn_of_early_snapshot.cache_clear()
+        warn_once.cache_clear()
         with self.assertLogs("gavel", "WARNING") as logs, self.joined(a):
             a.cursor(cursor_factory=psycopg2.extras.DictCursor).execute(self.debit)
         self.assertIn("connection_factory", logs.output[0])
@@ -208,16 +208,16 @@ class TestBlocking(Opening):
     def test_every_early_snapshot_is_warned_of(self) -> None:
         a = self.connect(psycopg2.connect)
         for before, first in (REPEATABLE_READ, "SET LOCAL a.b = 1"), ("", "SAVEPOINT s"), ("", LOCK):
-            _warn_of_early_snapshot.cache_clear()
+            warn_once.cache_clear()
             if before:
                 a.cursor().execute(before)
             with self.subTest(first), self.assertLogs("gavel", "WARNING"), self.joined(a):
                 a.cursor().execute(first)
                 a.cursor().execute("SELECT 1")
-        _warn_of_early_snapshot.cache_clear()
+        warn_once.cache_clear()
         with self.joined(a) as query:
             a.cursor().execute(query)
-        self.assertEqual(_warn_of_early_snapshot.cache_info().currsize, 0)
+        self.assertEqual(warn_once.cache_info().currsize, 0)
 
     def test_first_query_keeps_what_the_guard_did_not_see(self) -> None:
         a = self.connect(psycopg2.connect)
