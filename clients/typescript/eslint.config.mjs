@@ -8,8 +8,7 @@ const drivers = { postgres: "pg", mysql: "mysql2" };
 
 function restrictImports(files, allowed, pathToSrc) {
   const permitted = ["node:", ...allowed.map((layer) => `${pathToSrc}${layer}/`)].join("|").replaceAll(".", "\\.");
-  const sibling = pathToSrc === "./" ? "" : "|\\./\\w";
-  const patterns = [{ regex: `^(?!${permitted}${sibling})`, message: `This file may import only ${allowed.join(", ")} and node:*.` }];
+  const patterns = [{ regex: `^(?!${permitted}|\\./\\w)`, message: `This file may import only ${allowed.join(", ")} and node:*.` }];
   return { files: [files], rules: { "no-restricted-imports": ["error", { patterns }] } };
 }
 
@@ -29,6 +28,8 @@ export default defineConfig(
   Object.entries(drivers).flatMap(([kind, driver]) =>
     [`src/${kind}/*.ts`, `src/libraries/${driver}.ts`].map((files) => restrictImports(files, [...layers, kind], "../"))),
   restrictImports("src/libraries/http/*.ts", layers, "../../"),
-  restrictImports("src/legacy.ts", ["base", "core"], "./"),
+  // compat has the older modes of `new Gavel`. It is not a layer, so only the file of that constructor can import it.
+  restrictImports("src/compat/*.ts", ["base", "core"], "../"),
+  { files: ["src/*.{ts,mts}"], ignores: ["src/gavel.ts"], rules: { "no-restricted-imports": ["error", { patterns: ["./compat/*"] }] } },
   { files: ["driver/**/*.{js,ts}", "test/**/*.mjs"], extends: [typescript.configs.strict] },
 );

@@ -1,6 +1,8 @@
 import { emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
+import { createUnregisteredPolicy } from "./compat/unregistered.js";
+import { commitsAloneAnyway } from "./compat/without-plain-commit.js";
 import { Ambient } from "./core/ambient.js";
 import { HeldBranches } from "./core/attached.js";
 import { Attempt } from "./core/attempt.js";
@@ -14,7 +16,6 @@ import { registeredInCopy, Registry } from "./core/policy.js";
 import { PoolGate } from "./core/pool-gate.js";
 import { checkRuntime } from "./core/runtime.js";
 import type { Settings, State } from "./core/state.js";
-import { createLegacyPolicy } from "./legacy.js";
 import { watchPoolClass } from "./libraries/hidden-pool.js";
 import { fetchInContext } from "./libraries/http/fetch.js";
 import { createMiddleware } from "./libraries/http/middleware.js";
@@ -134,7 +135,7 @@ export class Gavel {
   readonly #heldBranches = new HeldBranches();
   readonly #resourcesWithoutGrant = new Set<string>();
   readonly #registry = new Registry(findRouting);
-  #policy = createLegacyPolicy();
+  #policy = createUnregisteredPolicy();
   readonly #test = new TestMode(() => {
     if (!this.#policy.joinsByContext) throw new TypeError("a test can roll back only registered pools; call gavel.register first");
     return new Fixture(this.#newAttempt({}), undefined);
@@ -222,8 +223,8 @@ export class Gavel {
    * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
    * throws.
    *
-   * After `register`, a call within another transaction joins that transaction unless it has the option `separate`. The
-   * outer timeout and retries apply, and an error rolls everything back. Without `register`, each call is separate.
+   * A call within another transaction joins that transaction unless it has the option `separate`. The outer timeout and
+   * retries apply, and an error rolls everything back. With `new Gavel`, each call is separate until you call `register`.
    *
    * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
    * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
@@ -235,7 +236,7 @@ export class Gavel {
   /**
    * Runs a transaction that commits at most once for its `idempotencyKey`. If the key has committed, the function does not
    * run, and the result is undefined. A rollback frees the key. While another transaction has the key, the call waits for
-   * about its own timeout. The coordinator always decides, also with `plainCommit`. After an InDoubtError, repeat the call.
+   * about its own timeout. The coordinator always decides, also at one database. After an InDoubtError, repeat the call.
    *
    * Throws a RefusedError with IDEMPOTENCY_KEY_REUSED for another body, and a TypeError within a transaction that does not
    * have the same key.
@@ -273,7 +274,7 @@ export class Gavel {
       isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
     if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey, readOnly));
     const { locks } = currentContext();
-    const mayCommitAlone = this.#plainCommit || this.#registry.mayCommitAlone(resources[0]);
+    const mayCommitAlone = this.#plainCommit || commitsAloneAnyway(this.#registry, resources[0]);
     let isPlain = isTest || (mayCommitAlone && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
@@ -364,7 +365,7 @@ export class Gavel {
    * InDoubtError if the time is over.
    */
   async wait(id: string, { patience }: { patience?: number | undefined } = {}): Promise<void> {
-    if (!id && (this.#plainCommit || this.#registry.mayCommitAlone(undefined))) {
+    if (!id && (this.#plainCommit || commitsAloneAnyway(this.#registry))) {
       throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
     }
     await this.#service.wait(id, patience);

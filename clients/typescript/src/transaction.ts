@@ -14,7 +14,7 @@ import * as sql from "./postgres/statements.js";
 
 /** A transaction within the function of `Gavel.transaction`. */
 export class Transaction {
-  /** With `plainCommit`, it is "" for as long as the transaction does not need the coordinator. */
+  /** It is "" for as long as the transaction does not need the coordinator. */
   readonly id: string;
   /** After the commit: resources that will commit their part when they can, because they were not reachable. */
   pending: string[] = [];
@@ -32,12 +32,12 @@ export class Transaction {
    * which goes back to the pool with the end of the transaction. Statements after that end are refused, and a COMMIT or
    * ROLLBACK before it rolls everything back.
    *
-   * After `Gavel.register`, a second call with the same arguments returns the same object.
+   * After `connect` or `Gavel.register`, a second call with the same arguments returns the same object.
    *
    * Throws a TypeError for what cannot join, and an AbortedError if the work cannot begin. Both end the transaction.
    */
   join(resource: string, pool: PgPool): Promise<PgClient>;
-  /** Begins the work on a client of pg, and returns the same client. If it has a transaction open, that joins. */
+  /** Begins the work on a client of pg, and returns the same client. Join the client before its BEGIN. */
   join<C extends PgClient>(resource: string, client: C): Promise<C>;
   /** Returns a transaction of Knex. */
   join<T>(resource: string, knex: KnexSource<T>): Promise<T>;
@@ -100,13 +100,13 @@ export class Transaction {
     return sql.prepareManually(branch);
   }
 
-  /** Like `beginStatements`, as one text that takes no snapshot. It sets no timeout, and does not stop a COMMIT. */
+  /** New programs use `beginStatements`. This single text takes no snapshot, sets no timeout, and does not stop a COMMIT. */
   async beginSql(resource: string): Promise<string> {
     if (this.#attempt.state.isolation) throw new TypeError("beginSql cannot set the isolation level; use beginStatements");
     return sql.nameBranch(await this.#attempt.manualBranch(resource));
   }
 
-  /** Like `prepareStatements`, as one text. Run it in one message and without parameters. */
+  /** New programs use `prepareStatements`. Run this single text in one message and without parameters. */
   async prepareSql(resource: string): Promise<string> {
     return (await this.prepareStatements(resource)).join("; ");
   }

@@ -1,4 +1,4 @@
-/** The rules that `Gavel.register` changes. Until that call, a client has the policy of legacy.ts. */
+/** The rules for joins. A client of `connect` always has a `Registry`; compat/unregistered.ts has the only other policy. */
 export interface Policy {
   /** The pool or library instance of each registered resource. */
   readonly sources: ReadonlyMap<string, object>;
@@ -40,7 +40,7 @@ export class Registry implements Policy {
   readonly usesLibraryErrors = true;
   readonly adoptsOpenTransactions = false;
   readonly checksSavepoints = true;
-  readonly #commitsAlone = new Map<string, boolean | undefined>();
+  readonly routings = new Map<string, Routing>();
 
   constructor(private readonly findRouting: (source: object) => Routing) {}
 
@@ -51,14 +51,9 @@ export class Registry implements Policy {
     if (other !== resource) throw new TypeError(`the pool for ${resource} is already registered as ${other}`);
     routing.install();
     this.sources.set(resource, source);
-    this.#commitsAlone.set(resource, routing.commitsAlone);
+    this.routings.set(resource, routing);
     this.registrations.set(routing.key, { resource, source });
     registeredInCopy.add(source).add(routing.key);
-  }
-
-  /** Reports whether the routing of a resource has `commitsAlone`. Without a name, any resource counts. */
-  mayCommitAlone(resource: string | undefined): boolean {
-    return resource === undefined ? [...this.#commitsAlone.values()].includes(true) : this.#commitsAlone.get(resource) === true;
   }
 
   ignoresOuter(): boolean {

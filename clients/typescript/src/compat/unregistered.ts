@@ -1,8 +1,8 @@
-import { emitWarning } from "./base/errors.js";
-import type { Policy } from "./core/policy.js";
+import { emitWarning } from "../base/errors.js";
+import type { Policy } from "../core/policy.js";
 
-/** Returns the behaviour of 0.3.0, for a client that has not called `register`: only explicit joins belong to a transaction. */
-export function createLegacyPolicy(): Policy {
+/** Returns the policy of `new Gavel` before its first `register`: only explicit joins belong to a transaction. */
+export function createUnregisteredPolicy(): Policy {
   let hasWarnedOfNesting = false;
   return {
     sources: new Map(),
