@@ -3,7 +3,7 @@ import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
 import { shareState } from "../base/shared.js";
-import type { Admit, Outcome } from "./lease.js";
+import type { Outcome } from "./lease.js";
 import type { LockLease } from "./lock.js";
 import type { PoolUser } from "./pool-gate.js";
 
@@ -63,33 +63,34 @@ export interface Router {
   routeTo(key: object): Route | undefined;
 }
 
-/** On whose behalf the current code runs. */
-export interface Context {
+/**
+ * The transactions and locks on whose behalf the current code runs. A higher layer declares its own fields in a subtype. Other
+ * copies of the package read the same object, so the fields must keep their names.
+ */
+export interface Context extends Nesting, DriverCall {
   /** The transactions around the code, the innermost first. */
   readonly scopes: readonly Scope[];
   readonly locks: readonly LockLease[];
   /** The innermost transaction. It stays set after its end, so late work is refused. */
   readonly ambient?: Router | undefined;
-  /** The callbacks of registered libraries' own transactions, the innermost first. `owners` has sources or routing keys. */
-  readonly locals?: readonly { readonly running: boolean; readonly owners: readonly object[] }[] | undefined;
+  /** The outermost transaction around the code. It stays set in detached and separate work. */
+  readonly outermost?: Pick<Scope, "running">;
   /** Identifies the innermost call that has left a transaction. */
   readonly departure?: symbol | undefined;
+}
+
+interface Nesting {
+  /** The callbacks of registered libraries' own transactions, the innermost first. `owners` has sources or routing keys. */
+  readonly locals?: readonly { readonly running: boolean; readonly owners: readonly object[] }[] | undefined;
   /** The ids of the inner transactions that the code belongs to. */
   readonly blocks?: readonly number[] | undefined;
   /** The borrowers that the code belongs to, the innermost first. */
   readonly borrowers?: readonly Borrower[] | undefined;
-  /** The request of another service that the code handles. It stays set in detached and separate work. */
-  readonly request?: object | undefined;
-  /** Identifies the call of a middleware or handler that has started the code. */
-  readonly step?: { readonly startedAt: number } | undefined;
-  /** Each function ends the response's wait for one of the handlers around the code. */
-  readonly handlerEnds?: readonly (() => void)[] | undefined;
+}
+
+interface DriverCall {
   /** Set while an adapter takes a real connection from a registered pool. */
   readonly isAcquiring?: boolean;
-  /** The admission for a library's private pool, until that pool has taken it. */
-  readonly admissions?: Admit[];
-  /** The outermost transaction around the code. It stays set in detached and separate work. */
-  readonly outermost?: Pick<Scope, "running">;
   /** Set during a call of a handle. */
   readonly sender?: Owner | undefined;
   /** Set while a library ends its own record of a transaction. It is the lease of that branch. */

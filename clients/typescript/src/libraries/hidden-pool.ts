@@ -2,12 +2,17 @@
 // within the pool's `connect`.
 import { listLoadedPrototypes } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
-import { currentContext, runWith } from "../core/context.js";
+import { currentContext, runIn } from "../core/context.js";
 import type { Admit } from "../core/lease.js";
 import { pg } from "./pg.js";
 
 interface Pool {
   connect: (this: Pool, ...args: unknown[]) => unknown;
+}
+
+interface Admissions {
+  /** The context has the admission until the pool has taken it. */
+  readonly admissions?: Admit[];
 }
 
 const knownLibraries = new WeakSet();
@@ -16,7 +21,8 @@ const knownLibraries = new WeakSet();
 export function admitAtPool<T>(library: object, admit: Admit, take: () => T): T {
   if (!knownLibraries.has(library)) listLoadedPrototypes("pg-pool", "index.js").forEach(watchPoolClass);
   knownLibraries.add(library);
-  return runWith({ admissions: [admit] }, take);
+  const context = { ...currentContext(), admissions: [admit] };
+  return runIn(context, take);
 }
 
 /** Makes the pools of a class wait for the admission in the context. Other calls pass through. */
@@ -24,7 +30,7 @@ export function watchPoolClass(prototype: unknown): void {
   if (typeof (prototype as Partial<Pool> | undefined)?.connect !== "function") return;
   patchMethod(prototype as Pool, "connect", (connect, [callback], pool) => {
     // A new socket inherits the context, so only the first call may use the admission.
-    const admit = callback === undefined ? currentContext().admissions?.pop() : undefined;
+    const admit = callback === undefined ? (currentContext() as Admissions).admissions?.pop() : undefined;
     return admit ? admit(pool, pg.readPoolSize(pool)).then(() => connect()) : connect();
   });
 }

@@ -2,7 +2,7 @@ import { EventEmitter } from "node:events";
 
 import { shareState } from "../base/shared.js";
 import { markHandled } from "../base/time.js";
-import { currentContext, runOutside, runWith } from "../core/context.js";
+import { currentContext, runIn, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { takeProbe } from "./locate.js";
 import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
@@ -114,10 +114,8 @@ export class Guard {
       else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks, ambient, blocks, borrowers, request, step, departure } = context;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) =>
-        runWith({ scopes, locks, ambient, blocks, borrowers, request, step, departure }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runIn({ ...context, sender: undefined, isAcquiring: false }, () => callback?.apply(query, results));
       owner.accept(query);
     }
     return false;

@@ -6,8 +6,9 @@ import { checkNames } from "../../base/library.js";
 import type { Library } from "../../base/library.js";
 import { patchMethod } from "../../base/patch.js";
 import { shareState } from "../../base/shared.js";
-import { currentContext, runIn } from "../../core/context.js";
-import type { Context } from "../../core/context.js";
+import { runIn } from "../../core/context.js";
+import { currentHttpContext } from "./context.js";
+import type { HttpContext } from "./context.js";
 
 // The alternatives are the names in Express 4 and 5.
 export const library = {
@@ -49,7 +50,7 @@ type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 // The position of the request among the parameters of each method. The response and `next` follow it.
 const layerMethods = { handleRequest: 0, handleError: 1, handle_request: 0, handle_error: 1 };
 const patchedClasses = new WeakSet();
-const latestSteps = shareState("express.latestSteps", new WeakMap<object, Context>());
+const latestSteps = shareState("express.latestSteps", new WeakMap<object, HttpContext>());
 const errorListeners = shareState("express.errorListeners", new WeakMap<object, (error: unknown) => void>());
 // `next` treats every other truthy argument as an error.
 const skipSignals: unknown[] = ["route", "router"];
@@ -119,7 +120,7 @@ function patchLayerMethod(prototype: Record<string, Handler>, name: string, posi
   patchMethod(prototype, name, (proceed, args) => {
     const [request, next] = [args[position] as object, args[position + 2] as Handler];
     return runStep(request, findContext(request), () => {
-      const { step } = currentContext();
+      const { step } = currentHttpContext();
       const boundNext: Handler = (...reason) => {
         if (reason[0] && !skipSignals.includes(reason[0])) errorListeners.get(request)?.(reason[0]);
         return runStep(request, findContext(request, step), () => next(...reason));
@@ -130,7 +131,7 @@ function patchLayerMethod(prototype: Record<string, Handler>, name: string, posi
 }
 
 /** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
-export function runStep<T>(request: object, context: Context, run: () => T): T {
+export function runStep<T>(request: object, context: HttpContext, run: () => T): T {
   const latest = { ...context, step: { startedAt: performance.now() } };
   latestSteps.set(request, latest);
   return runIn(latest, run);
@@ -140,8 +141,8 @@ export function runStep<T>(request: object, context: Context, run: () => T): T {
  * Returns the context in which a request continues. A step may change the context, for example by beginning a transaction.
  * But it may also continue in the callback of a shared connection, with the context of the code that opened the connection.
  */
-function findContext(request: object, callingStep?: object): Context {
-  const [current, latest] = [currentContext(), latestSteps.get(request)];
+function findContext(request: object, callingStep?: object): HttpContext {
+  const [current, latest] = [currentHttpContext(), latestSteps.get(request)];
   if (!latest) return current;
   const isOwn = current.step ? [latest.step, callingStep].includes(current.step) : hasNewTransaction(current, latest);
   return isOwn ? current : latest;
@@ -151,6 +152,6 @@ function findContext(request: object, callingStep?: object): Context {
  * Reports whether a step has begun the request's transaction in a callback without context, such as a listener for "end".
  * A transaction that is older than the step, or serves another request's caller, belongs to other code.
  */
-function hasNewTransaction({ scopes: [scope], request }: Context, { ambient, step }: Context): boolean {
+function hasNewTransaction({ scopes: [scope], request }: HttpContext, { ambient, step }: HttpContext): boolean {
   return !ambient && !request && !!step && !!scope?.running && scope.startedAt >= step.startedAt;
 }

@@ -3,8 +3,9 @@ import { subscribe } from "node:diagnostics_channel";
 import type { IncomingMessage } from "node:http";
 
 import { shareState } from "../../base/shared.js";
-import { bindChannel, currentContext } from "../../core/context.js";
-import type { Context } from "../../core/context.js";
+import { bindChannel } from "../../core/context.js";
+import { currentHttpContext } from "./context.js";
+import type { HttpContext } from "./context.js";
 import { Handlers, hasForeignContext } from "./handlers.js";
 
 /** All channels receive the same object for one call of a handler. */
@@ -35,8 +36,8 @@ export function watchFastify(): void {
  * Returns the handler's context. If the context was lost, a hook may have worked outside the transaction. The handler then
  * runs in the failed transaction, which rejects its work.
  */
-function startHandler(call: HandlerCall): Context | undefined {
-  const [handlers, current] = [Handlers.of(call.request.raw), currentContext()];
+function startHandler(call: HandlerCall): HttpContext | undefined {
+  const [handlers, current] = [Handlers.of(call.request.raw), currentHttpContext()];
   if (!handlers) return hasForeignContext(call.request.raw) ? undefined : current;
   if (current.request !== call.request.raw) handlers.listeners.onLostContext();
   const { context, end } = handlers.start();

@@ -3,8 +3,9 @@ import type { ServerResponse } from "node:http";
 import { Http2ServerRequest } from "node:http2";
 
 import { shareState } from "../../base/shared.js";
-import { currentContext, runIn } from "../../core/context.js";
-import type { Context } from "../../core/context.js";
+import { runIn } from "../../core/context.js";
+import { currentHttpContext } from "./context.js";
+import type { HttpContext } from "./context.js";
 import { runStep, watchExpress } from "./express.js";
 import type { ExpressListeners } from "./express.js";
 
@@ -17,7 +18,7 @@ const byRequest = shareState("handlers", new WeakMap<IncomingMessage, Handlers>(
 
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 export class Handlers {
-  readonly #context: Context;
+  readonly #context: HttpContext;
   readonly #request: IncomingMessage;
   readonly #ends: Promise<void>[] = [];
   readonly #releases: (() => void)[] = [];
@@ -27,7 +28,7 @@ export class Handlers {
   }
 
   constructor(request: IncomingMessage, response: ServerResponse, readonly listeners: Listeners) {
-    this.#context = { ...currentContext(), request };
+    this.#context = { ...currentHttpContext(), request };
     this.#request = request;
     byRequest.set(request, this);
     // A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction.
@@ -42,7 +43,7 @@ export class Handlers {
   }
 
   /** Counts a handler as running until `end` is called, and returns its context. */
-  start(): { context: Context; end: () => void } {
+  start(): { context: HttpContext; end: () => void } {
     let end = (): void => undefined;
     this.#ends.push(new Promise((resolve) => this.#releases.push((end = resolve))));
     const outer = this.#findContext();
@@ -73,8 +74,8 @@ export class Handlers {
   }
 
   /** Returns the current context, or the request's first context if other middleware has lost it. */
-  #findContext(): Context {
-    return currentContext().request === this.#request ? currentContext() : this.#context;
+  #findContext(): HttpContext {
+    return currentHttpContext().request === this.#request ? currentHttpContext() : this.#context;
   }
 }
 
@@ -83,7 +84,7 @@ export class Handlers {
  * request, as of Fastify's `inject`, is a call within the process, so it belongs to the transaction around it.
  */
 export function hasForeignContext(request: object): boolean {
-  return !!currentContext().request && (request instanceof IncomingMessage || request instanceof Http2ServerRequest);
+  return !!currentHttpContext().request && (request instanceof IncomingMessage || request instanceof Http2ServerRequest);
 }
 
 function runHandler(request: IncomingMessage, handler: () => unknown): unknown {

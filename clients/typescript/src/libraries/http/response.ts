@@ -1,8 +1,8 @@
 import type { OutgoingHttpHeader, ServerResponse } from "node:http";
 
 import { markHandled } from "../../base/time.js";
-import { currentContext } from "../../core/context.js";
-import type { Context } from "../../core/context.js";
+import { currentHttpContext } from "./context.js";
+import type { HttpContext } from "./context.js";
 import { votesHeader } from "./headers.js";
 
 const maxBody = 16 << 20;
@@ -13,7 +13,7 @@ export class BufferedResponse {
   readonly ended: Promise<void>;
   isEnded = false;
   /** The context in which the handler has begun its response. */
-  headContext: Context | undefined;
+  headContext: HttpContext | undefined;
   readonly #response: ServerResponse;
   readonly #end: (body: Buffer | string) => void;
   readonly #chunks: Uint8Array[] = [];
@@ -100,7 +100,7 @@ export class BufferedResponse {
 
   #recordHead(status: number, rest: unknown[]): void {
     const response = this.#response;
-    this.headContext ??= currentContext();
+    this.headContext ??= currentHttpContext();
     response.statusCode = this.#headStatus = Math.max(status, this.#headStatus);
     if (typeof rest[0] === "string") response.statusMessage = rest[0];
     const headers = rest.find((value) => typeof value === "object") ?? {};
