@@ -1,4 +1,4 @@
-import { emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
+import { createWarnOnce, emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { createUnregisteredPolicy } from "./compat/unregistered.js";
@@ -130,7 +130,7 @@ export class Gavel {
   readonly #service: Service;
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
-  #hasWarnedOfCopy = false;
+  readonly #warnOfCopy = createWarnOnce();
   readonly #poolGate = new PoolGate();
   readonly #heldBranches = new HeldBranches();
   readonly #resourcesWithoutGrant = new Set<string>();
@@ -374,7 +374,7 @@ export class Gavel {
   /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
   #findOuter({ globalIsolation = "none", idempotencyKey, readOnly }: TransactionOptions & IdempotencyOptions): Ambient | undefined {
     const outer = Ambient.current();
-    if (this.#policy.ignoresOuter(outer)) return undefined;
+    if (this.#policy.ignoresOuter?.(outer)) return undefined;
     const { locals = [] } = currentContext();
     if (!outer && locals.find(({ owners }) => owners.some((owner) => registeredInCopy.has(owner)))?.running) {
       throw new TypeError(
@@ -384,10 +384,7 @@ export class Gavel {
     if (!outer && !locals[0]?.running) return undefined;
     if (!(outer instanceof Ambient)) {
       // A dependency may bring its own copy of this package, and cannot be given the outer client.
-      if (!this.#hasWarnedOfCopy) {
-        emitWarning("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
-      }
-      this.#hasWarnedOfCopy = true;
+      this.#warnOfCopy("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
       return undefined;
     }
     if (outer.policy !== this.#policy) {

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { abortedBy, CommittedError, LockHeldError, LockLostError, RefusedError } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
+import { StepQueue } from "./base/queue.js";
 import { endsWithin } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
 import { runBlock, runWith } from "./core/context.js";
@@ -67,18 +68,14 @@ export class TestMode implements Testing {
   }
 }
 
-interface Queue {
-  tail: Promise<unknown>;
-}
-
 // A separate transaction must not wait for the transaction around it, so each level has its own queue.
-const innerQueue = new AsyncLocalStorage<Queue>();
+const innerQueue = new AsyncLocalStorage<StepQueue>();
 
 /** The transaction around one test. The application's transactions are savepoints in it, and run one at a time. */
 export class Fixture extends Ambient {
   protected override readonly hasOutcome = false;
   readonly #resources = [...this.policy.sources.keys()];
-  readonly #queue: Queue = { tail: Promise.resolve() };
+  readonly #queue = new StepQueue();
   #savepoints = 0;
 
   async open(): Promise<void> {
@@ -97,14 +94,12 @@ export class Fixture extends Ambient {
     repairPatches();
     const queue = innerQueue.getStore() ?? this.#queue;
     const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey, isReadOnly);
-    const result = queue.tail.then(async () => runBlock(await this.begin(), async () => {
+    return queue.add(async () => runBlock(await this.begin(), async () => {
       const run = async () => await work();
-      const value = await innerQueue.run({ tail: Promise.resolve() }, () => runWith({ ambient }, run));
+      const value = await innerQueue.run(new StepQueue(), () => runWith({ ambient }, run));
       if (ambient.failure) throw ambient.failure;
       return value;
     }));
-    queue.tail = result.catch(() => undefined);
-    return result;
   }
 
   protected override refuseUnjoined(resource: string): Error {

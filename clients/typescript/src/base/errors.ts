@@ -198,6 +198,15 @@ export function emitWarning(what: string, cause: unknown): void {
   }
 }
 
+/** Returns an `emitWarning` that reports only its first call. */
+export function createWarnOnce(): typeof emitWarning {
+  let hasWarned = false;
+  return (what, cause) => {
+    if (!hasWarned) emitWarning(what, cause);
+    hasWarned = true;
+  };
+}
+
 // Why a coordinator rolls back although the work may succeed a moment later.
 const retryableReasons = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED", "CLIENT_LOST"];
 

@@ -1,23 +1,20 @@
-import { emitWarning } from "../base/errors.js";
+import { createWarnOnce } from "../base/errors.js";
 import type { Policy } from "../core/policy.js";
 
 /** Returns the policy of `new Gavel` before its first `register`: only explicit joins belong to a transaction. */
 export function createUnregisteredPolicy(): Policy {
-  let hasWarnedOfNesting = false;
+  const warnOnce = createWarnOnce();
   return {
     sources: new Map(),
     registrations: new WeakMap(),
     joinsByContext: false,
-    reusesJoins: false,
-    usesLibraryErrors: false,
+    refusesSecondJoin: true,
+    keepsErrorClass: true,
     adoptsOpenTransactions: true,
-    checksSavepoints: false,
+    ignoresSavepoints: true,
     ignoresOuter(outer) {
       if (outer?.policy.joinsByContext) return false;
-      if (outer?.isOpen && !hasWarnedOfNesting) {
-        hasWarnedOfNesting = true;
-        emitWarning("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
-      }
+      if (outer?.isOpen) warnOnce("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
       return true;
     },
   };

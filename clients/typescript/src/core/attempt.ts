@@ -19,7 +19,7 @@ import type { Block, Router } from "./context.js";
 import type { Branch, Delegate } from "./driver.js";
 import { warnOfLocalLevel } from "./isolation.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
-import type { PoolGate, PoolUser } from "./pool-gate.js";
+import type { PoolUser } from "./pool-gate.js";
 import type { Snapshots } from "./snapshots.js";
 import { State } from "./state.js";
 import type { Settings } from "./state.js";
@@ -68,7 +68,6 @@ export class Attempt {
   readonly #joining = new Set<string>();
   // The errors of pools that gave no connection.
   readonly #poolErrors = new Map<string, unknown>();
-  readonly #poolGate: PoolGate;
   readonly #poolUser: PoolUser;
   // Resources at which the program prepares the work.
   readonly #manual = new Set<string>();
@@ -82,7 +81,6 @@ export class Attempt {
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
     this.#canValidate = begun?.answer.validates ?? false;
-    this.#poolGate = settings.poolGate;
     this.#poolUser = {
       // A separate transaction must not wait for the transaction around it.
       names: currentContext().outermost?.running ? [] : (settings.resources ?? []),
@@ -186,7 +184,7 @@ export class Attempt {
 
   /** Gives a rollback that a database has caused the class that the library's own commit would throw. */
   async withLibraryClass(error: unknown): Promise<unknown> {
-    if (!this.state.policy.usesLibraryErrors || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
+    if (this.state.policy.keepsErrorClass || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
     const [lease, cause] = [this.#joined.get(error.resource)?.lease, findServerError(error)];
     if (lease && cause) reclassifyError(error, (await lease.wrapError?.(cause)) ?? cause);
     return error;
@@ -204,7 +202,7 @@ export class Attempt {
     const { id, phase, policy } = this.state;
     const registered = policy.sources.get(resource);
     if (this.state.failure) this.state.recordSkipped();
-    if (earlier && policy.reusesJoins && phase === "open") {
+    if (earlier && !policy.refusesSecondJoin && phase === "open") {
       if (earlier.source === source) return this.state.race(earlier.handle);
       if (earlier.registered && earlier.registered !== registered) {
         const text = `${nameOf(id)} was rolled back: the pool of ${resource} was replaced after it had joined; none of its changes remain`;
@@ -232,7 +230,7 @@ export class Attempt {
         throw new TypeError(`globalIsolation has no snapshot of ${resource}; name it in the outermost gavel.transaction`);
       }
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
-      const acquire = () => this.state.driver.leaseConnection(source, this, (...pool) => this.#awaitAdmission(resource, ...pool));
+      const acquire = () => this.settings.driver.leaseConnection(source, this, (...pool) => this.#awaitAdmission(resource, ...pool));
       acquired = runWith({ isAcquiring: true }, acquire);
     } catch (error) {
       // A program that does not wait for join goes on with the connection, outside the transaction.
@@ -323,7 +321,7 @@ export class Attempt {
    * connections go back then. If the function continues for long, the connections are closed instead.
    */
   #handleFailure(error: Error): void {
-    this.#poolGate.leave(this.#poolUser);
+    this.settings.poolGate.leave(this.#poolUser);
     for (const branch of this.#joined.values()) void branch.finish();
     const release = () => {
       // A client that the program has lent stays guarded until the function ends.
@@ -340,7 +338,7 @@ export class Attempt {
   }
 
   #addBranch(resource: string, lease: Lease): Branch {
-    const branch = this.state.driver.createBranch(resource, lease, this.state);
+    const branch = this.settings.driver.createBranch(resource, lease, this.state);
     this.#joined.set(resource, branch);
     if (this.#joined.size > 1 && this.settings.isolation === "serializable" && this.settings.globalIsolation === "none") warnOfLocalLevel();
     const answer = this.#enlisted.get(resource);
@@ -352,7 +350,7 @@ export class Attempt {
 
   async #awaitAdmission(resource: string, ...[pool, size = 0]: Parameters<Admit>): Promise<void> {
     this.state.check();
-    await this.#poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
+    await this.settings.poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
     this.state.check();
   }
 
@@ -365,13 +363,13 @@ export class Attempt {
         this.settings.heldBranches.relievePool(resource, size, this.state.id);
         return this.#checkOutage(resource);
       });
-      this.#poolGate.connect(this.#poolUser, resource);
+      this.settings.poolGate.connect(this.#poolUser, resource);
       this.checkOpen();
       return this.#addBranch(resource, lease);
     } catch (error) {
-      this.#poolGate.leave(this.#poolUser, resource);
+      this.settings.poolGate.leave(this.#poolUser, resource);
       void acquired.then(
-        (lease) => this.state.driver.createBranch(resource, lease, this.state).release({ kind: "rolled back", error }),
+        (lease) => this.settings.driver.createBranch(resource, lease, this.state).release({ kind: "rolled back", error }),
         () => undefined, // It is the same error, or it came after the failure.
       );
       this.#poolErrors.set(resource, error);
@@ -404,7 +402,7 @@ export class Attempt {
       state.scope.running = false;
       state.scope.poolUser = undefined;
       state.phase = "preparing";
-      this.#poolGate.leave(this.#poolUser);
+      this.settings.poolGate.leave(this.#poolUser);
     }
   }
 
@@ -551,7 +549,7 @@ export class Attempt {
   }
 
   #recordCommitError({ lease }: Branch, error: unknown): void {
-    if (this.state.policy.usesLibraryErrors) lease.onCommitError?.(findServerError(error));
+    if (!this.state.policy.keepsErrorClass) lease.onCommitError?.(findServerError(error));
   }
 
   /** Ends a failed transaction in this process. */
@@ -580,7 +578,7 @@ export class Attempt {
     }));
     await this.#abandonWork(thrown);
     // A library may have wrapped the advice in an error that does not show it.
-    const isStrayCommit = [thrown, failure].every((error) => sqlstate(error) === state.driver.sqlstates.strayCommit);
+    const isStrayCommit = [thrown, failure].every((error) => sqlstate(error) === this.settings.driver.sqlstates.strayCommit);
     const isRemoteConflict = state.isCallFailure && retryable(failure);
     const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
     if (!(state.failure instanceof HeuristicError)) {

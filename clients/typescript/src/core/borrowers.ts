@@ -11,9 +11,11 @@ export class Loan implements Borrower {
   readonly borrowers: readonly Borrower[] = [this, ...listBorrowers().filter(({ isTransaction }) => isTransaction)];
   #hasEnded = false;
 
-  /** Runs a call on the connection. */
-  run<T>(call: () => T): T {
-    return runWith({ borrowers: this.borrowers }, call);
+  /** Runs a call on the connection. `block` is the id of the connection's inner transaction, which may have no callback. */
+  run<T>(call: () => T, block?: number): T {
+    const outer = currentContext().blocks;
+    const blocks = block === undefined || outer?.includes(block) ? outer : [block, ...(outer ?? [])];
+    return runWith({ borrowers: this.borrowers, blocks }, call);
   }
 
   /** It may be repeated. */

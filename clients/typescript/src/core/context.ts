@@ -137,12 +137,6 @@ export function newBlockId(): number {
   return ++blockIds.last;
 }
 
-/** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
-export function runInBlock<T>(id: number | undefined, run: () => T): T {
-  const { blocks = [] } = currentContext();
-  return id === undefined || blocks.includes(id) ? run() : runWith({ blocks: [id, ...blocks] }, run);
-}
-
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
 export function runCallback<T>(changes: Partial<Context>, run: () => T): T {
   const { ambient, blocks = [] } = currentContext();

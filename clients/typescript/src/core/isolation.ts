@@ -1,5 +1,5 @@
 // The isolation levels, and the rules for combining them.
-import { emitWarning } from "../base/errors.js";
+import { createWarnOnce } from "../base/errors.js";
 
 /** An isolation level of SQL. It holds at each database, and not between them. */
 export type Isolation = "read committed" | "repeatable read" | "serializable";
@@ -21,7 +21,7 @@ export type GlobalIsolation = "none" | "read committed" | "repeatable read" | "s
 export const otherLevel =
   'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
 const levels: GlobalIsolation[] = ["none", "read committed", "repeatable read", "strict", "serializable"];
-let hasWarnedOfLocalLevel = false;
+const warnOnce = createWarnOnce();
 
 /** Throws a TypeError for an unknown level, and for a level of the branches that conflicts with it. */
 export function checkLevel(level: GlobalIsolation, isolation?: Isolation): void {
@@ -50,7 +50,5 @@ export function includesLevel(outer: GlobalIsolation, inner: GlobalIsolation): b
 }
 
 export function warnOfLocalLevel(): void {
-  if (hasWarnedOfLocalLevel) return;
-  hasWarnedOfLocalLevel = true;
-  emitWarning('isolation: "serializable" applies to each database alone', 'across databases, pass globalIsolation: "serializable"');
+  warnOnce('isolation: "serializable" applies to each database alone', 'across databases, pass globalIsolation: "serializable"');
 }

@@ -1,4 +1,4 @@
-/** The rules for joins. A client of `connect` always has a `Registry`; compat/unregistered.ts has the only other policy. */
+/** The rules for joins. A client of `connect` always has a `Registry`. Only compat/unregistered.ts sets the optional members. */
 export interface Policy {
   /** The pool or library instance of each registered resource. */
   readonly sources: ReadonlyMap<string, object>;
@@ -6,16 +6,16 @@ export interface Policy {
   readonly registrations: WeakMap<object, { readonly resource: string; readonly source: object }>;
   /** Work joins the transaction of its context. Test fixtures and called services need that. */
   readonly joinsByContext: boolean;
-  /** A second join of the same pool returns the same object. */
-  readonly reusesJoins: boolean;
-  /** A rollback that a database has caused gets the class of the library's error. */
-  readonly usesLibraryErrors: boolean;
+  /** A second join of the same pool throws, instead of returning the same object. */
+  readonly refusesSecondJoin?: true;
+  /** A rollback that a database has caused does not get the class of the library's error. */
+  readonly keepsErrorClass?: true;
   /** A client may join after its BEGIN. The earlier work then commits too. */
-  readonly adoptsOpenTransactions: boolean;
-  /** A rollback to a savepoint must not undo the work of another inner transaction. */
-  readonly checksSavepoints: boolean;
+  readonly adoptsOpenTransactions?: true;
+  /** A rollback to a savepoint may undo the work of another inner transaction. */
+  readonly ignoresSavepoints?: true;
   /** Reports whether a new transaction ignores the transactions around it. `outer` is the innermost transaction of gavel. */
-  ignoresOuter(outer: { readonly policy: Policy; readonly isOpen: boolean } | undefined): boolean;
+  ignoresOuter?(outer: { readonly policy: Policy; readonly isOpen: boolean } | undefined): boolean;
 }
 
 /** How one pool or instance of a library is routed. */
@@ -36,10 +36,6 @@ export class Registry implements Policy {
   readonly sources = new Map<string, object>();
   readonly registrations: Policy["registrations"] = new WeakMap();
   readonly joinsByContext = true;
-  readonly reusesJoins = true;
-  readonly usesLibraryErrors = true;
-  readonly adoptsOpenTransactions = false;
-  readonly checksSavepoints = true;
   readonly routings = new Map<string, Routing>();
 
   constructor(private readonly findRouting: (source: object) => Routing) {}
@@ -54,9 +50,5 @@ export class Registry implements Policy {
     this.routings.set(resource, routing);
     this.registrations.set(routing.key, { resource, source });
     registeredInCopy.add(source).add(routing.key);
-  }
-
-  ignoresOuter(): boolean {
-    return false;
   }
 }

@@ -73,7 +73,6 @@ export class State {
   id: string;
   readonly isPart: boolean;
   readonly isTest: boolean;
-  readonly driver: Driver<State>;
   /** The requests to other services that have no response yet. */
   pendingCalls = 0;
   /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
@@ -89,10 +88,8 @@ export class State {
   readonly sessions: { resource: string; session: string; joinedAt: number }[] = [];
   /** The branch that commits with a marker if the transaction has an id. */
   delegate: Delegate | undefined;
-  readonly resourcesWithoutGrant: Set<string>;
   /** A retry must begin at the coordinator. */
   needsCoordinator = false;
-  readonly hasRetries: boolean;
   readonly locks: readonly LockLease[];
   readonly scope: Scope = { running: true, startedAt: performance.now(), lent: new Map() };
   phase: "open" | "preparing" | "sealed" = "open";
@@ -107,33 +104,26 @@ export class State {
   mayHaveSkippedCleanup = false;
   #findPolicy: () => Policy;
   readonly #service: Service;
-  readonly #poolGate: PoolGate;
-  readonly #timeout: number;
   readonly #deadline: number;
   readonly #timer: NodeJS.Timeout;
   readonly #onFailure: (failure: Error) => void;
   readonly #racing = new Set<() => void>();
   readonly #onLockLoss = (error: LockLostError) => this.#interruptWork(this.#copyError(error));
 
-  constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
-    const { timeout, isolation, locks, hasRetries, resources = [], readOnly = false } = settings;
+  constructor(service: Service, readonly settings: Settings, onFailure: (failure: Error) => void) {
+    const { timeout, isolation, locks, resources = [], readOnly = false } = settings;
     const level = settings.isTest ? "none" : settings.globalIsolation;
     this.id = settings.partOf ?? "";
     this.isPart = settings.partOf !== undefined;
     this.foreignWork = Number(this.isPart);
     this.isTest = settings.isTest;
     this.#findPolicy = settings.findPolicy;
-    this.driver = settings.driver;
-    this.resourcesWithoutGrant = settings.resourcesWithoutGrant;
     this.isIsolated = level === "read committed";
     this.snapshots = needsSnapshots(level) ? new Snapshots(service, this, level, resources, readOnly) : undefined;
     // A reader's snapshots are already a prefix of the serial order, so it needs no predicate locks.
     this.isolation = readOnly ? "repeatable read" : isolation;
-    this.hasRetries = hasRetries;
     this.locks = locks;
     this.#service = service;
-    this.#poolGate = settings.poolGate;
-    this.#timeout = timeout;
     this.#onFailure = onFailure;
     this.#deadline = performance.now() + timeout;
     this.#timer = setTimeout(() => this.#failAtTimeout(), timeout).unref();
@@ -216,7 +206,7 @@ export class State {
 
   failAt(resource: string, cause: unknown): Error {
     if (resource && findServerError(cause)) this.recordError(resource, cause);
-    if (sqlstate(cause) === this.driver.sqlstates.endedInBlock) return this.failHeuristically(resource, cause);
+    if (sqlstate(cause) === this.settings.driver.sqlstates.endedInBlock) return this.failHeuristically(resource, cause);
     const error = abortedBy(this.id, resource, cause);
     return error instanceof LockLostError ? this.#interruptWork(error) : this.fail(error);
   }
@@ -340,9 +330,9 @@ export class State {
   }
 
   #failAtTimeout(): Error {
-    const advice = this.scope.poolUser && this.#poolGate.explainTimeout(this.scope.poolUser);
+    const advice = this.scope.poolUser && this.settings.poolGate.explainTimeout(this.scope.poolUser);
     return this.#interruptWork(new AbortedError(
-      `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
+      `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.settings.timeout))} ms; none of its ` +
         `changes remain${advice ? `; ${advice}` : ""}`,
       { id: this.id, reason: "TRANSACTION_EXPIRED" },
     ));

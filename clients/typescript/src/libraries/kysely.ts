@@ -3,7 +3,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { Loan } from "../core/borrowers.js";
-import { currentContext, newBlockId, runInBlock, runWith } from "../core/context.js";
+import { currentContext, newBlockId, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -138,7 +138,7 @@ async function borrowConnection(route: Route): Promise<Connection> {
   return {
     executeQuery: (query, ...rest) =>
       block.intercept(query.sql)?.then(() => ({ rows: [] })) ??
-      loan.run(() => runInBlock(block.id, () => executor.executeQuery(query, ...rest))),
+      loan.run(() => executor.executeQuery(query, ...rest), block.id),
     streamQuery: (...args) => executor.stream(...args),
     collectSessionInfo: delegate(real?.collectSessionInfo),
     cancelQuery: delegate(real?.cancelQuery),

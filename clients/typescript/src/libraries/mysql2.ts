@@ -2,7 +2,7 @@ import { AsyncResource } from "node:async_hooks";
 
 import { patchMethod } from "../base/patch.js";
 import { Loan } from "../core/borrowers.js";
-import { runInBlock, runOutside, runWith } from "../core/context.js";
+import { runOutside, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -131,7 +131,7 @@ async function borrowClient(route: Route): Promise<Connection> {
   const addCommand = (command: Command) => {
     const text = textOf(command);
     const done = text && (block.interceptModes(text) ?? block.intercept(text));
-    if (!done) return loan.run(() => runInBlock(block.id, () => connection.addCommand(command)));
+    if (!done) return loan.run(() => connection.addCommand(command), block.id);
     done.then(() => endCommand(command, null), (error: unknown) => endCommand(command, error as Error));
     return command;
   };

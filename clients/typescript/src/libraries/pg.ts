@@ -2,7 +2,6 @@ import { AsyncResource } from "node:async_hooks";
 
 import { patchMethod } from "../base/patch.js";
 import { Loan } from "../core/borrowers.js";
-import { runInBlock } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -69,7 +68,7 @@ async function borrowClient(route: Route): Promise<PgClient> {
   const [block, loan] = [new BlockInterceptor(route), new Loan()];
   const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
     const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
-    if (!done) return loan.run(() => runInBlock(block.id, () => client.query(config as string, ...(rest as []))));
+    if (!done) return loan.run(() => client.query(config as string, ...(rest as [])), block.id);
     const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
     return deliverResult(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
   };

@@ -1,7 +1,7 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
 import { shareState } from "../base/shared.js";
 import type { Loan } from "../core/borrowers.js";
-import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
+import { currentContext, newBlockId, runCallback } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
@@ -50,7 +50,7 @@ export function bindToBlock<T extends object>(id: number, loan: Loan, handle: T)
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
       if (typeof value !== "function" || key === "constructor") return value;
-      return (...args: unknown[]) => loan.run(() => runInBlock(id, (): unknown => value.apply(target, args)));
+      return (...args: unknown[]) => loan.run((): unknown => value.apply(target, args), id);
     },
   });
 }
@@ -80,7 +80,7 @@ const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
 /** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
 export class BlockInterceptor {
-  /** The block's id for `runInBlock`. */
+  /** The block's id for `Loan.run`. */
   id: number | undefined;
   #open: Promise<Block> | undefined;
   // The program expects this level at its next BEGIN, but the server ignores it until the branch has ended.

@@ -1,4 +1,4 @@
-import { emitWarning } from "../base/errors.js";
+import { createWarnOnce } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
@@ -74,7 +74,7 @@ interface SequelizeTransaction {
 
 // The transactions of `findOrCreate` calls with `transaction: null`.
 const detachedTransactions = new WeakSet();
-let hasWarnedOfNull = false;
+const warnOfNull = createWarnOnce();
 
 export function isSequelize(source: object): source is Sequelize {
   const { Sequelize: type } = source as { Sequelize?: unknown };
@@ -125,8 +125,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
 function optsOut(sequelize: Sequelize, options: Options | undefined): boolean {
   if (options?.transaction !== null || options.exception || !findRoute(sequelize)) return false;
   if (sequelize.Sequelize._cls) return true;
-  if (!hasWarnedOfNull) emitWarning("without useCLS, a query with transaction: null joins the transaction", "to leave it, use gavel.detached");
-  hasWarnedOfNull = true;
+  warnOfNull("without useCLS, a query with transaction: null joins the transaction", "to leave it, use gavel.detached");
   return false;
 }
 

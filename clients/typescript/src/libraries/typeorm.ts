@@ -5,7 +5,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { Loan, runOnLoan } from "../core/borrowers.js";
-import { newBlockId, runInBlock, runWith } from "../core/context.js";
+import { newBlockId, runWith } from "../core/context.js";
 import type { Block, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -135,7 +135,7 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
       return id === undefined ? runner.manager : bindToBlock(id, loan, runner.manager);
     },
     query(this: QueryRunner, ...args: [string]) {
-      return loan.run(() => runInBlock(id, () => runner.query.apply(this, args)));
+      return loan.run(() => runner.query.apply(this, args), id);
     },
     // After the transaction, the error of `connect` names the cure.
     isReleased: false,

@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 
 import { abortedBy, describeError, emitWarning, InDoubtError } from "../base/errors.js";
+import { StepQueue } from "../base/queue.js";
 import { endsWithin, formatDuration, onSettled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { holdBorrowers } from "../core/borrowers.js";
@@ -64,7 +65,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   #transaction: XaTransaction | OrdinaryTransaction | undefined;
   #ownsSession = false;
   #barrier: Barrier | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #steps = new StepQueue();
   #queued = 0;
   // It belongs to the running command, if that command has no callback.
   #readAhead: ReadAhead | undefined;
@@ -94,7 +95,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
 
   begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
     const state = this.#state;
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       try {
         state.check();
         if (state.locks.length > 0) throw new TypeError("MySQL and MariaDB cannot check the token of a lock; lock a row in the transaction");
@@ -112,7 +113,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   assign(answer: BranchAnswer): void {
-    const { resourcesWithoutGrant } = this.#state;
+    const { resourcesWithoutGrant } = this.#state.settings;
     if (isGrantable(answer)) resourcesWithoutGrant.delete(this.resource);
     else if (this.#delegate) {
       resourcesWithoutGrant.add(this.resource);
@@ -137,12 +138,12 @@ export class MysqlBranch implements Branch, Delegate, Owner {
 
   readIsolation(): Promise<string | undefined> {
     this.#readAhead?.start();
-    return this.#enqueueStep(() => this.#loadIsolation());
+    return this.#steps.add(() => this.#loadIsolation());
   }
 
   /** No constraint is deferred. */
   async checkConstraints(): Promise<void> {
-    await this.#enqueueStep(() => this.#checkProcedures());
+    await this.#steps.add(() => this.#checkProcedures());
     this.#state.check();
   }
 
@@ -170,12 +171,12 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   drain(): Promise<unknown> {
-    return this.#tail;
+    return this.#steps.tail;
   }
 
   /** Without a transaction id, it only gets ready for `commitPlainly`. */
   prepare(): Promise<void> {
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       const [state, xa] = [this.#state, this.#xa];
       await this.#checkProcedures();
       state.check();
@@ -204,7 +205,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   checkGuard(): Promise<void> {
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       this.#state.check();
       await this.#delegate?.end();
     });
@@ -212,7 +213,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
 
   insertMarker(grant: Grant): Promise<void> {
     const state = this.#state;
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       state.check();
       await state.watch(this.resource, this.#requireDelegate().insertMarker(state.id, grant), "before prepare");
     });
@@ -231,7 +232,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   async commitAttached(): Promise<boolean> {
-    const commit = this.#enqueueStep(async () => this.isAttached && (await this.#endAttached("COMMIT", text.LATE_COMMIT_MILLIS)));
+    const commit = this.#steps.add(async () => this.isAttached && (await this.#endAttached("COMMIT", text.LATE_COMMIT_MILLIS)));
     this.#commitsInBackground = !(await endsWithin(cleanupTimeout, commit));
     return !this.#commitsInBackground && (await commit);
   }
@@ -240,11 +241,11 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
       // Only the session can prove that a waiting procedure has committed nothing.
-      if (this.#delegate?.mayHaveCommitted && !(await endsWithin(killDelay, this.#tail))) {
+      if (this.#delegate?.mayHaveCommitted && !(await endsWithin(killDelay, this.#steps.tail))) {
         await this.#session.interrupt();
-        await endsWithin(cleanupTimeout, this.#tail);
+        await endsWithin(cleanupTimeout, this.#steps.tail);
       }
-      while (!(await endsWithin(killDelay, this.#tail))) {
+      while (!(await endsWithin(killDelay, this.#steps.tail))) {
         if (this.#ownsSession && this.#session.isBusy && !this.evidence) await this.#session.kill();
       }
       if (this.#status === "open") await this.#cleanUp(() => this.#rollBack());
@@ -286,15 +287,9 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     return this.#delegate;
   }
 
-  #enqueueStep<T>(step: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(step);
-    this.#tail = result.catch(() => undefined);
-    return result;
-  }
-
   /** Adds a step whose error fails the transaction before the next step. */
   #enqueueWork(step: () => Promise<unknown>): void {
-    this.#tail = this.#tail.then(step).catch((error: unknown) => this.#state.failAt(this.resource, error));
+    void this.#steps.add(step, (error: unknown) => this.#state.failAt(this.resource, error));
   }
 
   /** The program gets only this view, so its late statements cannot reach the connection's next user. */
@@ -335,7 +330,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
       this.#status = "clean";
       state.check();
     }
-    this.mayDelegate = session.mayDelegate && !state.resourcesWithoutGrant.has(this.resource);
+    this.mayDelegate = session.mayDelegate && !state.settings.resourcesWithoutGrant.has(this.resource);
   }
 
   #createTransaction(answer: BranchAnswer | undefined): XaTransaction | OrdinaryTransaction {
@@ -499,7 +494,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
       if (await this.#session.tryRun(text.CHECK_IDLE, text.IN_TRANSACTION).catch(() => true)) throw error;
       this.#mayBeRolledBack = false;
     }
-    if (this.#state.policy.checksSavepoints) for (const command of commands) this.#savepoints.record(error ? undefined : command);
+    if (!this.#state.policy.ignoresSavepoints) for (const command of commands) this.#savepoints.record(error ? undefined : command);
   }
 
   async #prepareXa(xa: XaTransaction): Promise<void> {

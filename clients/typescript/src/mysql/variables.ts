@@ -6,7 +6,7 @@
 // replacement fails instead. A variable that only a procedure names cannot be saved either, and causes a warning.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { emitWarning } from "../base/errors.js";
+import { createWarnOnce } from "../base/errors.js";
 import { matchOutsideQuotes } from "../base/scanner.js";
 import { SessionValues } from "../core/borrowers.js";
 import type { Value } from "../core/borrowers.js";
@@ -47,7 +47,7 @@ export interface Usage {
 
 /** The variables of one branch's session. */
 export class SessionVariables {
-  #hasWarned = false;
+  readonly #warnOnce = createWarnOnce();
   readonly #values = new SessionValues();
   // The values that the session has now.
   readonly #current = new Map<string, Value>();
@@ -87,9 +87,8 @@ export class SessionVariables {
     const isReplaced = (name: string) => this.#values.findExpected([name], borrowers) !== this.#current.get(name);
     const unassigned = [...reads].find((name) => name.startsWith("@") && !this.#current.has(name));
     // The variable may be older than the transaction. Its value is right then, so the statement must run.
-    if (unassigned && !this.#hasWarned && isReplaced(hiddenVariables)) {
-      this.#hasWarned = true;
-      emitWarning(`${unassigned} may have the value of another task`, "concurrent tasks have called procedures on one connection; assign the variable before the CALL");
+    if (unassigned && isReplaced(hiddenVariables)) {
+      this.#warnOnce(`${unassigned} may have the value of another task`, "concurrent tasks have called procedures on one connection; assign the variable before the CALL");
     }
     const replaced = [...reads].find(isReplaced);
     return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;

@@ -1,5 +1,6 @@
 import { abortedBy, emitWarning, sqlstate } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
+import { StepQueue } from "../base/queue.js";
 import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { listBorrowers } from "../core/borrowers.js";
@@ -62,7 +63,7 @@ export class Branch implements Owner {
   // The statements before the guard, for as long as the branch has sent nothing.
   #deferredBegin: string[] | undefined;
   #barrier: Barrier | undefined;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #steps = new StepQueue();
   // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
   #isPinned = false;
   // No statement of the program would have taken the snapshot yet.
@@ -98,7 +99,7 @@ export class Branch implements Owner {
   /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
   begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
     const pinned = markHandled(this.#pinClient());
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       try {
         if (!this.#isPinned) await this.#state.race(pinned);
         this.#checkVersion();
@@ -119,7 +120,7 @@ export class Branch implements Owner {
     if (this.#answer) return;
     this.#answer = answer;
     if (!this.#isPromoted) return;
-    void this.#enqueueStep(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
+    void this.#steps.add(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
   }
 
   handle(): PgClient {
@@ -150,9 +151,8 @@ export class Branch implements Owner {
       return;
     }
     this.#isUsed = true;
-    this.#tail = this.#tail
-      .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#executeQuery(query)))
-      .catch((error: unknown) => this.#state.failAt(this.resource, error));
+    const execute = () => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#executeQuery(query));
+    void this.#steps.add(execute, (error: unknown) => this.#state.failAt(this.resource, error));
   }
 
   isEnding({ ending }: Context): boolean {
@@ -173,12 +173,12 @@ export class Branch implements Owner {
 
   /** Waits for the statements that were accepted. */
   drain(): Promise<unknown> {
-    return this.#tail;
+    return this.#steps.tail;
   }
 
   /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
   prepare(): Promise<void> {
-    return this.#enqueueStep(async () => {
+    return this.#steps.add(async () => {
       this.isReader = this.#deferredBegin !== undefined;
       if (this.isReader) return;
       if (this.#session.status === "E" && this.#error) throw this.#error;
@@ -217,7 +217,7 @@ export class Branch implements Owner {
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
       if (this.#isPinned && !this.#session.isIdle) await this.#session.interrupt();
-      await this.#tail;
+      await this.#steps.tail;
       if (this.#isPinned) await this.#rollBack();
     })());
   }
@@ -270,12 +270,6 @@ export class Branch implements Owner {
     return !this.#level.startsWith("read ");
   }
 
-  #enqueueStep<T>(step: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(step);
-    this.#tail = result.catch(() => undefined);
-    return result;
-  }
-
   async #pinClient(): Promise<void> {
     const clients = new Set<Client>();
     const probing = locateClient(this.lease.connection as PgClient, this.lease.isBegun ? 1 : 2, (client) => {
@@ -290,7 +284,7 @@ export class Branch implements Owner {
       if ("connectionParameters" in this.lease.connection) checkNames(library, "client", this.lease.connection);
       throw new TypeError(
         "the connection does not lead to a client of pg 8 or newer. For another driver, use beginStatements and " +
-          "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })",
+          "prepareStatements; if pg is bundled, pass it: connect(pools, { pg })",
       );
     }
     if (clients.size > 1 || this.guard?.isReleased) {
@@ -323,7 +317,7 @@ export class Branch implements Owner {
       this.#isPinned = false;
       throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
     }
-    if (this.#state.hasRetries && !canRestart) {
+    if (this.#state.settings.hasRetries && !canRestart) {
       throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
     }
     const { snapshots } = this.#state;
@@ -567,7 +561,7 @@ export class Branch implements Owner {
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    if (this.#state.policy.checksSavepoints) trackSavepoints(this.#savepoints, tags, textOf(query, this.guard?.client) ?? "");
+    if (!this.#state.policy.ignoresSavepoints) trackSavepoints(this.#savepoints, tags, textOf(query, this.guard?.client) ?? "");
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

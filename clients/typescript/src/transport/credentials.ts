@@ -4,7 +4,7 @@ import https from "node:https";
 import { join } from "node:path";
 import { createSecureContext } from "node:tls";
 
-import { describeError, emitWarning } from "../base/errors.js";
+import { describeError, createWarnOnce } from "../base/errors.js";
 import { endsWithin } from "../base/time.js";
 import { CallError } from "./api.js";
 
@@ -37,7 +37,7 @@ export async function buildAuthorization(token: Token, timeout: number): Promise
 export class SecurePool {
   readonly #directory: string | undefined;
   #version = "";
-  #hasWarned = false;
+  #warnOnce = createWarnOnce();
   #agent: https.Agent;
 
   constructor(tls: TLS | undefined) {
@@ -54,8 +54,7 @@ export class SecurePool {
       if (this.#directory !== undefined) this.#reloadFiles(this.#directory);
     } catch (error) {
       // A renewal writes one file at a time, so the key may not match the certificate yet.
-      if (!this.#hasWarned) emitWarning("the TLS files could not be reloaded, so the previous files stay in use", error);
-      this.#hasWarned = true;
+      this.#warnOnce("the TLS files could not be reloaded, so the previous files stay in use", error);
     }
     return this.#agent;
   }
@@ -70,7 +69,7 @@ export class SecurePool {
     const previous = this.#agent;
     this.#agent = loadAgent(directory);
     this.#version = version;
-    this.#hasWarned = false;
+    this.#warnOnce = createWarnOnce();
     // Running requests finish, and then their connections close.
     previous.maxFreeSockets = 0;
     closeIdle(previous);
