@@ -9,14 +9,12 @@
 //
 // Exit: 0 moved, 1 not moved, 5 not known yet: gavel tx show ID tells it later.
 
-import { Gavel, InDoubtError } from "@gavel-tx/client";
+import { connect, InDoubtError } from "@gavel-tx/client";
 import pg from "pg";
 
-// With plainCommit, a transaction at one database needs no coordinator, and has no id.
-const gavel = new Gavel({ plainCommit: true });
 const bankA = new pg.Pool({ connectionString: process.env.BANK_A });
 const bankB = new pg.Pool({ connectionString: process.env.BANK_B });
-gavel.register({ bank_a: bankA, bank_b: bankB });
+const gavel = connect({ bank_a: bankA, bank_b: bankB });
 
 async function transfer(from, to, amount) {
   await gavel.transaction(["bank_a", "bank_b"], async () => {

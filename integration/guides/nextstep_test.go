@@ -105,11 +105,11 @@ func (r *setupReader) pasteNode(said string) string {
 	file := filepath.Join(languages.Node(r, root), "main.mjs")
 	return r.writeProgram(said, file, `
 import pg from "pg";
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 const [poolA, poolB] = ["BANK_A", "BANK_B"].map(
   (v) => new pg.Pool({ connectionString: process.env[v], allowExitOnIdle: true }));
 async function work(a, b) { await a.query(DEBIT); await b.query(CREDIT); }
-const gavel = new Gavel().register({ bank_a: poolA, bank_b: poolB });
+const gavel = connect({ bank_a: poolA, bank_b: poolB });
 await gavel.transaction(["bank_a", "bank_b"], () => work(poolA, poolB));
 `) + fmt.Sprintf("node %q\n", file)
 }

@@ -26,6 +26,11 @@ func TestTypeScript(t *testing.T) {
 	r.copyProgram("node")
 	offline := "GAVEL_URL=http://" + testmain.RefusingAddr(t) + " "
 
+	// A loaded machine can exceed the guide's timeout.
+	r.replace("timeout: 5000", "timeout: 50000")
+	r.write("transfer.mjs", "{{typescript.md: import pg}}")
+	r.expectAtomic("node transfer.mjs", transferred)
+
 	r.expect(offline+"node steps.mjs useTLS", transferred)
 	r.expect("node steps.mjs publish", `message reports nightly {"total":2000}`)
 	r.expect("node steps.mjs isolate", "")

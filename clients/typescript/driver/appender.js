@@ -1,13 +1,13 @@
 // Runs the transactions of the serializable storm. integration/isolation/appender_test.go describes the protocol.
 import { createInterface } from "node:readline";
 
-import { CommittedError, Gavel, HeuristicError, InDoubtError, sqlstate } from "@gavel-tx/client";
+import { CommittedError, connect, HeuristicError, InDoubtError, sqlstate } from "@gavel-tx/client";
 import pg from "pg";
 
 const config = JSON.parse(process.env.GAVEL_TEST_APPENDER ?? "");
 const openPool = (connectionString) => new pg.Pool({ connectionString }).on("error", (error) => console.error(error.message));
 const pools = Object.fromEntries(Object.entries(config.DSNs).map(([name, dsn]) => [name, openPool(dsn)]));
-const gavel = new Gavel({ url: config.HTTP, globalIsolation: "serializable", plainCommit: true }).register(pools);
+const gavel = connect(pools, { url: config.HTTP, globalIsolation: "serializable" });
 
 async function serveRequest({ Worker, Databases, ReadOnly, Calls }) {
   const report = (State, fields = {}) => console.log(JSON.stringify({ Worker, State, ...fields }));

@@ -13,7 +13,7 @@ import { inspect } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-import { AbortedError, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
+import { AbortedError, connect, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
 import fastify from "fastify";
 import pg from "pg";
 import { Sequelize } from "sequelize";
@@ -47,7 +47,7 @@ async function beginUnmanaged(name, { db, library }) {
 async function open(t, name) {
   const { library } = await import(`./libraries/${name}.js`);
   const [db, id] = [await library.open(url), randomUUID()];
-  const gavel = new Gavel({ plainCommit: true }).register({ bank_a: db });
+  const gavel = connect({ bank_a: db });
   t.after(() => gavel.testing.rollback().then(() => closers[name](db)));
   await observer.query("INSERT INTO acct VALUES ($1, 0)", [id]);
   const direct = library.direct?.(db) ?? db;
@@ -537,7 +537,7 @@ test("a service must be registered, and needs its caller's global isolation", as
   };
   await assert.rejects(call(new Gavel()), /answered 500/);
   await assert.rejects(call(gavel), AbortedError);
-  await call(new Gavel({ globalIsolation: "read committed" }).register({ bank_a: db }));
+  await call(connect({ bank_a: db }, { globalIsolation: "read committed" }));
   await assert.rejects(gavel.lock(randomUUID(), () => call(gavel)), /token of a lock/);
   await expect(1);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Gavel, InDoubtError } from "@gavel-tx/client";
+import { connect, Gavel, InDoubtError } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 
@@ -10,7 +10,7 @@ process.env.NODE_ENV = "test";
 
 async function openBank(t, options = {}) {
   const [a, b, account] = [await openLibrary(t, "pg"), await openLibrary(t, "pg", urls[1]), await createAccount()];
-  const gavel = new Gavel({ plainCommit: true, ...options }).register({ bank_a: a.db, bank_b: b.db });
+  const gavel = connect({ bank_a: a.db, bank_b: b.db }, options);
   const [addA, addB] = [a, b].map(({ run }) => () => run(account.increment).then(() => "ran"));
   return { ...account, gavel, a, addA, addB };
 }

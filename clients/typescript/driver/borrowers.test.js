@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { banks, openLibrary, urls } from "./bank.js";
 import { isMysql, openPool } from "./libraries/common.js";
@@ -18,7 +18,7 @@ const replaced = /would return the result of another statement/;
 /** Returns a registered library at one bank, with a new table of purchases and a new table of their items. */
 async function openShop(t, name, bank = 0) {
   const { library, db, run } = await openLibrary(t, name, urls[bank], 4);
-  const gavel = new Gavel().register({ [banks[bank]]: library.findSource?.(db) ?? db });
+  const gavel = connect({ [banks[bank]]: library.findSource?.(db) ?? db });
   t.after(() => gavel.close());
   const [purchase, item] = ["purchase", "item"].map((table) => `${table}_${randomUUID().slice(0, 8)}`);
   await observers[bank].query(`CREATE TABLE ${purchase} (id serial PRIMARY KEY, buyer text); CREATE TABLE ${item} (purchase int, buyer text)`);

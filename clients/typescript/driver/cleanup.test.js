@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { banks, fail, openLibrary, urls } from "./bank.js";
 import { isMysql } from "./libraries/common.js";
@@ -16,7 +16,7 @@ const conflict = "SELECT refuse('40001')";
 async function openPools(t, name = "pg") {
   const sides = [await openLibrary(t, name, urls[0], 1), await openLibrary(t, name, urls[1], 1)];
   const [bank_a, bank_b] = sides.map(({ library, db }) => library.findSource?.(db) ?? db);
-  const gavel = new Gavel().register({ bank_a, bank_b });
+  const gavel = connect({ bank_a, bank_b });
   t.after(() => gavel.close());
   const listSessions = () => Promise.all(sides.map(async ({ run }) => /"id":"?(\d+)/.exec(JSON.stringify(await run(readSession)))?.[1]));
   const keepsSessions = async (work) => {

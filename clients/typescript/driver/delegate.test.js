@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { AbortedError, Gavel, HeuristicError, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
+import { AbortedError, connect, HeuristicError, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
 import mysql from "mysql2";
 
 import { endsTransaction, mayHideCommit, split } from "../dist/mysql/text.js";
@@ -39,7 +39,7 @@ async function openBank(t, { name = "pg", intercept = /** @type {Function} */ ((
     return (await intercept(method, body, forward)) ?? await forward();
   });
   const [a, b, account] = [await openLibrary(t, "pg", urls[0], 1), await openLibrary(t, name, urls[1], size), await createAccount()];
-  const gavel = new Gavel({ url, patience }).register({ bank_a: a.db, bank_b: b.library.findSource?.(b.db) ?? b.db });
+  const gavel = connect({ bank_a: a.db, bank_b: b.library.findSource?.(b.db) ?? b.db }, { url, patience });
   t.after(() => gavel.close());
   let steps = [];
   onStatement = (command, connection) => {

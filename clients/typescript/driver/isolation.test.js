@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 
-import { Gavel, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
+import { connect, Gavel, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 import { closers, openPool } from "./libraries/common.js";
@@ -13,7 +13,7 @@ const isConflict = (error) => sqlstate(error) === "40001" && retryable(error);
 
 async function openBank(t, options = {}, name = "pg") {
   const [a, b, account] = [await openLibrary(t, name), await openLibrary(t, name, urls[1]), await createAccount()];
-  const gavel = new Gavel({ plainCommit: true, globalIsolation: "serializable", ...options }).register({ bank_a: a.db, bank_b: b.db });
+  const gavel = connect({ bank_a: a.db, bank_b: b.db }, { globalIsolation: "serializable", ...options });
   const run = (work, more = {}) => gavel.transaction(banks, work, more);
   const select = `SELECT bal::int FROM acct WHERE id = '${account.id}'`;
   const read = async (db) => (await db.query(select)).rows[0].bal;
@@ -75,7 +75,7 @@ test("more callers than connections finish", async (t) => {
   const { increment, read, readBalances } = await openBank(t);
   const [a, b] = urls.map((url) => openPool(url, 2));
   t.after(() => Promise.all([a.end(), b.end()]));
-  const gavel = new Gavel({ globalIsolation: "serializable" }).register({ bank_a: a, bank_b: b });
+  const gavel = connect({ bank_a: a, bank_b: b }, { globalIsolation: "serializable" });
   await Promise.all(Array.from({ length: 8 }, () => [
     gavel.transaction(["bank_b", "bank_a"], () => b.query(increment).then(() => a.query(increment)), { retries: 100 }),
     gavel.transaction([], async () => assert.equal(await read(a), await read(b)), { readOnly: true }),

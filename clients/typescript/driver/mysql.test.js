@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { AbortedError, Gavel, retryable, sqlstate } from "@gavel-tx/client";
+import { AbortedError, connect, Gavel, retryable, sqlstate } from "@gavel-tx/client";
 import knex from "knex";
 import mysql from "mysql2/promise";
 
@@ -16,7 +16,7 @@ process.env.NODE_ENV = "test";
 async function openBank(t, name = "pg", options = {}, size = 3) {
   const sides = [await openLibrary(t, name, urls[0], size), await openLibrary(t, name, urls[1], size)];
   const [bank_a, bank_b] = sides.map(({ library, db }) => library.findSource?.(db) ?? db);
-  const [gavel, account] = [new Gavel(options).register({ bank_a, bank_b }), await createAccount()];
+  const [gavel, account] = [connect({ bank_a, bank_b }, options), await createAccount()];
   t.after(() => gavel.close());
   const addBoth = () => Promise.all(sides.map(({ run }) => run(account.increment)));
   return { ...account, gavel, sides, addBoth, pool: bank_b, duplicate: `INSERT INTO acct VALUES ('${account.id}', 0)` };
@@ -271,7 +271,7 @@ test("a deadlock that a procedure has swallowed is retryable", async (t) => {
 });
 
 test("a registered database commits alone without plainCommit, and a key commits once", async (t) => {
-  const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t), recordWarnings(t)];
+  const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t, "pg", { plainCommit: false }), recordWarnings(t)];
   const work = (tx) => pool.query(increment).then(() => tx.id !== "");
   const runOnce = () => gavel.transaction(["bank_b"], work, { idempotencyKey: id });
   assert.deepEqual([await gavel.transaction(["bank_b"], work), await runOnce(), await runOnce()], [false, true, undefined]);

@@ -21,6 +21,11 @@ function outcomeOf(error) {
   return { kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error), wait_sql: error?.waitSql };
 }
 
+/** Reports whether a program joins a client that has an open transaction, which only the older mode accepts. */
+function joinsAfterBegin({ variant = "", steps = [] }) {
+  return ["set-before", "level-before"].includes(variant) || steps.some(joinsAfterBegin);
+}
+
 const kept = new Map();
 
 /** Returns what was made for the same key before. */
@@ -41,16 +46,17 @@ export class Program {
   response = { status: 200, amount: 0 };
   /** @type {string[] | undefined} */
   signals;
+  client = /** @type {gavel.Gavel} */ ({});
 
   static async run(request) {
     const { library } = await import(`./libraries/${request.library.replace("pg-traced", "pg-client")}.js`);
-    let program;
+    const program = new Program(request, library);
+    const sources = request.registered && { bank_a: await program.findSource("bank_a"), bank_b: await program.findSource("bank_b") };
     try {
-      program = new Program(request, library);
+      program.connect(sources);
     } catch (error) {
       return { client: outcomeOf(error) };
     }
-    if (request.registered) program.client.register({ bank_a: await program.findSource("bank_a"), bank_b: await program.findSource("bank_b") });
     if (request.test_mode) program.client.testing.localCommits();
     await program.steps(request, {});
     await Promise.all(program.spawned);
@@ -58,16 +64,23 @@ export class Program {
   }
 
   constructor(request, library) {
-    const { library: name, coordinators: url, patience_ms: patience, connect_timeout_ms: connectTimeout, databases } = request;
-    const { global_isolation: globalIsolation, plain_commit: plainCommit, tls, token, token_file: file } = request;
-    const tokenProvider = file && (() => readFile(file, "utf8"));
-    const options = { url, patience, connectTimeout, globalIsolation, plainCommit, tls, token, tokenProvider };
+    const { library: name, databases } = request;
     this.library = library;
     this.settings = request;
-    this.key = [options, file, request.registered && [name, databases, request.test_mode]];
-    /** @type {gavel.Gavel} */
-    this.client = keep(this.key, () => new gavel.Gavel(options));
     this.open = (resource) => keep([name, databases[resource]], () => library.open(databases[resource]));
+  }
+
+  connect(sources) {
+    const { library: name, coordinators: url, patience_ms: patience, connect_timeout_ms: connectTimeout, databases } = this.settings;
+    const { global_isolation: globalIsolation, plain_commit: plainCommit, tls, token, token_file: file } = this.settings;
+    const tokenProvider = file && (() => readFile(file, "utf8"));
+    const options = { url, patience, connectTimeout, globalIsolation, tls, token, tokenProvider };
+    const isOlderMode = !sources && (!plainCommit || joinsAfterBegin(this.settings));
+    this.key = [options, plainCommit, isOlderMode, file, sources && [name, databases, this.settings.test_mode]];
+    this.client = keep(this.key, () => {
+      if (isOlderMode) return new gavel.Gavel({ ...options, plainCommit });
+      return gavel.connect(sources, plainCommit ? options : { ...options, plainCommit: false });
+    });
   }
 
   async findSource(resource) {
@@ -88,7 +101,7 @@ export class Program {
   transaction(step) {
     const { variant, timeout_ms: timeout, retries, isolation, global_isolation: globalIsolation } = step;
     const { resources = ["bank_a", "bank_b"] } = step;
-    const options = { timeout, retries, isolation, globalIsolation, separate: variant === "separate" };
+    const options = { timeout, retries, isolation, globalIsolation, idempotencyKey: step.key, separate: variant === "separate" };
     const run = (work) => this.client.transaction(resources, work, options);
     if (this.settings.registered) return this.inContext(step, run);
     const join = (a, b) => run(async (tx) => {
@@ -171,6 +184,7 @@ export class Program {
   async serve() {
     const handle = async (request, response) => {
       const program = new Program(this.settings, this.library);
+      program.client = this.client;
       await program.steps(/** @type {object} */ (await json(request)), {});
       response.writeHead(program.response.status).end(Buffer.alloc(program.response.amount));
     };

@@ -11,7 +11,7 @@ import { inspect, promisify } from "node:util";
 import { runInNewContext } from "node:vm";
 
 import {
-  AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
+  AbortedError, connect, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
 import { emitWarning } from "../dist/base/errors.js";
@@ -242,6 +242,15 @@ test("a gateway's response grants no lock", async (t) => {
 test("wait leaves a plain commit in doubt", async (t) => {
   const { url } = await coordinator(t, committed);
   await assert.rejects(new Gavel({ url, plainCommit: true }).wait(""), InDoubtError);
+});
+
+test("connect needs no coordinator for one database, and inner transactions join without pools", async (t) => {
+  const { url, calls } = await coordinator(t, forbidden);
+  const gavel = connect(undefined, { url, plainCommit: undefined });
+  await gavel.transaction(["bank_a"], async (outer) => assert.equal(await gavel.transaction([], async (inner) => inner), outer));
+  assert.deepEqual(calls, []);
+  await assert.rejects(connect({}, { url, plainCommit: false }).transaction(["bank_a"], async () => {}), RefusedError);
+  assert.throws(() => connect(/** @type {{}} */ ({ url })), /second argument of connect/);
 });
 
 test("the SQL of a branch matches the common vectors", () => {

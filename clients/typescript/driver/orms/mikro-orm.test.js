@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, urls } from "../bank.js";
 import { load, testPropagation } from "./propagation.js";
@@ -19,7 +19,7 @@ async function open(t) {
   const { em } = orms[0];
   return {
     orms,
-    gavel: new Gavel().register({ bank_a: orms[0], bank_b: orms[1] }),
+    gavel: connect({ bank_a: orms[0], bank_b: orms[1] }),
     local: (work, propagation, isolationLevel) => em.transactional(work, { propagation: propagation?.toLowerCase(), isolationLevel }),
     run: (text, bank = 0) => orms[bank].em.execute(text),
     watch: (events) => em.getContext().getEventManager().registerSubscriber({
@@ -66,5 +66,5 @@ test("only a fork leaves a transaction, and gavel's transaction must begin first
 test("a version without a required name is refused", async (t) => {
   const { orms: [orm] } = await open(t);
   t.mock.method(orm.em, "getDriver", () => ({ getConnection: () => ({}) }), { times: 2 });
-  assert.throws(() => new Gavel().register({ bank_a: orm }), /MikroORM.* has no getKnex or getClient/);
+  assert.throws(() => connect({ bank_a: orm }), /MikroORM.* has no getKnex or getClient/);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, recordWarnings, urls } from "../bank.js";
 import { load, testPropagation } from "./propagation.js";
@@ -12,7 +12,7 @@ library.initializeTransactionalContext({ storageDriver: process.env.STORAGE_DRIV
 
 async function open(t) {
   const sources = await Promise.all(urls.map((url) => new DataSource({ type: "postgres", url, poolSize: 3 }).initialize()));
-  const gavel = new Gavel().register({ bank_a: sources[0], bank_b: sources[1] });
+  const gavel = connect({ bank_a: sources[0], bank_b: sources[1] });
   for (const [i, name] of ["default", "other"].entries()) {
     library.addTransactionalDataSource({ name, dataSource: sources[i] });
     t.after(() => (library.deleteDataSourceByName(name), sources[i].destroy()));

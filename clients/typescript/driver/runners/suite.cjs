@@ -2,13 +2,13 @@
 const { readdirSync, writeFileSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-const { AbortedError, Gavel } = require("@gavel-tx/client");
+const { AbortedError, connect } = require("@gavel-tx/client");
 const { Kysely, PostgresDialect } = require("kysely");
 const pg = require("pg");
 
 const bankA = new pg.Pool({ connectionString: process.env.BANK_A });
 const bankB = new Kysely({ dialect: new PostgresDialect({ pool: new pg.Pool({ connectionString: process.env.BANK_B }) }) });
-const gavel = new Gavel().register({ bank_a: bankA, bank_b: bankB });
+const gavel = connect({ bank_a: bankA, bank_b: bankB });
 const id = `runner ${process.pid}`;
 
 const transfer = (amount) => gavel.transaction(["bank_a", "bank_b"], async () => {

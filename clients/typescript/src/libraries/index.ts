@@ -51,6 +51,6 @@ export function findRouting(source: object): Routing {
   }
   throw new TypeError(
     "register takes a pool of pg or mysql2, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize, MikroORM or " +
-      "PrismaClient. Pass a single client of pg to tx.join",
+      "PrismaClient. Pass a single client of pg to tx.join, and options as the second argument of connect",
   );
 }

@@ -128,7 +128,7 @@ const cures: Record<string, string> = {
   CheckForSessionAndXactLocks: "use different keys for session-level and transaction-level advisory locks",
 };
 const defaultCure =
-  "move temporary objects, exported snapshots and foreign tables to a transaction at one database, with plainCommit; " +
+  "move temporary objects, exported snapshots and foreign tables to a transaction at one database, with a plain commit; " +
   "in Sequelize, replace findOrCreate with upsert";
 const initCure = "run gavel init with --application for the current role";
 /** The cures for a failed INSERT_MARK, by SQLSTATE. */

@@ -1,4 +1,4 @@
-import { Gavel } from "@gavel-tx/client";
+import { connect, Gavel } from "@gavel-tx/client";
 import { INestApplication, Module, OnApplicationShutdown } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { DataSource } from "typeorm";
@@ -16,8 +16,7 @@ import { ReservationsController, Stock, StockService } from "./stock";
     {
       provide: Gavel,
       inject: [DataSource],
-      // With plainCommit, a request without a caller's transaction needs no coordinator.
-      useFactory: (stock: DataSource) => new Gavel({ plainCommit: true }).register({ stock }),
+      useFactory: (stock: DataSource) => connect({ stock }),
     },
   ],
 })

@@ -1,5 +1,5 @@
 // Sends one request to an application of NestJS, whose handler has no transaction code.
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 import { Controller, Module, Post } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 
@@ -15,7 +15,7 @@ Post()(Transfers.prototype, "create", { value: Transfers.prototype.create });
 Controller()(Transfers);
 Module({ controllers: [Transfers] })(Bank);
 
-const gavel = new Gavel({ plainCommit: true }).register({ bank_a: poolA, bank_b: poolB });
+const gavel = connect({ bank_a: poolA, bank_b: poolB });
 const app = await NestFactory.create(Bank, { logger: ["error"] });
 // {{typescript-applications.md: useGlobalInterceptors}}
 await app.listen(0, "127.0.0.1");

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import http from "node:http";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 import express from "express";
 
 import { poolA as orders } from "./pools.cjs";
@@ -13,7 +13,6 @@ const handle = (_, response) => credit().then(() => response.end());
 
 async function startService(framework) {
   const address = { host: "127.0.0.1", port: Number(process.env.SERVICE_PORT) };
-  const gavel = new Gavel();
   const app = express();
   const servers = { express: app };
   const createServer = (listener) => (servers.http = http.createServer(listener));
@@ -27,7 +26,7 @@ async function startService(framework) {
 }
 
 await startService(process.argv[2]);
-const gavel = new Gavel({ plainCommit: true }).register({ bank_a: orders });
+const gavel = connect({ bank_a: orders });
 const headers = { "content-type": "application/json" };
 const body = "{}";
 // {{typescript-applications.md: gavel.wrapFetch}}

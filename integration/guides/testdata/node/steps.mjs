@@ -1,12 +1,12 @@
 // Runs the code of the TypeScript guides that needs only pg. The argument names the step.
 import assert from "node:assert/strict";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { debit, poolA, poolB, transfer } from "./pools.cjs";
 
 const pools = { bank_a: poolA, bank_b: poolB };
-const createClient = () => new Gavel({ plainCommit: true }).register(pools);
+const createClient = () => connect(pools);
 
 const steps = {
   async useTLS() {
@@ -29,7 +29,7 @@ const steps = {
     assert.equal(total, 2000);
   },
   async useOtherDriver() {
-    const gavel = new Gavel({ plainCommit: true });
+    const gavel = connect();
     const client = await poolA.connect();
     const connection = { run: (sql) => client.query(sql) };
     const work = ({ run }) => run(debit);
@@ -37,7 +37,7 @@ const steps = {
     client.release();
   },
   async execute() {
-    const gavel = new Gavel();
+    const gavel = connect();
     // {{clients.md: gavel.execute([}}
   },
   async leave() {

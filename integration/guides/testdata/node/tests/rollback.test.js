@@ -1,8 +1,8 @@
-const { Gavel } = require("@gavel-tx/client");
+const { connect } = require("@gavel-tx/client");
 
 const { poolA, poolB, transfer } = require("../pools.cjs");
 
-const gavel = new Gavel().register({ bank_a: poolA, bank_b: poolB });
+const gavel = connect({ bank_a: poolA, bank_b: poolB });
 // {{typescript-applications.md: gavel.testing.begin}}
 
 test.each([1, 2])("transfer %d starts from the same data", async () => {
