@@ -154,7 +154,7 @@ test("another database fails the join of a second one", async (t) => {
 });
 
 test("a hidden commit is reported, and the rest rolls back", async (t) => {
-  for (const body of ["COMMIT", "DROP TABLE IF EXISTS missing", "SET autocommit = 1"]) {
+  for (const body of ["COMMIT", "DROP TABLE IF EXISTS missing", "SET autocommit = 1", "SET autocommit = 1; SET autocommit = 0"]) {
     const { gavel, addB, calls, transfer, createProcedure, expect } = await openBank(t);
     const call = await createProcedure(body);
     await assert.rejects(gavel.transaction([], () => addB().then(call), { retries: 1 }), isHazard);
@@ -178,7 +178,7 @@ test("work after a hidden commit rolls back", async (t) => {
 
 test("after a CALL, a lost session is a rollback only if the counts prove it", async (t) => {
   const { addB, transfer, after, createProcedure, expect } = await openBank(t);
-  const [harmless, commits] = [await createProcedure("DO 1"), await createProcedure("START TRANSACTION")];
+  const [harmless, commits] = [await createProcedure("SET @unused = 1"), await createProcedure("START TRANSACTION")];
   after(/^CALL/, /^UPDATE/, faults.reply);
   await assert.rejects(transfer(() => harmless().then(addB)), (error) => !isHazard(error));
   after(/^CALL/, /^UPDATE/, faults.reply);
@@ -186,6 +186,30 @@ test("after a CALL, a lost session is a rollback only if the counts prove it", a
   after(/^CALL/, faults.reply);
   await assert.rejects(transfer(commits), isHazard);
   await expect(0, 2);
+});
+
+test("the client's own SET statements neither imitate nor hide a commit", async (t) => {
+  const { gavel, addA, addB, createProcedure, expect } = await openBank(t);
+  const refuse = await createProcedure("SIGNAL SQLSTATE '45000'");
+  for (const [end, isExpected] of /** @type {const} */ ([["ROLLBACK", isConflict], ["COMMIT", isHazard]])) {
+    const call = await createProcedure(end);
+    // CHECK_IDLE follows the error, and LOCK follows the second join.
+    await assert.rejects(gavel.transaction([], () => addB().then(refuse).catch(addA).then(call)), isExpected);
+  }
+  await expect(0, 1);
+});
+
+test("a routine's write fails loudly if the delegate turns out to be read-only", async (t) => {
+  const intercept = async (_, __, forward) => {
+    const answer = await forward();
+    return new Response(JSON.stringify(await answer.json(), (_, at) => (at?.resource === "bank_b" ? { ...at, readOnly: true } : at)), answer);
+  };
+  const { gavel, increment, addA, createProcedure, expect } = await openBank(t, { intercept });
+  const call = await createProcedure(increment);
+  const transfer = () => gavel.transaction([], () => call().then(addA));
+  await assert.rejects(transfer(), isConflict);
+  await assert.rejects(transfer(), (error) => sqlstate(error) === "25006");
+  await expect(0, 0);
 });
 
 test("a waiting CALL is interrupted, so its rollback is proven", async (t) => {

@@ -28,7 +28,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   #evidence: Evidence | undefined;
   #markedAt = Infinity;
   #restoresAutocommit = false;
-  // The count of transaction ends before statements that may hide one, until it is compared with the count after them.
+  // The count of possible commits before statements that may hide one, until it is compared with the count after them.
   #countBefore: number | undefined;
   #mayHaveCommitted = false;
   #isGuardIntact = false;
@@ -68,12 +68,15 @@ export class DelegateTransaction extends OrdinaryTransaction {
   async watchStatements(statements: string[], connection: Connection): Promise<boolean> {
     if (statements.some(mayHideCommit) || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
       if (this.#countBefore !== undefined) return false;
-      this.#countBefore = await this.session.countBoundaries();
+      await this.session.run(text.SET_CALL_GUARD);
+      this.#countBefore = await this.session.countCommits();
       return true;
     }
     // The next statement may wait for a lock, and its session may then be killed. The counts are lost with the session.
     if (this.#countBefore === undefined || statements.every((statement) => readsResult.test(statement))) return false;
-    if (!(await this.#compareCounts())) throw createError("40001", lostGuard);
+    await this.#checkCalls();
+    // A procedure may have turned autocommit on, and the next statement would then commit.
+    if (!((await this.session.readStatus()) & serverStatus.inTransaction)) throw createError("40001", lostGuard);
     return true;
   }
 
@@ -117,7 +120,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
 
   override async rollBack(): Promise<boolean> {
     this.#isGuardIntact ||= await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT);
-    if (!this.#isGuardIntact && this.#countBefore !== undefined) await this.#compareCounts();
+    if (!this.#isGuardIntact && this.#countBefore !== undefined) await this.#checkCalls();
     await this.session.run(text.ROLLBACK);
     return true; // `mayHaveCommitted` has the result, which is also valid after an error.
   }
@@ -132,14 +135,11 @@ export class DelegateTransaction extends OrdinaryTransaction {
     }
   }
 
-  /** Reports whether a transaction is open. Only the guard can tell whether it is still the same. */
-  async #compareCounts(): Promise<boolean> {
-    const status = await this.session.readStatus();
-    // The server does not count SET autocommit = 1 as a commit.
-    const isAutocommit = (status & serverStatus.autocommit) !== 0;
-    this.#mayHaveCommitted ||= isAutocommit || (await this.session.countBoundaries()) !== this.#countBefore;
+  /** The counts come first, because the check of the call's guard drops the procedure's savepoints. */
+  async #checkCalls(): Promise<void> {
+    const isCounted = (await this.session.countCommits()) !== this.#countBefore;
+    this.#mayHaveCommitted ||= isCounted && !(await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT));
     this.#countBefore = undefined;
-    return (status & serverStatus.inTransaction) !== 0;
   }
 
   #requireName(): NamedBranch {

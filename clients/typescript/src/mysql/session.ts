@@ -36,6 +36,8 @@ export class Session {
   readonly #sent = new WeakSet<Command>();
   #server: Server | undefined;
   #identifiedAt = -Infinity;
+  // The SET statements of this package that the server has certainly counted.
+  #ownSets = 0;
   #abortCommand: ((error: Error) => void) | undefined;
 
   static of(connection: Connection): Session {
@@ -102,7 +104,9 @@ export class Session {
 
   /** Runs one statement of this package. The program's query format and type casts do not apply. */
   run(sql: string): Promise<unknown> {
-    return runQuery(this.#connection, sql, (command) => void this.send(command, (error) => error));
+    const result = runQuery(this.#connection, sql, (command) => void this.send(command, (error) => error));
+    if (sql.startsWith("SET ")) result.then(() => this.#ownSets++, (error: unknown) => errorNumber(error) === text.IN_TRANSACTION && this.#ownSets++);
+    return result;
   }
 
   /** Runs a statement, and reports false if it fails with one of these error numbers. */
@@ -125,7 +129,7 @@ export class Session {
   identify(branch: BranchAnswer | undefined): Promise<void> {
     return this.#loadFacts(branch, async () => {
       if (!branch) return await (this.mayDelegate ? this.#readIdentityIfAny() : this.#readRow(text.READ_SERVER));
-      const row = await this.#readRow(text.IDENTIFY).catch((error: unknown) => this.explainSetup(error));
+      const row = await this.#readIdentity().catch((error: unknown) => this.explainSetup(error));
       if (row.length === 0) throw await this.#createSetupError("the table gavel.identity is empty");
       return row;
     });
@@ -158,14 +162,19 @@ export class Session {
   }
 
   /** Counts the session's BEGIN, COMMIT, ROLLBACK and DDL statements, including those that have failed in a procedure. */
-  async countBoundaries(): Promise<number> {
-    const rows = await this.run(text.COUNT_ENDS);
+  async countBoundaries(query = text.COUNT_ENDS): Promise<number> {
+    const rows = await this.run(query);
     return (rows as string[][]).reduce((sum, [, count]) => sum + Number(count), 0);
+  }
+
+  /** Counts the program's statements that may have committed. That includes each SET, which may have turned autocommit on. */
+  async countCommits(): Promise<number> {
+    return (await this.countBoundaries(text.COUNT_COMMITS)) - this.#ownSets;
   }
 
   /** Throws the error of a statement on gavel's tables, with the cure if the set-up is incomplete. */
   async explainSetup(error: unknown): Promise<never> {
-    if (!text.NO_ACCESS.includes(errorNumber(error))) throw error;
+    ignoreNoAccess(error);
     throw await this.#createSetupError("the tables of the database gavel are missing, or this account may not use them", error);
   }
 
@@ -234,13 +243,14 @@ export class Session {
     await this.run(text.COMMIT);
   }
 
+  async #readIdentity(): Promise<string[]> {
+    return (await this.#readRow(text.IDENTIFY).catch(ignoreNoAccess)) ?? await this.#readRow(text.IDENTIFY_WITHOUT_OPT_IN);
+  }
+
   /** Returns a row of IDENTIFY, or a row of READ_SERVER without gavel's tables. A branch that needs them reports that fault. */
   async #readIdentityIfAny(): Promise<string[]> {
-    const row = await this.#readRow(text.IDENTIFY).catch((error: unknown) => {
-      if (text.NO_ACCESS.includes(errorNumber(error))) return [];
-      throw error;
-    });
-    return row.length > 0 ? row : await this.#readRow(text.READ_SERVER);
+    const row = await this.#readIdentity().catch(ignoreNoAccess);
+    return row?.length ? row : await this.#readRow(text.READ_SERVER);
   }
 
   async #readRow(sql: string): Promise<string[]> {
@@ -259,6 +269,10 @@ export function runQuery(connection: Connection, sql: string, send = (command: C
     const type = connection.constructor as ConnectionClass;
     send(type.createQuery({ sql, ...asStrings }, undefined, (error, result) => (error ? reject(error) : resolve(result)), connection.config));
   });
+}
+
+function ignoreNoAccess(error: unknown): undefined {
+  if (!text.NO_ACCESS.includes(errorNumber(error))) throw error;
 }
 
 /** Opens a connection with the same settings. It bypasses the pool, which may be exhausted. */
