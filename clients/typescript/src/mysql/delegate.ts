@@ -31,7 +31,6 @@ export class DelegateTransaction extends OrdinaryTransaction {
   // The count of possible commits before statements that may hide one, until it is compared with the count after them.
   #countBefore: number | undefined;
   #mayHaveCommitted = false;
-  #isGuardIntact = false;
 
   /** `left` returns the milliseconds until the timeout. */
   constructor(session: Session, private readonly answer: BranchAnswer | undefined, private readonly left: () => number) {
@@ -40,7 +39,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
 
   /** Reports whether the client cannot prove that a rollback has undone all work. */
   get mayHaveCommitted(): boolean {
-    return !this.#isGuardIntact && (this.#mayHaveCommitted || this.#countBefore !== undefined);
+    return !this.isGuardIntact && (this.#mayHaveCommitted || this.#countBefore !== undefined);
   }
 
   /** The next transaction does not identify the server, but it must notice a new position and the end of the opt-in. */
@@ -93,7 +92,6 @@ export class DelegateTransaction extends OrdinaryTransaction {
     await super.end().catch((error: unknown) => {
       throw errorNumber(error) === text.UNKNOWN_SAVEPOINT ? createError("40001", lostGuard) : error;
     });
-    this.#isGuardIntact = true;
   }
 
   async insertRow(): Promise<void> {
@@ -119,8 +117,8 @@ export class DelegateTransaction extends OrdinaryTransaction {
   }
 
   override async rollBack(): Promise<boolean> {
-    this.#isGuardIntact ||= await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT);
-    if (!this.#isGuardIntact && this.#countBefore !== undefined) await this.#checkCalls();
+    this.isGuardIntact ||= await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT);
+    if (!this.isGuardIntact && this.#countBefore !== undefined) await this.#checkCalls();
     await this.session.run(text.ROLLBACK);
     return true; // `mayHaveCommitted` has the result, which is also valid after an error.
   }

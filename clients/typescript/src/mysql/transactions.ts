@@ -120,7 +120,7 @@ export class XaTransaction extends NamedBranch {
 export class OrdinaryTransaction {
   readonly startStatement = "START TRANSACTION";
   readonly commitStatement = text.COMMIT;
-  #hasEnded = false;
+  protected isGuardIntact = false;
 
   constructor(protected readonly session: Session) {}
 
@@ -131,11 +131,11 @@ export class OrdinaryTransaction {
 
   async end(): Promise<void> {
     await this.session.run(text.CHECK_GUARD);
-    this.#hasEnded = true;
+    this.isGuardIntact = true;
   }
 
   async rollBack(): Promise<boolean> {
-    const isSame = this.#hasEnded || (await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT));
+    const isSame = this.isGuardIntact || (await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT));
     await this.session.run(text.ROLLBACK);
     return isSame;
   }
