@@ -28,31 +28,14 @@ READ_SERVER = (
 #: Is READ_SERVER with system, position, and whether the database has opted in as a
 #: delegate. It precedes XA START, because a SERIALIZABLE branch would keep the row locked.
 IDENTIFY = (
-    "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
-    "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
-    "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
-    "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
-    "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
-    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
-    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
-    "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
-    "BINARY)), 1), UUID_SHORT(), `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE "
-    "name = CONCAT('delegate.', GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), "
-    "1))) FROM gavel.identity"
+    READ_SERVER + ", `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE name = CONCAT('delegate.', "
+    "GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1))) FROM gavel.identity"
 )
 
 #: Replaces IDENTIFY after NO_ACCESS. An account that may not read gavel.branch can still
 #: use XA.
 IDENTIFY_WITHOUT_OPT_IN = (
-    "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
-    "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
-    "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
-    "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
-    "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
-    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
-    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
-    "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
-    "BINARY)), 1), UUID_SHORT(), `system`, high, 0 FROM gavel.identity"
+    READ_SERVER + ", `system`, high, 0 FROM gavel.identity"
 )
 
 #: Returns whether this account can write a durable marker. It is slow, so it is sent only
@@ -196,9 +179,6 @@ WRONG_XA_STATE = 1399
 #: XA START has found an open transaction.
 OUTSIDE_XA = 1400
 
-#: XA START has found a branch of this name.
-DUPLICATE_XID = 1440
-
 #: SET TRANSACTION has found an open transaction.
 IN_TRANSACTION = 1568
 
@@ -210,9 +190,6 @@ DUPLICATE_KEY = 1062
 
 #: CHECK_GUARD has found another transaction.
 UNKNOWN_SAVEPOINT = 1305
-
-#: KILL_SESSION has found no such session.
-UNKNOWN_SESSION = 1094
 
 #: How long the result of IDENTIFY is cached. The position advances, and a dump can be
 #: restored while the connection is open.

@@ -236,11 +236,6 @@ AFTER_QUERIES_BLOCK = (
     "ERRCODE = '0A000'; END IF; END IF; END"
 )
 
-#: Returns "true" on a standby.
-IS_STANDBY = (
-    "SELECT pg_catalog.pg_is_in_recovery()::text"
-)
-
 #: The first statement of the transaction that raises tokens.
 RAISE_MODES = (
     "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE"
@@ -333,11 +328,6 @@ STATE_STRAY_COMMIT = (
 #: From CHECK or CLOSE_GUARD: the open transaction is not the branch.
 STATE_ENDED = (
     "34000"
-)
-
-#: Is STATE_ENDED for a DO.
-STATE_ENDED_IN_BLOCK = (
-    "GV001"
 )
 
 #: From CHECK: this is not the registered database.

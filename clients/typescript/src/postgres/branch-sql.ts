@@ -33,15 +33,6 @@ export const OPEN_UNTAGGED =
 export const TAG =
   "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)";
 
-/** Returns a row above READ COMMITTED. */
-export const KEEPS_SNAPSHOT =
-  "SELECT WHERE NOT " +
-  "pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')";
-
-/** Returns the marker of the open transaction. */
-export const READ_MARKER =
-  "SELECT pg_catalog.current_setting('gavel.branch', true)";
-
 /** Returns an empty string if the transaction has not written. */
 export const READ_XID =
   "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')";
@@ -179,14 +170,6 @@ export const FIND_LOST_GUARD =
   "SELECT WHERE pg_catalog.current_setting('gavel.branch', true) = $1 AND NOT EXISTS " +
   "(SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard')";
 
-/** Returns how many table locks the program has, and how many of them block writers. */
-export const COUNT_LOCKS =
-  "SELECT count(*)::text, count(*) FILTER (WHERE mode ~ " +
-  "'^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')::text FROM pg_catalog.pg_locks " +
-  "JOIN pg_catalog.pg_class c ON c.oid = relation WHERE locktype = 'relation' AND pid = " +
-  "pg_catalog.pg_backend_pid() AND relnamespace::regnamespace::text <> 'gavel' AND " +
-  "(relation >= 16384 OR mode <> 'AccessShareLock')";
-
 /** The body of a DO that refuses a SERIALIZABLE branch with an XID but no query yet. */
 export const AFTER_LEADS_BLOCK =
   "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
@@ -205,10 +188,6 @@ export const AFTER_QUERIES_BLOCK =
   "SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be prepared, " +
   "because PostgreSQL would keep its predicate locks: lock the table IN EXCLUSIVE MODE', " +
   "ERRCODE = '0A000'; END IF; END IF; END";
-
-/** Returns "true" on a standby. */
-export const IS_STANDBY =
-  "SELECT pg_catalog.pg_is_in_recovery()::text";
 
 /** The first statement of the transaction that raises tokens. */
 export const RAISE_MODES =
@@ -246,14 +225,6 @@ export const CHECK_FENCE =
 /** The routine of the warning that a commit has stopped waiting for its standby. */
 export const STANDBY_WAIT_ROUTINE =
   "SyncRepWaitForLSN";
-
-/** Waits until the synchronous standbys have all visible commits. */
-export const AWAIT_STANDBY =
-  "SELECT pg_catalog.set_config('client_min_messages', 'warning', true) || " +
-  "pg_catalog.set_config('synchronous_commit', CASE " +
-  "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
-  "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', " +
-  "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''";
 
 /** Waits until the data shows the outcome of a plain commit. */
 export const AWAIT_WRITERS =

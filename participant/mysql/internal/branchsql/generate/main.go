@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,6 +38,8 @@ type syntax struct {
 	text, number, set string
 	// plus joins the literals of a long text.
 	plus string
+	// unused names the constants that the file omits, because its client does not use them.
+	unused []string
 }
 
 var syntaxes = []syntax{{
@@ -49,6 +52,7 @@ var syntaxes = []syntax{{
 	number:  "  static final int %s = %s;",
 	set:     "  static final Set<Integer> %s = Set.of(%s);",
 	plus:    "\n      + ",
+	unused:  []string{"KILL_SESSION", "DUPLICATE_XID", "UNKNOWN_SESSION", "BAD_SETTINGS"},
 }, {
 	path:    "clients/typescript/src/mysql/branch-sql.ts",
 	start:   "// " + header + "\n// " + summary + "\n",
@@ -57,6 +61,7 @@ var syntaxes = []syntax{{
 	number:  "export const %s = %s;",
 	set:     "export const %s = [%s];",
 	plus:    " +\n  ",
+	unused:  []string{"DUPLICATE_XID"},
 }, {
 	path:    "clients/python/gavel/_mysql/branch_sql.py",
 	start:   "# " + header + "\n" + `"""` + summary + `"""` + "\n\n# fmt: off\n",
@@ -65,11 +70,15 @@ var syntaxes = []syntax{{
 	number:  "%s = %s",
 	set:     "%s = {%s}",
 	plus:    "\n    ",
+	unused:  []string{"DUPLICATE_XID", "UNKNOWN_SESSION"},
 }}
 
 func (s syntax) renderFile() string {
 	var b strings.Builder
 	declare := func(doc, format, name, value string) {
+		if slices.Contains(s.unused, name) {
+			return
+		}
 		lines := splitLines(doc)
 		for i, line := range lines {
 			lines[i] = strings.TrimSpace(line)
@@ -77,11 +86,15 @@ func (s syntax) renderFile() string {
 		fmt.Fprintf(&b, "\n%s\n"+format+"\n", s.comment(lines), name, value)
 	}
 	for _, c := range branchsql.Texts() {
-		lines := splitLines(c.Value)
+		value, prefix := c.Value, ""
+		if rest, ok := strings.CutPrefix(value, branchsql.ReadServer); ok && rest != "" {
+			value, prefix = rest, "READ_SERVER + "
+		}
+		lines := splitLines(value)
 		for i, line := range lines {
 			lines[i] = strconv.Quote(line)
 		}
-		declare(c.Doc, s.text, c.Name, strings.Join(lines, s.plus))
+		declare(c.Doc, s.text, c.Name, prefix+strings.Join(lines, s.plus))
 	}
 	for _, c := range branchsql.Numbers() {
 		declare(c.Doc, s.number, c.Name, strconv.Itoa(c.Value))

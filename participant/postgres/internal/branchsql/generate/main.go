@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,8 +40,20 @@ func renderFiles() map[string]string {
 	}
 }
 
-func listConstants() []branchsql.Constant {
-	return append(branchsql.Statements(), branchsql.Patterns()...)
+// A client's file omits the constants that the client does not use.
+var (
+	unusedInPython     = strings.Fields("IS_STANDBY STATE_ENDED_IN_BLOCK")
+	unusedInTypeScript = strings.Fields(`KEEPS_SNAPSHOT READ_MARKER COUNT_LOCKS IS_STANDBY
+		AWAIT_STANDBY`)
+	unusedInJava = strings.Fields(`OPEN OPEN_UNTAGGED SEAL_READER CHECK_JDBC KEEPS_SNAPSHOT
+		CHECK_BLOCK CHECK_MARKER_BLOCK SET_MARKER SHOW_MARKER SET_IDLE_LIMIT SET_APPLICATION
+		RESTORE_APPLICATION FIND_LOST_GUARD AWAIT_STANDBY STATE_ENDED_IN_BLOCK FETCH_PATTERN
+		ONCE_MODE_PATTERN END_PATTERN`)
+)
+
+func listConstants(omitted []string) []branchsql.Constant {
+	return slices.DeleteFunc(append(branchsql.Statements(), branchsql.Patterns()...),
+		func(c branchsql.Constant) bool { return slices.Contains(omitted, c.Name) })
 }
 
 // renderGo writes the keywords for the Go scanner, which cannot import package branchsql.
@@ -56,7 +69,7 @@ func renderGo() string {
 func renderPython() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# %s\n\"\"\"%s\"\"\"\n\n# fmt: off\n", header, summary)
-	for _, c := range listConstants() {
+	for _, c := range listConstants(unusedInPython) {
 		fmt.Fprintf(&b, "\n#: %s\n%s = (\n    %s\n)\n", c.Doc, c.Name, quote(c.Text, "\n    "))
 	}
 	return b.String()
@@ -65,7 +78,7 @@ func renderPython() string {
 func renderTypeScript() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "// %s\n// %s\n", header, summary)
-	for _, c := range listConstants() {
+	for _, c := range listConstants(unusedInTypeScript) {
 		fmt.Fprintf(&b, "\n/** %s */\nexport const %s =\n  %s;\n", c.Doc, c.Name,
 			quote(c.Text, " +\n  "))
 	}
@@ -88,14 +101,19 @@ final class BranchSql {
   /** A text for a PreparedStatement, and the number of the argument, from 1, for each "?". */
   record Jdbc(String text, int... arguments) {}
 `, header, summary)
-	for _, c := range listConstants() {
-		fmt.Fprintf(&b, "\n  /** %s */\n  static final String %s =\n      %s;\n", c.Doc, c.Name,
-			quote(c.Text, separator))
+	for _, c := range listConstants(nil) {
+		declare := func(kind, name, value string) {
+			if !slices.Contains(unusedInJava, name) {
+				fmt.Fprintf(&b, "\n  /** %s */\n  static final %s %s =%s;\n", c.Doc, kind, name,
+					value)
+			}
+		}
+		declare("String", c.Name, "\n      "+quote(c.Text, separator))
 		if c.Bindable {
 			numbers := strings.Join(parameter.FindAllString(c.Text, -1), ", ")
-			fmt.Fprintf(&b, "\n  static final Jdbc %s_JDBC = new Jdbc(\n      %s,\n      %s);\n",
-				c.Name, quote(parameter.ReplaceAllString(c.Text, "?"), separator),
-				strings.ReplaceAll(numbers, "$", ""))
+			declare("Jdbc", c.Name+"_JDBC", fmt.Sprintf(" new Jdbc(\n      %s,\n      %s)",
+				quote(parameter.ReplaceAllString(c.Text, "?"), separator),
+				strings.ReplaceAll(numbers, "$", "")))
 		}
 	}
 	return b.String() + "}\n"

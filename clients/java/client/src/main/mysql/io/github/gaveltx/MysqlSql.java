@@ -36,32 +36,15 @@ final class MysqlSql {
    * delegate. It precedes XA START, because a SERIALIZABLE branch would keep the row locked.
    */
   static final String IDENTIFY =
-      "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
-      + "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
-      + "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
-      + "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
-      + "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
-      + "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
-      + "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
-      + "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
-      + "BINARY)), 1), UUID_SHORT(), `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE "
-      + "name = CONCAT('delegate.', GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), "
-      + "1))) FROM gavel.identity";
+      READ_SERVER + ", `system`, high, EXISTS (SELECT 1 FROM gavel.branch WHERE name = CONCAT('delegate.', "
+      + "GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1))) FROM gavel.identity";
 
   /**
    * Replaces IDENTIFY after NO_ACCESS. An account that may not read gavel.branch can still
    * use XA.
    */
   static final String IDENTIFY_WITHOUT_OPT_IN =
-      "SELECT @@version, CAST(COALESCE(DATABASE(), '') AS BINARY), @@read_only, "
-      + "@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1, @@log_bin AND "
-      + "@@global.binlog_format = 'STATEMENT', @@log_bin AND @@session.binlog_format = "
-      + "'STATEMENT', @@server_id, CONNECTION_ID(), 0 /*!80029 + @@xa_detach_on_prepare */, "
-      + "@@session.wait_timeout, @@autocommit, CRC32(CONCAT_WS(',', CONNECTION_ID(), "
-      + "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
-      + "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
-      + "/*!80029 + @@xa_detach_on_prepare */)), GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
-      + "BINARY)), 1), UUID_SHORT(), `system`, high, 0 FROM gavel.identity";
+      READ_SERVER + ", `system`, high, 0 FROM gavel.identity";
 
   /**
    * Returns whether this account can write a durable marker. It is slow, so it is sent only
@@ -165,14 +148,6 @@ final class MysqlSql {
       + "^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt|"
       + "prepare|execute|dealloc|empty|admin|change_db)'";
 
-  /**
-   * Takes server_id, session and the mark of the server's run. It fails with
-   * UNKNOWN_SESSION at another server, and after a restart.
-   */
-  static final String KILL_SESSION =
-      "KILL CONNECTION IF(@@server_id = $1 AND UUID_SHORT() BETWEEN $3 AND $3 + 8388607, $2, "
-      + "4294967295)";
-
   /** Counts statements that XA refuses, even within a procedure. */
   static final String COUNT_ENDS =
       "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND "
@@ -198,9 +173,6 @@ final class MysqlSql {
   /** XA START has found an open transaction. */
   static final int OUTSIDE_XA = 1400;
 
-  /** XA START has found a branch of this name. */
-  static final int DUPLICATE_XID = 1440;
-
   /** SET TRANSACTION has found an open transaction. */
   static final int IN_TRANSACTION = 1568;
 
@@ -212,9 +184,6 @@ final class MysqlSql {
 
   /** CHECK_GUARD has found another transaction. */
   static final int UNKNOWN_SAVEPOINT = 1305;
-
-  /** KILL_SESSION has found no such session. */
-  static final int UNKNOWN_SESSION = 1094;
 
   /**
    * How long the result of IDENTIFY is cached. The position advances, and a dump can be
@@ -242,9 +211,6 @@ final class MysqlSql {
 
   /** A database or table is missing, or the account may not use it. */
   static final Set<Integer> NO_ACCESS = Set.of(1044, 1049, 1142, 1146);
-
-  /** INSERT_ROW may have failed because a setting has changed. */
-  static final Set<Integer> BAD_SETTINGS = Set.of(1290, 1665, 1690);
 
   /**
    * The server has rolled the transaction back, or the session was interrupted. After

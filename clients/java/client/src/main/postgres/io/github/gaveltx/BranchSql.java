@@ -14,17 +14,6 @@ final class BranchSql {
       + "pg_catalog.current_setting('gavel.only_gavel_may_commit')";
 
   /** Takes marker, time limit and the two keys of the tag. Returns the isolation level. */
-  static final String OPEN =
-      "SELECT pg_catalog.current_setting('transaction_isolation'), "
-      + "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN "
-      + "(NULLIF(pg_catalog.current_setting('statement_timeout'), '0')::interval <= "
-      + "$2::text::interval) IS NOT TRUE THEN pg_catalog.set_config('statement_timeout', $2, "
-      + "true) END, CASE WHEN "
-      + "(NULLIF(pg_catalog.current_setting('idle_in_transaction_session_timeout'), "
-      + "'0')::interval <= $2::text::interval) IS NOT TRUE THEN "
-      + "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END, "
-      + "pg_catalog.pg_advisory_xact_lock_shared($3::text::int, $4::text::int)";
-
   static final Jdbc OPEN_JDBC = new Jdbc(
       "SELECT pg_catalog.current_setting('transaction_isolation'), "
       + "pg_catalog.set_config('gavel.branch', ?, true), CASE WHEN "
@@ -38,16 +27,6 @@ final class BranchSql {
       1, 2, 2, 2, 2, 3, 4);
 
   /** Is OPEN for a transaction without an id. Takes marker and time limit. */
-  static final String OPEN_UNTAGGED =
-      "SELECT pg_catalog.current_setting('transaction_isolation'), "
-      + "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN "
-      + "(NULLIF(pg_catalog.current_setting('statement_timeout'), '0')::interval <= "
-      + "$2::text::interval) IS NOT TRUE THEN pg_catalog.set_config('statement_timeout', $2, "
-      + "true) END, CASE WHEN "
-      + "(NULLIF(pg_catalog.current_setting('idle_in_transaction_session_timeout'), "
-      + "'0')::interval <= $2::text::interval) IS NOT TRUE THEN "
-      + "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END";
-
   static final Jdbc OPEN_UNTAGGED_JDBC = new Jdbc(
       "SELECT pg_catalog.current_setting('transaction_isolation'), "
       + "pg_catalog.set_config('gavel.branch', ?, true), CASE WHEN "
@@ -62,11 +41,6 @@ final class BranchSql {
   /** Tags a branch that was opened without an id. Takes the two keys. */
   static final String TAG =
       "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)";
-
-  /** Returns a row above READ COMMITTED. */
-  static final String KEEPS_SNAPSHOT =
-      "SELECT WHERE NOT "
-      + "pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')";
 
   /** Returns the marker of the open transaction. */
   static final String READ_MARKER =
@@ -90,12 +64,6 @@ final class BranchSql {
       + "'c')))::text";
 
   /** Takes the marker. Returns a row if the branch is a reader, and makes it read-only. */
-  static final String SEAL_READER =
-      "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE "
-      + "pg_catalog.current_setting('gavel.branch', true) = $1::text AND "
-      + "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND "
-      + "pg_catalog.current_setting('transaction_isolation') <> 'serializable'";
-
   static final Jdbc SEAL_READER_JDBC = new Jdbc(
       "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE "
       + "pg_catalog.current_setting('gavel.branch', true) = ?::text AND "
@@ -135,30 +103,6 @@ final class BranchSql {
       + "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
       + "'remote_apply' ELSE 'on' END, true)";
 
-  static final Jdbc CHECK_JDBC = new Jdbc(
-      "SELECT pg_catalog.pg_current_xact_id()::text, COALESCE(NULLIF(?::text, ''), "
-      + "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
-      + "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
-      + "-2))), CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' "
-      + "ELSE "
-      + "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, "
-      + "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "
-      + "?::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work "
-      + "before', true, true, '') IS NULL WHEN CASE WHEN ?::text <> '' AND "
-      + "pg_catalog.pg_backend_pid()::text <> ?::text THEN "
-      + "pg_catalog.has_database_privilege('the connection leads to ' || "
-      + "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
-      + "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
-      + "-2)), ?::text) || ', and ' || ?::text || ' is registered', 'connect') END THEN NULL "
-      + "WHEN ?::text <> '' AND NOT pg_catalog.pg_has_role(?::text::name, current_user, CASE "
-      + "WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
-      + "'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the coordinator could "
-      + "not finish the branch', 'usage') END, pg_catalog.set_config('client_min_messages', "
-      + "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE "
-      + "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
-      + "'remote_apply' ELSE 'on' END, true)",
-      2, 1, 2, 4, 2, 2, 3, 3);
-
   /** Is a cheaper CHECK for arguments in which registered and verified are not empty. */
   static final String RECHECK =
       "SELECT pg_catalog.pg_current_xact_id()::text, $2::text, CASE WHEN "
@@ -187,58 +131,6 @@ final class BranchSql {
   static final String POSITION =
       "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE "
       + "pg_catalog.pg_current_wal_flush_lsn()::text END";
-
-  /** The body of a DO that is CHECK and CLOSE_GUARD for a list that the program runs. */
-  static final String CHECK_BLOCK =
-      "DECLARE mismatch text := 'the connection leads to ' || "
-      + "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', "
-      + "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', "
-      + "-2)), $2::text) || ', and ' || $2::text || ' is registered'; BEGIN IF "
-      + "(pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) THEN RAISE "
-      + "USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = 'GV001'; "
-      + "END IF; IF ($2::text <> '' AND mismatch IS NOT NULL) THEN RAISE USING MESSAGE = "
-      + "mismatch, ERRCODE = '3D000'; END IF; IF ($3::text <> '' AND NOT "
-      + "pg_catalog.pg_has_role($3::text::name, current_user, CASE WHEN "
-      + "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE "
-      + "'MEMBER' END)) THEN RAISE USING MESSAGE = 'the role of the coordinator could not finish "
-      + "the branch', ERRCODE = '42501'; END IF; IF EXISTS (SELECT FROM pg_catalog.pg_cursors "
-      + "WHERE name = 'gavel_guard') THEN EXECUTE 'CLOSE gavel_guard'; END IF; PERFORM "
-      + "pg_catalog.set_config('client_min_messages', 'warning', true) || "
-      + "pg_catalog.set_config('synchronous_commit', CASE "
-      + "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
-      + "'remote_apply' ELSE 'on' END, true); END";
-
-  /** The body of a DO that checks only the marker. */
-  static final String CHECK_MARKER_BLOCK =
-      "BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) "
-      + "THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = "
-      + "'GV001'; END IF; END";
-
-  /** Sets the marker without a snapshot. */
-  static final String SET_MARKER =
-      "SET LOCAL gavel.branch = $1";
-
-  /** Returns the marker without a snapshot. */
-  static final String SHOW_MARKER =
-      "SHOW gavel.branch";
-
-  /** Sets the idle timeout without a snapshot. */
-  static final String SET_IDLE_LIMIT =
-      "SET LOCAL idle_in_transaction_session_timeout = $1";
-
-  /** Sets the application name without a snapshot. */
-  static final String SET_APPLICATION =
-      "SET LOCAL application_name = $1";
-
-  /** Sets the application name to $2 if it is still $1. */
-  static final String RESTORE_APPLICATION =
-      "SELECT pg_catalog.set_config('application_name', "
-      + "coalesce(nullif(pg_catalog.current_setting('application_name'), $1), $2), true)";
-
-  /** Takes the marker. Returns a row if the branch has no guard. */
-  static final String FIND_LOST_GUARD =
-      "SELECT WHERE pg_catalog.current_setting('gavel.branch', true) = $1 AND NOT EXISTS "
-      + "(SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard')";
 
   /** Returns how many table locks the program has, and how many of them block writers. */
   static final String COUNT_LOCKS =
@@ -308,14 +200,6 @@ final class BranchSql {
   static final String STANDBY_WAIT_ROUTINE =
       "SyncRepWaitForLSN";
 
-  /** Waits until the synchronous standbys have all visible commits. */
-  static final String AWAIT_STANDBY =
-      "SELECT pg_catalog.set_config('client_min_messages', 'warning', true) || "
-      + "pg_catalog.set_config('synchronous_commit', CASE "
-      + "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
-      + "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', "
-      + "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''";
-
   /** Waits until the data shows the outcome of a plain commit. */
   static final String AWAIT_WRITERS =
       "DO $$DECLARE writers xid[]; BEGIN COMMIT; IF (pg_catalog.pg_is_in_recovery()) THEN "
@@ -351,10 +235,6 @@ final class BranchSql {
   /** From CHECK or CLOSE_GUARD: the open transaction is not the branch. */
   static final String STATE_ENDED =
       "34000";
-
-  /** Is STATE_ENDED for a DO. */
-  static final String STATE_ENDED_IN_BLOCK =
-      "GV001";
 
   /** From CHECK: this is not the registered database. */
   static final String STATE_WRONG_DATABASE =
@@ -399,19 +279,7 @@ final class BranchSql {
   static final String EXCLUSIVE_PATTERN =
       "LOCK\\b(?![\\s\\S]*\\bIN\\s+(?:ACCESS\\s+SHARE|ROW|SHARE|EXCLUSIVE)\\b[\\w\\s]*$)";
 
-  /** Matches a statement that moves a cursor. */
-  static final String FETCH_PATTERN =
-      "(?:FETCH|MOVE)\\b";
-
   /** Matches a statement of a lead that cannot run twice. */
   static final String ONCE_PATTERN =
       "(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b";
-
-  /** Matches a mode that fails if it is set after a query. */
-  static final String ONCE_MODE_PATTERN =
-      "[^']*(?:DEFERRABLE|TRANSACTION\\s+SNAPSHOT)";
-
-  /** Matches a statement that ends the transaction. */
-  static final String END_PATTERN =
-      "(?:COMMIT|END|PREPARE\\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\\s+\\w+)?\\s+TO\\b))\\b";
 }
