@@ -17,6 +17,7 @@ var (
 	fencedBlock = regexp.MustCompile("(?ms)^```.*?^```$")
 	link        = regexp.MustCompile(`(?:\]\(|runbook_url: )([^)\s]+)`)
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	rowAnchor   = regexp.MustCompile(`<a id="([\w-]+)">`)
 	notInAnchor = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
@@ -96,8 +97,7 @@ func listAnchors(t *testing.T, page string) (anchors []string) {
 		name := notInAnchor.ReplaceAllString(strings.ToLower(m[1]), "")
 		anchors = append(anchors, strings.ReplaceAll(name, " ", "-"))
 	}
-	for _, m := range regexp.MustCompile(`<a id="([\w-]+)">`).
-		FindAllStringSubmatch(readProse(t, page), -1) {
+	for _, m := range rowAnchor.FindAllStringSubmatch(readProse(t, page), -1) {
 		anchors = append(anchors, m[1])
 	}
 	return anchors

@@ -50,35 +50,23 @@ func (r *results) notePass(t *testing.T, w *world, driver *testproc.Process, l *
 // table returns false unless every library has passed all of its chosen behaviours.
 func (r *results) table() (string, bool) {
 	var b strings.Builder
-	b.WriteString("| language | library | what to write | hooks of the library |\n")
-	b.WriteString("|---|---|---|---|\n")
+	b.WriteString("| language | libraries |\n|---|---|\n")
 	byName := func(a, b *language) int { return cmp.Compare(b.name, a.name) }
 	for _, language := range slices.SortedFunc(slices.Values(allLanguages), byName) {
+		var titles []string
 		for _, l := range language.libraries {
 			cannot := func(b behaviour) bool { return !r.isChosen(l, b) }
 			if r.passed[l] != len(slices.DeleteFunc(behaviours(), cannot)) {
 				return "", false
 			}
 			if l.title != "" {
-				fmt.Fprintf(&b, "| [%s](../guides/%s.md) | %s %s | %s | %s |\n",
-					language.title, language.name, l.title, r.versions[l], l.write, l.hooks())
+				titles = append(titles, l.title+" "+r.versions[l])
 			}
 		}
+		fmt.Fprintf(&b, "| [%s](../guides/%s.md) | %s |\n", language.title, language.name,
+			strings.Join(titles, "; "))
 	}
 	return b.String(), true
-}
-
-func (l *library) hooks() string {
-	before, after := slices.Contains(l.has, hooksBefore), slices.Contains(l.has, hooksAfter)
-	switch {
-	case before && after:
-		return "before and after commit"
-	case before:
-		return "before commit"
-	case after:
-		return "after commit"
-	}
-	return "–"
 }
 
 // checkPage compares docs/reference/libraries.md with the results of a whole run.

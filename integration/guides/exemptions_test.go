@@ -9,7 +9,7 @@ type exemption struct {
 }
 
 var exemptions = []exemption{
-	{"http.md", "", 15, "TestHTTPGuideCommits runs the page's commands and settings"},
+	{"http.md", "", 14, "TestHTTPGuideCommits runs the page's commands and settings"},
 	{"java.md", "mvn -f clients/java install", 1,
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
 	{"python-client.md", "postgis", 1,

@@ -50,7 +50,7 @@ func (r *setupReader) startWithSidecars() {
 	for _, port := range []string{"7450", "7451", "7460", "7461"} {
 		ports = append(ports, ":"+port, strings.TrimPrefix(testmain.ReservedAddr(r.T), "127.0.0.1"))
 	}
-	blocks := r.readBlocks("operations/sidecars.md", 2, ports...)
+	blocks := r.readBlocks("operations/sidecars.md", 3, ports...)
 	r.exportSetting("COORD_A", "bank_a")
 	r.exportSetting("COORD_B", "bank_b")
 	certificate, sidecars, _ := strings.Cut(blocks[0], "\n")
@@ -59,4 +59,5 @@ func (r *setupReader) startWithSidecars() {
 		r.startCommand(command)
 	}
 	r.startCoordinator(blocks[1])
+	r.shell(blocks[2], 0, "")
 }
