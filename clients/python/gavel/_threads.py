@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import _thread
 import contextlib
+import select
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -37,10 +38,14 @@ def must_keep_thread() -> bool:
     return _keeper.get() == threading.get_ident()
 
 
-def get_unpatched(module: str, name: str) -> Any:
-    if has_greenlets():
-        return sys.modules["gevent.monkey"].get_original(module, name)
-    return getattr(sys.modules[module], name)
+def await_readable(descriptor: int, timeout: float | None, *, can_switch: bool = True) -> bool:
+    """Reports whether a socket has become readable within some seconds. `can_switch` lets other greenlets run."""
+    if not hasattr(select, "poll"):  # It is Windows. Elsewhere, select() takes no file above 1023.
+        return bool(select.select([descriptor], [], [], timeout)[0])
+    needs_original = not can_switch and has_greenlets()
+    poll = sys.modules["gevent.monkey"].get_original("select", "poll")() if needs_original else select.poll()
+    poll.register(descriptor, select.POLLIN)
+    return bool(poll.poll(None if timeout is None else timeout * 1000))
 
 
 def start_thread(name: str, function: Callable[..., object], *args: Any) -> None:

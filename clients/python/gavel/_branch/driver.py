@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import abc
 import enum
-import select
 import socket
 import weakref
 from collections.abc import Callable, Sequence
@@ -108,12 +107,3 @@ def shut_down(descriptor: int) -> None:
         borrowed.shutdown(socket.SHUT_RDWR)
     finally:
         borrowed.detach()
-
-
-def await_readable(descriptor: int, timeout: float | None) -> bool:
-    """Reports whether a socket has become readable within some seconds. Other greenlets can run meanwhile."""
-    if not hasattr(select, "poll"):  # It is Windows. Elsewhere, select() takes no file above 1023.
-        return bool(select.select([descriptor], [], [], timeout)[0])
-    poll = select.poll()
-    poll.register(descriptor, select.POLLIN)
-    return bool(poll.poll(None if timeout is None else timeout * 1000))

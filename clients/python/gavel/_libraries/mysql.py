@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .._branch.branch import STRAY_ROLLBACK
-from .._branch.driver import Status, await_readable, shut_down, unjoined_checks
+from .._branch.driver import Status, shut_down, unjoined_checks
 from .._errors import Aborted, log
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
@@ -20,7 +20,7 @@ from .._mysql.ordinary import UnguardedBranch
 from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, PLAIN, split_text, update_next_modes
 from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
-from .._threads import has_greenlets
+from .._threads import await_readable, has_greenlets
 from .compatibility import PrivateNames, require_version
 from .imports import call_after_import
 

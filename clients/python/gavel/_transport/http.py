@@ -9,7 +9,6 @@ import http.client
 import io
 import os
 import re
-import select
 import socket
 import ssl
 import struct
@@ -19,7 +18,7 @@ from collections.abc import Iterator
 from typing import Any, cast
 from urllib.parse import SplitResult, quote, urlsplit
 
-from .._threads import get_unpatched, must_keep_thread
+from .._threads import await_readable, must_keep_thread
 from .credentials import TLS, Certificates
 from .responses import CallError
 
@@ -50,6 +49,7 @@ class Cancellation:
     def __init__(self) -> None:
         self._mutex = threading.Lock()
         self._event = threading.Event()
+        self.is_cancelled, self.wait = self._event.is_set, self._event.wait
         self._socket: socket.socket | None = None
 
     def cancel(self) -> None:
@@ -57,13 +57,6 @@ class Cancellation:
             self._event.set()
             if self._socket is not None:
                 _shut_down(self._socket)
-
-    def is_cancelled(self) -> bool:
-        return self._event.is_set()
-
-    def wait(self, duration: float) -> bool:
-        """Sleeps, and reports whether `cancel` has ended the sleep."""
-        return self._event.wait(duration)
 
     @contextlib.contextmanager
     def watch(self, sock: socket.socket) -> Iterator[None]:
@@ -207,7 +200,7 @@ class Endpoint:
             except IndexError:
                 return None
             is_outdated = self._certificates and self._certificates.is_outdated(sock)
-            if not is_outdated and not _is_readable(sock):
+            if not is_outdated and not await_readable(sock.fileno(), 0, can_switch=False):
                 return sock
             sock.close()
 
@@ -294,12 +287,3 @@ def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple
         response.begin()
         # After an interim response, the next call would read the final response to this call.
         return response.status, response.read(), response.status >= 200 and not response.will_close
-
-
-def _is_readable(sock: socket.socket) -> bool:
-    """Reports whether a read would return at once. select() is for Windows: elsewhere it takes no file above 1023."""
-    if not hasattr(select, "poll"):
-        return bool(select.select([sock], [], [], 0)[0])
-    poll = get_unpatched("select", "poll")()
-    poll.register(sock, select.POLLIN)
-    return bool(poll.poll(0))

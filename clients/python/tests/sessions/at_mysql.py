@@ -23,7 +23,7 @@ from sqlalchemy import exc, func, insert, select, text
 
 import gavel.sqlalchemy
 import gavel.testing
-from gavel._branch.driver import await_readable
+from gavel._threads import await_readable
 
 DRIVER = os.environ["DRIVER"]
 

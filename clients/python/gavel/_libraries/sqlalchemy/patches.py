@@ -33,30 +33,25 @@ def screen_methods(target: Any, *methods: str) -> bool:
         return False
     target._gavel_is_screened = True
     for name in methods:
-        setattr(target, name, _Screened(target, name))
+        _screen_method(target, name)
     return True
 
 
-class _Screened:
-    """Stands for a method of one connection or session, from its first join on."""
+def _screen_method(target: Any, name: str) -> None:
+    # A strong reference would keep a connection from its pool after the program has dropped it.
+    get_target, replaced = weakref.ref(target), vars(target).get(name)
 
-    def __init__(self, target: Any, name: str) -> None:
-        # A strong reference would keep a connection from its pool after the program has dropped it.
-        self._target = weakref.ref(target)
-        self._name = name
-        self._replaced = vars(target).get(name)
-
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        target = self._target()
-        claim = find_claim(target)
-        if claim is not None and self._name != "rollback":
+    def call(*args: Any, **kwargs: Any) -> Any:
+        owner = get_target()
+        claim = find_claim(owner)
+        if claim is not None and name != "rollback":
             claim.scope.check()
-            if self._name == "commit":
+            if name == "commit":
                 claim.scope.has_refused_work = True
                 raise claim.scope.fail(STRAY_COMMIT)
-        if self._replaced is not None:
-            return self._replaced(*args, **kwargs)
-        return getattr(type(target), self._name)(target, *args, **kwargs)
+        return replaced(*args, **kwargs) if replaced else getattr(type(owner), name)(owner, *args, **kwargs)
+
+    setattr(target, name, call)
 
 
 def discard_at_close(connection: Any) -> None:

@@ -136,7 +136,7 @@ class SessionSource(EngineSource):
     def __init__(self, factory: Any, engine: Any) -> None:
         self.factory = factory
         self._is_scoped = hasattr(factory, "session_factory")
-        maker = factory.session_factory if self._is_scoped else factory
+        maker = self._maker = factory.session_factory if self._is_scoped else factory
         self._options: dict[str, Any] = getattr(maker, "kw", {})
         if joins_itself(self._options.get("sync_session_class") or getattr(maker, "class_", None)):
             raise TypeError("gavel.sqlalchemy.Session needs no registered factory: write register(name, engine)")
@@ -150,8 +150,7 @@ class SessionSource(EngineSource):
         if list_binds(session):
             return super().is_used_by(session)
         # Flask-SQLAlchemy chooses the engine in get_bind. Each sessionmaker has its own subclass.
-        maker = self.factory.session_factory if self._is_scoped else self.factory
-        return type(session) is getattr(maker, "class_", None)
+        return type(session) is getattr(self._maker, "class_", None)
 
     async def acquire(self, timeout: float) -> Any:
         return self.factory()
