@@ -55,8 +55,10 @@ if importlib.util.find_spec("uvicorn"):
 
 
 def needs_older_mode(request: dict[str, Any]) -> bool:
-    """Unregistered databases of Django and warnings of inner blocks need that mode. The oldest libraries use it."""
-    is_older = request["library"].startswith(("django", "debian")) or "'do': 'warnings'" in repr(request["steps"])
+    """The oldest libraries keep that mode under test. The other cases exist only there."""
+    library, steps = request["library"], repr(request["steps"])
+    takes_over = library.endswith("-connection") and "-before'" in steps
+    is_older = library.startswith(("django", "debian")) or "'do': 'warnings'" in steps or takes_over
     return is_older and not request.get("registered")
 
 
