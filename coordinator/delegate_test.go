@@ -192,8 +192,9 @@ func TestSerializableTransactionGetsNoGrant(t *testing.T) {
 		vote.Mark = "mark"
 		r, err := c.Commit(t.Context(),
 			txn.CommitRequest{ID: begun.ID, Votes: []txn.BranchVote{vote}, Delegate: 2})
-		if err != nil || r.Grant != nil || r.Outcome != txn.OutcomeRolledBack {
-			t.Errorf("want a rollback without a grant: %+v, %v", r, err)
+		if err != nil || r.Grant != nil || r.Outcome != txn.OutcomeRolledBack ||
+			r.SQLState != "0A000" {
+			t.Errorf("want a final refusal without a grant: %+v, %v", r, err)
 		}
 	})
 }

@@ -13,7 +13,7 @@ var mysqlDelegateMutants = []mutant{{
 		statement = strings.ReplaceAll(statement, "IS_USED_LOCK($1)", "CONNECTION_ID()")
 	}
 	if mutant.On("IDLE_TIMEOUTS_KEPT") {
-		statement = strings.ReplaceAll(statement, limitIdleTimeouts, "")
+		statement = strings.ReplaceAll(statement, "timeout, $4)", "timeout, 99999)")
 	}`}},
 	tests: []test{delegateTest("S5", "marker needs durable settings", "insert of the marker")},
 }, {
