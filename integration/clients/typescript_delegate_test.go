@@ -58,7 +58,7 @@ func nodeDelegateMutants() []mutant {
 		m("is reported", session, "text.COUNT_COMMITS", "text.COUNT_ENDS", otherError),
 		m("own SET", session, " - this.#ownSets", "", otherError),
 		m("after a CALL", delegate, "await this.session.run(text.SET_CALL_GUARD);", "", otherError),
-		m("to be read-only", branch, "mayDelegate && !readOnly", "mayDelegate", commits),
+		m("to be read-only", branch, "mayDelegate && !readOnly", "mayDelegate", otherError),
 		m("work after a hidden", delegate, `await session.run("SET autocommit = 0");`, "", commits),
 		m("work after a hidden", delegate, "(connection) && ", "(connection) && false && ",
 			otherError),

@@ -158,7 +158,7 @@ func typeScriptMutants() []mutant {
 			old: "options.plainCommit ?? false", new: "true",
 			says: "without the option"},
 		{behaviour: "plain-commit", library: "pg", file: gavel,
-			old: "options.plainCommit ?? true", new: "false", says: "0A000"},
+			old: "options.plainCommit ?? true", new: "false", says: "has called the coordinator"},
 		{behaviour: "plain-errors", library: "pg", file: "dist/postgres/plain-commit.js",
 			old: `if (tags.includes("COMMIT") &&`, new: "if (!session.lost &&",
 			says: "Kind:ok"},
