@@ -167,10 +167,16 @@ func TestDelegate(t *testing.T) {
 	})
 }
 
-// validating is a resource at which every serializable branch is valid.
+// validating is a PostgreSQL with markers, at which every serializable branch is valid.
 type validating struct {
-	*fakeDB
+	*marking
 	participant.Isolator
+}
+
+func (v validating) Describe(ctx context.Context) (participant.Description, error) {
+	d, err := v.marking.Describe(ctx)
+	d.Kind = "postgres"
+	return d, err
 }
 
 func (validating) ValidateMarks(_ context.Context, marks []string) ([]bool, error) {
@@ -180,9 +186,11 @@ func (validating) ValidateMarks(_ context.Context, marks []string) ([]bool, erro
 // The delegate has no vote to validate, so its reads could be stale.
 func TestSerializableTransactionGetsNoGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _, use := delegateWorld(t)
-		c := w.open(use, func(cfg *Config) {
-			cfg.Resources[0].Manager = validating{fakeDB: w.dbs["a"]}
+		w := newWorld(t)
+		c := w.open(func(cfg *Config) {
+			for i, r := range cfg.Resources {
+				cfg.Resources[i].Manager = validating{marking: &marking{fakeDB: w.dbs[r.Name]}}
+			}
 		})
 		begun, err := c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"a", "b"}})
 		if err != nil {
