@@ -196,12 +196,13 @@ RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.
 RUN_PGLOG   = $(GO) run ./benchmarks/shared -pglog -rounds 9 -kills 20 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
 PEERS       := benchmarks/peers
 RUN_PEERS   = scripts/with-postgres $(GO) run ./$(PEERS) -rounds 7 $(PEERS_ARGS)
-# $(call publish_section,FILE) replaces the section of the page whose heading is the second line of FILE.
-publish_section = awk 'NR == FNR { if (FNR == 2) heading = $$0; if (FNR > 1) text = text $$0 "\n"; next } \
-	/^\#\# / { if (skip) print ""; skip = $$0 == heading; if (skip) { printf "%s", text; found = 1 } } \
-	!skip; END { exit !found }' $(1) $(BENCH_PAGE) > $(BENCH)/bench.md && cp $(BENCH)/bench.md $(BENCH_PAGE)
+# $(call publish_section,FILE[,PAGE]) replaces the sections of the page whose headings are in FILE.
+publish_section = page=$(or $(2),$(BENCH_PAGE)); \
+	awk 'NR == FNR { if (/^\#\# /) { heading = $$0; missing++ } text[heading] = text[heading] $$0 "\n"; next } \
+	/^\#\# / { if (skip) print ""; skip = ($$0 in text); if (skip) { sub(/\n+$$/, "", text[$$0]); print text[$$0]; missing-- } } \
+	!skip; END { exit missing }' $(1) $$page > $(BENCH)/bench.md && cp $(BENCH)/bench.md $$page
 # A run of only some lines is not published.
-publish_peers = $(if $(findstring -only,$(PEERS_ARGS)),,$(call publish_section,$(1)))
+publish_peers = $(if $(findstring -only,$(PEERS_ARGS)),,$(call publish_section,$(1),$(2)))
 
 .PHONY: bench bench-report
 bench-report: build
@@ -242,16 +243,21 @@ bench-overhead: build ## measure what Django, SQLAlchemy and Spring pay at one d
 .PHONY: bench-sdk
 bench-sdk: bench-report ## run only gavel bench; 80 seconds a round
 
-.PHONY: bench-workers bench-peers bench-mysql bench-markers bench-recovery bench-overload
+.PHONY: bench-workers bench-peers bench-cloud bench-mysql bench-markers bench-lock-times bench-recovery bench-overload
 bench-workers: build
 	mkdir -p $(BENCH)
 	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
 
-bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; half an hour
+bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; 40 minutes
 	$(RUN_PEERS) -out $(BENCH)/peers.md
 	$(call publish_peers,$(BENCH)/peers.md)
 	$(if $(findstring -only,$(PEERS_ARGS)),,cp $(BENCH)/peers.svg docs/peers.svg)
-	$(if $(findstring -only,$(PEERS_ARGS)),,$(MAKE) bench-mysql)
+	$(if $(findstring -only,$(PEERS_ARGS)),,$(MAKE) -j1 bench-cloud bench-mysql)
+
+bench-cloud: bench-workers ## compare Go and JTA with their peers on a slow disk and across zones, for docs; ten minutes
+	scripts/with-postgres $(GO) run ./$(PEERS) -cloud -rounds 7 -duration 1200ms -warm-up 150s $(PEERS_ARGS) \
+		-out $(BENCH)/cloud.md
+	$(call publish_peers,$(BENCH)/cloud.md)
 
 bench-mysql: bench-workers ## compare Go and Java with Atomikos at MariaDB and MySQL, for docs; ten minutes
 	$(GO) run ./$(PEERS) -mysql -rounds 7 -duration 1500ms -warm-up 4m $(PEERS_ARGS) -out $(BENCH)/mysql.md
@@ -261,11 +267,16 @@ bench-markers: bench-workers ## compare markers with XA at MariaDB and MySQL, fo
 	$(GO) run ./$(PEERS) -markers -rounds 5 -duration 1s -warm-up 1m $(PEERS_ARGS) -out $(BENCH)/markers.md
 	$(call publish_peers,$(BENCH)/markers.md)
 
+bench-lock-times: build ## measure only the lock times of bench-markers, for docs; two minutes
+	mkdir -p $(BENCH)
+	$(GO) run ./$(PEERS) -markers -only lock-times $(PEERS_ARGS) -out $(BENCH)/lock-times.md
+	$(call publish_peers,$(BENCH)/lock-times.md)
+
 bench-recovery: bench-workers ## measure how long each fault blocks other work, and what planned events fail, for docs; 15 minutes
 	rm -rf $(BENCH)/recovery
 	$(RUN_PEERS) -recovery -journals $(BENCH)/recovery -out $(BENCH)/recovery.md \
 		-etcd "$$($(GO) tool -n -modfile=internal/testutil/testdb/etcd.mod server)"
-	$(call publish_peers,$(BENCH)/recovery.md)
+	$(call publish_peers,$(BENCH)/recovery.md,docs/internals/blocking.md)
 
 OVERLOAD ?= 1m
 bench-overload: bench-workers ## count failed transactions on an overloaded machine without faults; OVERLOAD=1m

@@ -29,10 +29,9 @@ func TestEveryFigureIsReported(t *testing.T) {
 			"with readers at REPEATABLE READ, each every 100ms, against none | **",
 			"| reads per second at STRICT |"}},
 		"isolation": {"./reads -duration 50ms -isolation", []string{
-			"| at one database | 32 | READ COMMITTED |", "| coordinator process | 1 | default |",
-			"| coordinator process | 32 | REPEATABLE READ |",
-			"| embedded coordinator | 32 | STRICT |",
-			"| coordinator process | 32 | SERIALIZABLE |"}},
+			"| default | READ COMMITTED | REPEATABLE READ | STRICT | SERIALIZABLE |",
+			"| at one database | 32 | **", "| coordinator process | 1 | **",
+			"| coordinator process | 32 | **", "| embedded coordinator | 32 | **"}},
 		"overhead": {"./overhead -workers overhead -only Django|Spring", []string{
 			"| Django | **", "| Django, held cursor | **", "| Django on psycopg2 | **",
 			"| Spring with JPA | **", "| Spring with JPA, against Narayana | **"}},

@@ -187,7 +187,8 @@ func (b *benchmark) measureWorkload(workers []worker, workload string) ([]cpuTim
 }
 
 func formatCost(times, base []float64) string {
-	return fmt.Sprintf("%s, %.0f µs", section.FormatRatio(times, base), bench.SpreadOf(base).Median)
+	return fmt.Sprintf("%s, %.0f µs", section.FormatRatio(times, base),
+		bench.SpreadOf(base).Median)
 }
 
 type worker struct {

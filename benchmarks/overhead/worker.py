@@ -95,9 +95,8 @@ def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
     if uses_gavel:
         import gavel.sqlalchemy
 
-        client, options["class_"] = gavel.Client(plain_commit=True), gavel.sqlalchemy.Session
-        client.register("bank_a", a)
-        client.register("bank_b", b)
+        gavel.connect({"bank_a": a, "bank_b": b})
+        options["class_"] = gavel.sqlalchemy.Session
     create_session = orm.sessionmaker(**options)
 
     def run(writes: bool) -> None:

@@ -32,7 +32,7 @@ import (
 type goWorker struct {
 	client  *client.Client
 	banks   [2]addFunc
-	retries int
+	options []client.Option
 	// If isPlain is set, the worker uses only pools.
 	isPlain bool
 	pools   []*pgxpool.Pool
@@ -43,12 +43,15 @@ const addSQL = "UPDATE acct SET bal = bal + $1 WHERE id = $2"
 // addFunc adds an amount to an account of one database.
 type addFunc func(ctx context.Context, account, amount int) error
 
-func serveGoWorker(ctx context.Context, isPlain bool, in io.Reader, out io.Writer) error {
+func serveGoWorker(ctx context.Context, lineName string, in io.Reader, out io.Writer) error {
 	retries, err := strconv.Atoi(cmp.Or(os.Getenv("WORKER_RETRIES"), "0"))
 	if err != nil {
 		return err
 	}
-	w := goWorker{retries: retries, isPlain: isPlain}
+	w := goWorker{options: []client.Option{client.Retry(retries)}, isPlain: lineName == goPlain}
+	if lineName == goDecided {
+		w.options = append(w.options, client.Ack(txn.AckDecided))
+	}
 	var running sync.WaitGroup
 	defer running.Wait()
 	commands := bufio.NewScanner(in)
@@ -115,7 +118,7 @@ func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	w.client = client.New(conn, client.Retry(w.retries))
+	w.client = client.New(conn, w.options...)
 	return "ok", nil
 }
 
@@ -147,7 +150,7 @@ func openMySQL(_ context.Context, name, address string, size int) (addFunc, erro
 	}
 	pool.SetMaxOpenConns(size)
 	pool.SetMaxIdleConns(size)
-	db := sqltx.New(name, pool, sqltx.MySQL, sqltx.NativeMySQL())
+	db := sqltx.NewMySQL(name, pool)
 	return func(ctx context.Context, account, amount int) error {
 		_, err := db.ExecContext(ctx, "UPDATE acct SET bal = bal + ? WHERE id = ?", amount, account)
 		return err

@@ -15,6 +15,7 @@ const (
 	javaSpring      = "java-gavel-spring"
 	javaGroup       = "java-gavel-group"
 	goGavel         = "go-gavel"
+	goDecided       = "go-gavel-decided"
 	goPlain         = "go-plain"
 	pythonByHand    = "python-by-hand"
 	pythonGavel     = "python-gavel"
@@ -87,6 +88,8 @@ func (b *benchmark) selectLines() []line {
 	all := listLines()
 	if b.isMySQL || b.isMarkers {
 		all = listMySQLLines()
+	} else if b.isCloud {
+		all = listCloudLines()
 	}
 	return slices.DeleteFunc(all, func(l line) bool { return !b.only.MatchString(l.name) })
 }
@@ -114,10 +117,8 @@ func (l line) poolSize() int {
 // listComparisons returns pairs of a line and its peer.
 func listComparisons() [][2]string {
 	return [][2]string{
-		{javaGavel, atomikos}, {javaGavel, narayana}, {javaGavel, narayanaJournal},
 		{javaJTA, atomikos}, {javaJTA, narayana}, {javaJTA, narayanaJournal},
-		{javaSpring, atomikos}, {javaSpring, narayana}, {javaSpring, narayanaJournal},
-		{javaGroup, narayanaJournal}, {goGavel, narayana}, {goGavel, narayanaJournal},
+		{javaGroup, narayanaJournal}, {goGavel, narayanaJournal},
 		{pythonGavel, pythonByHand}, {nodeGavel, nodeByHand},
 	}
 }

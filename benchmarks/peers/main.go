@@ -1,6 +1,7 @@
 // Command peers compares gavel's clients with Atomikos, Narayana and hand-written two-phase commit.
 // It measures transfers between two servers of PostgreSQL, or with -mysql, of MariaDB and of MySQL.
-// With -markers, it compares markers with XA, in transfers from those servers to PostgreSQL.
+// With -markers, it compares the rates and lock times of markers and XA, in transfers from those
+// servers to PostgreSQL. With -cloud, it simulates a slow disk and several zones.
 // With -recovery, it measures how long a fault blocks other work, and how many requests fail in a
 // planned event; docs/internals/blocking.md has the method. It needs Linux.
 //
@@ -38,6 +39,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
+	"github.com/gavel-tx/gavel/benchmarks/internal/slowdisk"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
@@ -51,15 +53,15 @@ type benchmark struct {
 	only       regexp.Regexp
 	warmUp     time.Duration
 
-	isMySQL, isMarkers, isRecovery  bool
-	observation, patience, overload time.Duration
-	parallel                        int
-	etcd, journals                  string
+	isCloud, isMySQL, isMarkers, isRecovery bool
+	observation, patience, overload         time.Duration
+	parallel                                int
+	etcd, journals                          string
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if len(args) == 2 && args[0] == "worker" {
-		return serveGoWorker(ctx, args[1] == "plain", os.Stdin, out)
+		return serveGoWorker(ctx, "go-"+args[1], os.Stdin, out)
 	}
 	var b benchmark
 	if err := b.parseFlags(args, out); err != nil {
@@ -77,6 +79,14 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		measure = b.measureMySQL
 	case b.isMarkers:
 		measure = b.measureMarkers
+	case b.isCloud:
+		// Only processes that start later inherit the delay.
+		disk, err := slowdisk.Start(syncDelay)
+		if err != nil {
+			return err
+		}
+		database.Settings["track_wal_io_timing"] = "on"
+		measure = func(ctx context.Context) error { return b.measureCloud(ctx, disk) }
 	}
 	return b.Run(ctx, measure, rig.Config{Schema: formatPostgresSchema(),
 		Databases: []rig.DatabaseConfig{database, database}})
@@ -89,9 +99,11 @@ func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
 	fs := b.NewFlagSet("peers", 2*time.Second, out)
 	fs.StringVar(&b.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
 	fs.TextVar(&b.only, "only", regexp.MustCompile(""),
-		"measure only the lines that match; with -recovery, PART/FAULT/LINE or planned/EVENT")
+		"measure only the lines that match; with -recovery, PART/FAULT/LINE or planned/EVENT; "+
+			"with -markers, also "+lockTimesName)
 	fs.DurationVar(&b.warmUp, "warm-up", 12*time.Minute,
 		"time limit for warming up the workers that are compared with each other")
+	fs.BoolVar(&b.isCloud, "cloud", false, "measure rates with a slow disk and several zones")
 	fs.BoolVar(&b.isMySQL, "mysql", false, "measure rates at MariaDB and MySQL")
 	fs.BoolVar(&b.isMarkers, "markers", false, "compare markers with XA at MariaDB and MySQL")
 	fs.BoolVar(&b.isRecovery, "recovery", false, "measure recovery times instead of rates")
@@ -113,7 +125,7 @@ func (b *benchmark) parseFlags(args []string, out io.Writer) (err error) {
 			maxObservation, b.observation)
 	case b.isRecovery && len(b.selectScenarios())+len(b.selectEvents()) == 0:
 		return fmt.Errorf("-only must match a row, such as %s", listScenarios()[0])
-	case !b.isRecovery && len(b.selectLines()) == 0:
+	case !b.isRecovery && !b.hasLockTimes() && len(b.selectLines()) == 0:
 		return fmt.Errorf("-only must match a line, such as %s", javaGavel)
 	}
 	b.workersDir, err = filepath.Abs(b.workersDir)

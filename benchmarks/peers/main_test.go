@@ -16,16 +16,17 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-// TestMain also runs as the Go worker.
+// TestMain also runs as the Go worker, and as the program itself.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == "worker" {
+	if len(os.Args) > 1 && (os.Args[1] == "worker" || os.Args[1] == "-gavel") {
 		main()
 		return
 	}
 	testmain.Run(m, rig.Share())
 }
 
-// runReport builds the workers, and returns the report of a run.
+// runReport builds the workers, and returns the report of a run. The run has its own process,
+// because -cloud slows down all later syncs of a process.
 func runReport(t *testing.T, args ...string) string {
 	t.Helper()
 	workers := t.TempDir()
@@ -33,9 +34,10 @@ func runReport(t *testing.T, args ...string) string {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var report strings.Builder
-	err := run(t.Context(), append(args, "-gavel", rig.Gavel(t), "-workers", workers,
-		"-out", filepath.Join(t.TempDir(), "report.md")), io.MultiWriter(&report, t.Output()))
-	if err != nil {
+	cmd := exec.CommandContext(t.Context(), os.Args[0], append([]string{"-gavel", rig.Gavel(t),
+		"-workers", workers, "-out", filepath.Join(t.TempDir(), "report.md")}, args...)...)
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(&report, t.Output()), t.Output()
+	if err := cmd.Run(); err != nil {
 		t.Fatal(err)
 	}
 	return report.String()
@@ -46,7 +48,7 @@ func TestEachFaultOfTheSidecarLastsUntilTheReturn(t *testing.T) {
 	report := runReport(t, "-recovery", "-observe", shortestOutage.String(),
 		"-only", "sidecar/(killed|paused|cut-off)")
 	for _, f := range []rig.Fault{rig.Killed, rig.Paused, rig.CutOff} {
-		_, row, _ := strings.Cut(report, "| sidecar | "+string(f)+" | go-gavel |")
+		_, row, _ := strings.Cut(report, "| sidecar/"+string(f)+"/go-gavel |")
 		if locked, _, _ := strings.Cut(row, "|"); !strings.Contains(locked, "**return + ") {
 			t.Errorf("%s: the undecided transfer was locked for %q", f, locked)
 		}
@@ -74,6 +76,15 @@ func TestEveryLineIsReported(t *testing.T) {
 	}
 }
 
+// The run itself fails if a log or a server avoids the delay of its syncs.
+func TestEveryCloudRatioIsReported(t *testing.T) {
+	report := runReport(t, "-cloud", "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
+	want := len(listCloudComparisons()) * len(listCloudLoads())
+	if got := strings.Count(report, "×**"); got != want {
+		t.Errorf("the report has %d ratios, want %d", got, want)
+	}
+}
+
 func TestEveryMySQLRatioIsReported(t *testing.T) {
 	report := runReport(t, "-mysql", "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
 	for _, name := range []string{javaGavel, goGavel} {
@@ -85,9 +96,10 @@ func TestEveryMySQLRatioIsReported(t *testing.T) {
 }
 
 func TestEveryFigureOfMarkersIsReported(t *testing.T) {
-	report := runReport(t, "-markers", "-rounds", "1", "-duration", "50ms", "-warm-up", "0s")
-	if strings.Count(report, "×") != 16 || strings.Count(report, " s |") != 4 {
-		t.Errorf("the report lacks some of its 16 ratios and 4 times:\n%s", report)
+	report := runReport(t, "-markers", "-rounds", "1", "-duration", "50ms", "-warm-up", "0s",
+		"-observe", shortestOutage.String())
+	if strings.Count(report, "×**") != 16 || strings.Count(report, " s |") != 12 {
+		t.Errorf("the report lacks some of its 16 ratios and 12 times:\n%s", report)
 	}
 }
 

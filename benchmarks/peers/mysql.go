@@ -36,11 +36,8 @@ func listMySQLLoads() []load { return slices.Concat(mariaDB.listLoads(), mySQL.l
 
 func listMySQLLines() []line {
 	loads := listMySQLLoads()
-	return []line{
-		{atomikos, loads, "Atomikos with its own pool, and each product's own driver."},
-		{javaGavel, loads, "gavel's client with `nativeMysql`, HikariCP and the same drivers."},
-		{goGavel, loads, "`InTx` with `sqltx.NativeMySQL` and `interpolateParams=true`."},
-	}
+	return []line{{name: atomikos, loads: loads}, {name: javaGavel, loads: loads},
+		{name: goGavel, loads: loads}}
 }
 
 func (b *benchmark) measureMySQL(ctx context.Context) error {
@@ -77,10 +74,7 @@ func (c *comparison) moveTo(
 	if c.coordinator != nil {
 		c.coordinator.Kill()
 	}
-	if err := os.Setenv(testdb.MySQLEnv, p.tool()); err != nil {
-		return "", err
-	}
-	c.rig, err = c.StartRig(ctx, rig.Config{Coordinators: 1, Databases: databases})
+	c.rig, version, err = c.startProduct(ctx, p, rig.Config{Coordinators: 1, Databases: databases})
 	if err != nil {
 		return "", err
 	}
@@ -102,20 +96,31 @@ func (c *comparison) moveTo(
 			return "", err
 		}
 	}
-	return rig.QueryValue[string](ctx, c.rig.Databases[0],
+	return version, nil
+}
+
+// startProduct starts an installation whose first database is a server of the product.
+func (b *benchmark) startProduct(
+	ctx context.Context, p product, config rig.Config,
+) (r *rig.Rig, version string, err error) {
+	if err := os.Setenv(testdb.MySQLEnv, p.tool()); err != nil {
+		return nil, "", err
+	}
+	if r, err = b.StartRig(ctx, config); err != nil {
+		return nil, "", err
+	}
+	version, err = rig.QueryValue[string](ctx, r.Databases[0],
 		"SELECT SUBSTRING_INDEX(VERSION(), '-', 1)")
+	return r, version, err
 }
 
 const mysqlHeading = `
 ## MariaDB and MySQL
 
-The transfers and checks are the same as in the previous section, with %d callers. The databases
-are on two servers of one product, and were set up by ` + "`gavel init`" + `. Only MySQL writes a
-binary log, as it does by default. With a binary log, MariaDB needs two phases for one database.
-` + "`make bench-mysql`" + ` repeats the run.
-
-The table has transfers per second and their ratios, as the median of %d rounds of %v.
-**Below 1, gavel is slower.** "JIT" is the share of one CPU that the JVM's compiler still used.
+These are the same transfers on the local disk, with XA at two servers of one product. Only MySQL
+writes a binary log, as it does by default. With a binary log, MariaDB needs two phases for one
+database. There were %d callers, and %d rounds of %v. Java uses each product's own driver, and Go
+uses sqltx with interpolateParams.
 
 `
 
@@ -128,7 +133,6 @@ func (c *comparison) writeMySQLReport(ctx context.Context, servers []string) err
 	for _, w := range c.workers {
 		c.addLoadRow("JIT of "+w.name, loads, func(ld load) string { return c.formatJIT(w, ld) })
 	}
-	c.describeLines()
 	return c.writeServers(ctx, servers)
 }
 

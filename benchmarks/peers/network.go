@@ -17,11 +17,13 @@ type route func(ctx context.Context, target string) (addr string, err error)
 
 func direct(_ context.Context, target string) (string, error) { return target, nil }
 
-// roundTrip is the simulated round-trip time between two hosts.
-const roundTrip = time.Millisecond
+// hostRoundTrip is the simulated round-trip time between two hosts.
+const hostRoundTrip = time.Millisecond
 
 // startRelays sets the delay so that a round trip includes the relays' own overhead.
-func (b *benchmark) startRelays(ctx context.Context) (*distance.Process, error) {
+func (b *benchmark) startRelays(
+	ctx context.Context, roundTrip time.Duration,
+) (*distance.Process, error) {
 	relays, err := distance.Start(exec.Command(b.Gavel, "bench", "relays"))
 	if err != nil {
 		return nil, err

@@ -14,12 +14,10 @@ import (
 )
 
 const plannedHeading = `
-### Planned events
+### Failures in planned events
 
 Each cell shows the failed requests of %d callers, and their slowest request. gavel's clients retry
-up to %d times. The line go-plain runs the same statements with pgx alone, and does not retry. A
-count is bold if go-plain had no failure. [Blocking](../internals/blocking.md#planned-events)
-describes the events. The balances were checked after each row.
+up to %d times. A count is bold if go-plain had no failure.
 
 | event | duration | %s |
 |---|---|---|---|---|---|---|

@@ -21,6 +21,8 @@ type sample struct {
 	seconds   float64
 	// These are CPU times in seconds. The application's time includes its JIT compiler.
 	application, compiler, coordinator, databases float64
+	// machine is the time of all CPUs in seconds, and idle is its unused part.
+	machine, idle float64
 }
 
 func (s *sample) add(other sample) {
@@ -34,6 +36,8 @@ func (s *sample) addCPU(other sample, sign float64) {
 	s.compiler += sign * other.compiler
 	s.coordinator += sign * other.coordinator
 	s.databases += sign * other.databases
+	s.machine += sign * other.machine
+	s.idle += sign * other.idle
 }
 
 // compilerShare returns the fraction of one CPU that the JIT compiler used.
@@ -63,14 +67,27 @@ type comparison struct {
 	roundTrip  time.Duration
 }
 
-func (b *benchmark) measureRates(ctx context.Context) error {
-	c := comparison{benchmark: b, rig: b.Rigs[0], samples: map[cell][]sample{},
+// newComparison returns a run at the two PostgreSQL servers.
+func (b *benchmark) newComparison() *comparison {
+	c := &comparison{benchmark: b, rig: b.Rigs[0], samples: map[cell][]sample{},
 		statements: map[string][2]float64{}}
 	for _, d := range c.rig.Databases {
 		c.serverPIDs = append(c.serverPIDs, d.Server().PID())
 	}
-	for _, step := range []func(context.Context) error{c.startWorkers, c.measureLocal,
-		c.measureApart, c.countStatements, c.writeReport, c.writeChart} {
+	return c
+}
+
+func (b *benchmark) measureRates(ctx context.Context) error {
+	c := b.newComparison()
+	return runSteps(ctx, c.startWorkers, c.measureLocal,
+		func(ctx context.Context) error {
+			return c.measureApart(ctx, hostRoundTrip, listDistantLoads())
+		},
+		c.countStatements, c.writeReport, c.writeChart)
+}
+
+func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -254,6 +271,10 @@ func (c *comparison) runCounted(
 ) (sample, error) {
 	s, err := w.runLoad(ctx, ld, d)
 	c.sums = c.sums.addTransfers(s.transfers, ld.databases)
+	if err == nil && w.name == goDecided {
+		// The last transfers may still be in phase two.
+		err = c.rig.AwaitNothingPrepared(ctx)
+	}
 	return s, err
 }
 
@@ -270,6 +291,13 @@ func (c *comparison) readCPU(w *worker) (s sample, err error) {
 	s.application = millis[bench.CostApplication] / 1000
 	s.coordinator = millis[bench.CostCoordinator] / 1000
 	s.databases = millis[bench.CostDatabases] / 1000
+	stat, err := proc.Stat()
+	if err != nil {
+		return s, err
+	}
+	all := stat.CPUTotal
+	s.idle = all.Idle + all.Iowait
+	s.machine = s.idle + all.User + all.Nice + all.System + all.IRQ + all.SoftIRQ + all.Steal
 	s.compiler, err = w.readCompilerSeconds()
 	return s, err
 }
@@ -291,9 +319,13 @@ func (c *comparison) reconnect(
 	return nil
 }
 
-// measureApart puts application, coordinator and both databases on separate simulated hosts.
-func (c *comparison) measureApart(ctx context.Context) error {
-	relays, err := c.startRelays(ctx)
+// measureApart puts application, coordinator and both databases on separate simulated hosts. The
+// last load must have the most callers.
+func (c *comparison) measureApart(
+	ctx context.Context, roundTrip time.Duration, loads []load,
+) error {
+	largest := loads[len(loads)-1]
+	relays, err := c.startRelays(ctx, roundTrip)
 	if err != nil {
 		return err
 	}
@@ -301,14 +333,14 @@ func (c *comparison) measureApart(ctx context.Context) error {
 		return err
 	}
 	for _, w := range c.workers {
-		if !w.hasLoad(apart) {
+		if !w.hasLoad(largest) {
 			continue
 		}
-		if err := c.reconnect(ctx, w, moderate, relays.RelayTo, relays.RelayTo); err != nil {
+		if err := c.reconnect(ctx, w, largest, relays.RelayTo, relays.RelayTo); err != nil {
 			return err
 		}
 	}
-	if err := c.measureRounds(ctx, listDistantLoads()...); err != nil {
+	if err := c.measureRounds(ctx, loads...); err != nil {
 		return err
 	}
 	c.roundTrip, err = measureRoundTrip(ctx, relays.RelayTo)

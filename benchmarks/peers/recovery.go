@@ -86,7 +86,7 @@ func (b *benchmark) measureFaults(ctx context.Context) error {
 	if len(scenarios) == 0 {
 		return nil
 	}
-	rows, errs := make([][]string, len(scenarios)), make([]error, len(scenarios))
+	results, errs := make([]*trial, len(scenarios)), make([]error, len(scenarios))
 	var trials sync.WaitGroup
 	loaded := make(chan struct{}, b.parallel)
 	// The peers start first, because their recovery takes minutes.
@@ -102,7 +102,7 @@ func (b *benchmark) measureFaults(ctx context.Context) error {
 			trials.Go(func() {
 				defer onFault()
 				defer onIdle()
-				rows[i], errs[i] = b.measureScenario(ctx, s, onFault, onIdle)
+				results[i], errs[i] = b.measureScenario(ctx, s, onFault, onIdle)
 			})
 			<-settingUp.Done()
 			if s.fault == rig.Killed || s.fault == rig.Restarted {
@@ -112,17 +112,16 @@ func (b *benchmark) measureFaults(ctx context.Context) error {
 	}
 	trials.Wait()
 	fmt.Fprintf(b.Report, recoveryHeading, b.observation.Seconds(), b.parallel)
-	for _, row := range rows {
-		if row != nil {
-			b.AddRow(row...)
-		}
+	results = slices.DeleteFunc(results, func(t *trial) bool { return t == nil })
+	for _, t := range keepSlowestClients(results) {
+		b.AddRow(t.formatRow()...)
 	}
 	return errors.Join(errs...)
 }
 
 func (b *benchmark) measureScenario(
 	ctx context.Context, s scenario, onFault, onIdle func(),
-) (row []string, err error) {
+) (*trial, error) {
 	t := trial{scenario: s, benchmark: b}
 	stop, err := t.startRig(ctx, s.String())
 	if err == nil {
@@ -132,7 +131,6 @@ func (b *benchmark) measureScenario(
 		log.Printf("%s has failed; the error follows the table", s)
 		return nil, fmt.Errorf("%s: %w", s, err)
 	}
-	row = t.formatRow()
-	log.Print(strings.Join(row, " | "))
-	return row, nil
+	log.Print(strings.Join(t.formatRow(), " | "))
+	return &t, nil
 }

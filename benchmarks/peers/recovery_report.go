@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,27 +13,50 @@ import (
 )
 
 const recoveryHeading = `
-## Recovery after a crash
+## Results
 
-One part fails while three transfers hold locks: one is prepared but undecided, one is decided, and
-one is not prepared yet. The "locked" columns show how long their rows stay locked in the healthy
-databases. The "standstill" columns show the longest wait of another application that uses only
-healthy databases. [Blocking](../internals/blocking.md) describes the method, and explains the long
-times.
+Times are in seconds. **Return + 1.0** means the whole outage of at most %.0f s, and one second
+more. Each row ran once, with up to %d rows under load at a time. The application and owner rows
+show only the gavel client with the largest sum of waits; the run prints all four.
 
-A restarted part is killed and started again immediately. Other parts return after at most %.0f s.
-**Return + 1.0 s** means that the wait lasted for the whole outage, and one second more. Each row
-ran once, with up to %d rows under load at a time. The balances were checked after each row.
-
-| part | fault | line | locked: undecided | locked: decided | locked: unprepared | ` +
-	`standstill: two databases | standstill: one database | notes |
-|---|---|---|---|---|---|---|---|---|
+| row | undecided | decided | unprepared | standstill: A to C | standstill: A | notes |
+|---|---|---|---|---|---|---|
 `
 
 // longWait is the time from which the report points out a wait.
 const longWait = 6 * time.Second
 
 func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
+
+// formatCell leaves out the unit, which the table's introduction states.
+func formatCell(d time.Duration) string { return fmt.Sprintf("%.1f", d.Seconds()) }
+
+// keepSlowestClients keeps one of gavel's lines for each fault. Those trials must be adjacent.
+func keepSlowestClients(trials []*trial) (kept []*trial) {
+	for _, t := range trials {
+		last := len(kept) - 1
+		if last < 0 || t.target != kept[last].target || t.fault != kept[last].fault ||
+			!t.line.usesGavel() || !kept[last].line.usesGavel() {
+			kept = append(kept, t)
+		} else if t.sumWaits() > kept[last].sumWaits() {
+			kept[last] = t
+		}
+	}
+	return kept
+}
+
+// sumWaits adds up the times in the trial's row.
+func (t *trial) sumWaits() (sum time.Duration) {
+	var longest [stageCount]time.Duration
+	for _, w := range t.waiters {
+		longest[w.stage] = max(longest[w.stage], cmp.Or(w.served, t.ended).Sub(t.failed))
+	}
+	for _, s := range []*stream{t.global, t.local} {
+		from, to := s.findStandstill(t.failed, t.loadStopped)
+		sum += cmp.Or(to, t.loadStopped).Sub(from)
+	}
+	return sum + longest[undecided] + longest[decided] + longest[unprepared]
+}
 
 func (t *trial) formatRow() []string {
 	var notes []string
@@ -44,9 +68,9 @@ func (t *trial) formatRow() []string {
 		notes = append(notes, fmt.Sprintf("**transfers still locked %s, and not checked: %d**",
 			since, t.lockedAccounts))
 	} else if t.fault != rig.Restarted && t.ended.Sub(t.loadStopped) > longWait {
-		notes = append(notes, "the last branch or call ended "+since)
+		notes = append(notes, "finished "+since)
 	}
-	return []string{string(t.target), string(t.fault), t.line.name, t.formatLocks(undecided),
+	return []string{t.scenario.String(), t.formatLocks(undecided),
 		t.formatLocks(decided), t.formatLocks(unprepared), t.formatStandstill(t.global),
 		t.formatStandstill(t.local), strings.Join(notes, "; ")}
 }
@@ -55,12 +79,12 @@ func (t *trial) formatRow() []string {
 func (t *trial) formatWait(from, to, limit time.Time) string {
 	switch {
 	case to.IsZero():
-		return "**not ended after " + formatSeconds(limit.Sub(from)) + "**"
+		return "**not ended after " + formatCell(limit.Sub(from)) + "**"
 	case to.After(t.returned) && t.returned.Sub(from) > longWait/2 &&
 		t.fault != rig.Restarted:
-		return "**return + " + formatSeconds(to.Sub(t.returned)) + "**"
+		return "**return + " + formatCell(to.Sub(t.returned)) + "**"
 	}
-	return formatSeconds(to.Sub(from))
+	return formatCell(to.Sub(from))
 }
 
 // formatLocks shows bankB separately if its time differs from the time of bankA by over a second.
@@ -71,7 +95,7 @@ func (t *trial) formatLocks(s stage) string {
 		if w.stage == s {
 			served = append(served, w.served)
 			if !w.prepared.IsZero() {
-				remark = " (prepared after " + formatSeconds(w.prepared.Sub(t.failed)) + ")"
+				remark = " (prepared after " + formatCell(w.prepared.Sub(t.failed)) + ")"
 			}
 		}
 	}
@@ -95,9 +119,9 @@ func (t *trial) formatStandstill(s *stream) string {
 func (t *trial) formatAdmission() string {
 	refused := t.probe.findEnd(t.failed, unavailable)
 	if refused.IsZero() {
-		return "new work at B was never refused"
+		return "never refused"
 	}
-	text := "new work at B refused after " + formatSeconds(refused.Sub(t.failed))
+	text := "refused after " + formatSeconds(refused.Sub(t.failed))
 	// A transfer that starts just before the return may rightly commit.
 	admitted := slices.DeleteFunc(t.probe.list(), func(p *transfer) bool {
 		return p.started.Before(refused) || t.returned.Sub(p.started) < aftermath ||

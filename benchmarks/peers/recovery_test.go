@@ -4,10 +4,12 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func atSecond(n int64) time.Time { return time.Unix(n, 0) }
@@ -49,18 +51,34 @@ func TestLedgerComparesBalancesWithOutcomes(t *testing.T) {
 func TestStandstillShowsHowTheWaitEnded(t *testing.T) {
 	run := trial{failed: atSecond(10), returned: atSecond(50), loadStopped: atSecond(60)}
 	for want, transfers := range map[string][]*transfer{
-		"2.0 s": {newEndedTransfer(0, 9, committed), newEndedTransfer(9, 12, committed)},
-		"4.0 s (1 failed)": {newEndedTransfer(11, 12, rolledBack),
+		"2.0": {newEndedTransfer(0, 9, committed), newEndedTransfer(9, 12, committed)},
+		"4.0 (1 failed)": {newEndedTransfer(11, 12, rolledBack),
 			newEndedTransfer(14, 15, committed)},
-		"3.0 s":                      {newEndedTransfer(49, 52, committed)},
-		"**return + 1.0 s**":         {newEndedTransfer(11, 51, committed)},
-		"**not ended after 49.0 s**": {{started: atSecond(11)}},
+		"3.0":                      {newEndedTransfer(49, 52, committed)},
+		"**return + 1.0**":         {newEndedTransfer(11, 51, committed)},
+		"**not ended after 49.0**": {{started: atSecond(11)}},
 	} {
 		var s stream
 		s.transfers = transfers
 		if got := run.formatStandstill(&s); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestSlowestClientOfEachFaultIsKept(t *testing.T) {
+	newTrial := func(f rig.Fault, name string, wait int64) *trial {
+		var s stream
+		s.transfers = []*transfer{newEndedTransfer(1, 1+wait, committed)}
+		return &trial{scenario: scenario{theApplication, f, line{name: name}}, global: &s,
+			local: &s, failed: atSecond(1), loadStopped: atSecond(60)}
+	}
+	all := []*trial{newTrial(rig.Killed, goGavel, 1), newTrial(rig.Paused, goGavel, 2),
+		newTrial(rig.Paused, javaGavel, 4), newTrial(rig.Paused, nodeGavel, 3),
+		newTrial(rig.Paused, atomikos, 1)}
+	got, want := keepSlowestClients(all), []*trial{all[0], all[2], all[4]}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -15,33 +15,24 @@ import (
 const ratesHeading = `
 ## Compared with Atomikos, Narayana and hand-written code
 
-A transfer updates a row on one PostgreSQL server, then a row on another, and returns when both have
-committed. Each caller has its own rows. All lines use the same databases, which were set up by
-` + "`gavel init`" + `. gavel's clients use a coordinator server and have plain commit turned on.
-Everything ran on one machine, over TCP without TLS. ` + "`make bench-peers`" + ` repeats the run.
+A transfer updates a row on each of two PostgreSQL servers, and returns when both have committed.
+Each caller has its own rows. gavel's clients use a coordinator server, over TCP without TLS.
 
-The first table has transfers per second, as the median of %d rounds of %v. The lines ran in a new
-order in each round. After each measurement, the balances matched the reported transfers (%s at
-PostgreSQL), and no branch was prepared.
+The table has transfers per second and their ratios, from %d rounds of %v in random order.
+**Below 1, gavel is slower.** After each measurement, the balances matched the reported transfers,
+and no branch was prepared.
 
 `
 
-const ratiosHeading = `
-Each line has a connection to each database for each caller, up to %d. With "hosts apart", a proxy
-delays the traffic between the application, the coordinator and each database, so the coordinator
-is on its own host. Narayana's log stays on the application's host. The measured round trip was
-%.2f ms. With "one hot row", all callers make the same transfer, so they wait for the row of its
-first statement.
-
-A ratio compares two rates of the same round. The table has the median, with minimum and maximum in
-brackets. **Below 1, gavel is slower.**
-
+const loadsLegend = `
+Each pool has a connection for each caller, up to %d. With "hosts apart", a proxy separates the
+application, the coordinator and each database by a measured round trip of %.2f ms. Narayana's log
+stays on the application's host. With "one hot row", all callers make the same transfer.
 `
 
 const costsHeading = `
-The last table has the cost of one transfer. Statements are counted with one caller, and include the
-coordinator's background work. CPU time is measured with 32 callers. "JIT" is the share of one CPU
-that the JVM's compiler still used in these measurements, after the warm-up.
+The next table has the cost of one transfer: statements with one caller, including background work,
+and CPU time with 32 callers. "JIT" is the share of one CPU that the JVM's compiler still used.
 
 `
 
@@ -52,14 +43,12 @@ func (b *benchmark) addHeader(titles ...string) {
 
 func (c *comparison) writeReport(ctx context.Context) error {
 	loads := slices.Concat(listLocalLoads(), listDistantLoads())
-	fmt.Fprintf(c.Report, ratesHeading, c.Rounds, c.Duration,
-		bench.FormatNumber(float64(-c.sums[0].debited)))
+	fmt.Fprintf(c.Report, ratesHeading, c.Rounds, c.Duration)
 	c.addLoadHeader(loads)
 	c.addRates(loads)
-	c.describeLines()
-	fmt.Fprintf(c.Report, ratiosHeading, maxPool, 1000*c.roundTrip.Seconds())
-	c.addLoadHeader(loads)
 	c.addRatios(loads, listComparisons())
+	c.describeLines()
+	fmt.Fprintf(c.Report, loadsLegend, maxPool, 1000*c.roundTrip.Seconds())
 	c.writeCosts()
 	return c.writeVersions(ctx)
 }
@@ -125,16 +114,21 @@ func (c *comparison) writeCosts() {
 	c.addHeader("line", "application's statements", "coordinator's statements", "application, µs",
 		"coordinator, µs", "PostgreSQL, µs", "JIT")
 	for _, w := range c.workers {
-		total := c.sumSamples(w, busy)
 		row := []string{w.name}
 		for _, n := range c.statements[w.name] {
 			row = append(row, fmt.Sprintf("%.1f", n))
 		}
-		for _, seconds := range []float64{total.application, total.coordinator, total.databases} {
-			row = append(row, bench.FormatNumber(1e6*seconds/float64(total.transfers)))
-		}
-		c.AddRow(append(row, c.formatJIT(w, busy))...)
+		c.AddRow(append(row, c.formatCPU(w)...)...)
 	}
+}
+
+// formatCPU returns the three CPU times of a transfer and the JIT's share, under the load [busy].
+func (c *comparison) formatCPU(w *worker) (cells []string) {
+	total := c.sumSamples(w, busy)
+	for _, seconds := range []float64{total.application, total.coordinator, total.databases} {
+		cells = append(cells, bench.FormatNumber(1e6*seconds/float64(total.transfers)))
+	}
+	return append(cells, c.formatJIT(w, busy))
 }
 
 func (c *comparison) sumSamples(w *worker, ld load) (total sample) {

@@ -1,12 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
@@ -27,16 +27,18 @@ const (
 const isolationHeading = `
 ## Isolation for writers
 
-The transfer of the README at each level of client.GlobalIsolation: an UPDATE at one PostgreSQL
-database, then one at another, acknowledged when both have committed. Each database has %d
-accounts, which are chosen at random. Servers, coordinator and clients ran on one machine. A rate is
-the median of %d rounds, with minimum and maximum in brackets; a ratio compares two measurements
-of %v in the same round. A transaction has failed if it still meets a conflict after %d retries.
-After each measurement, the sum of the balances was unchanged.
+The table has the README's transfer at each level of client.GlobalIsolation, as a multiple of the
+default level's rate. Each database has %d accounts, which are chosen at random. There were %d
+rounds of %v. A transaction has failed if it still meets a conflict after %d retries. The sum of the
+balances never changed.
 
-| transfer | clients | level | transfers | against the default | retries per 100 | failed |
-|---|---:|---|---:|---:|---:|---:|
 `
+
+// listLevels returns the default level first.
+func listLevels() []client.Level {
+	return []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
+		client.Serializable, unnamed}
+}
 
 func (b *benchmark) measureIsolation(ctx context.Context) error {
 	embedded, err := b.OpenEmbedded(ctx, b.Resources[2:])
@@ -47,8 +49,13 @@ func (b *benchmark) measureIsolation(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(b.Report, isolationHeading, bench.DefaultAccounts, b.Rounds, b.Duration, maxRetries)
-	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
-		client.Serializable, unnamed}
+	levels, titles := listLevels(), []string{"transfer", "clients", "default"}
+	for _, level := range levels[1:] {
+		titles = append(titles, string(level))
+	}
+	titles = append(titles, "most retries per 100", "failed")
+	b.AddRow(titles...)
+	fmt.Fprintf(b.Report, "|---|%s\n", strings.Repeat("---:|", len(titles)-1))
 	for _, w := range []workload{
 		{"at one database", b.Rigs[0].Conn, b.DBs[0], b.DBs[0], levels[:2]},
 		{"coordinator process", b.Rigs[0].Conn, b.DBs[0], b.DBs[1], levels},
@@ -88,17 +95,28 @@ func (b *benchmark) compareLevels(ctx context.Context, w workload, clients int) 
 		lines, loads = append(lines, l), append(loads, bench.LineFunc(l.transfer).ClosedLoop)
 	}
 	all, err := b.Compare(ctx, clients, loads...)
-	for i, series := range all {
-		ratio, calls := "", lines[i].calls.Load()
-		if i > 0 {
-			ratio = section.FormatRatio(series.PerSecond, all[0].PerSecond)
-		}
-		b.AddRow(w.title, strconv.Itoa(clients), cmp.Or(string(w.levels[i]), "default"),
-			section.FormatSpread(series.PerSecond, 0, "/s"), ratio,
-			fmt.Sprintf("%.1f", 100*float64(lines[i].tries.Load()-calls)/float64(calls)),
-			fmt.Sprintf("%d of %d", lines[i].failed.Load(), calls))
+	if err != nil {
+		return err
 	}
-	return err
+	rates := make([]string, len(listLevels()))
+	rates[0] = section.FormatSpread(all[0].PerSecond, 0, "/s")
+	for i := 1; i < len(all); i++ {
+		rates[i] = section.FormatRatio(all[i].PerSecond, all[0].PerSecond)
+	}
+	b.AddRow(slices.Concat([]string{w.title, strconv.Itoa(clients)}, rates,
+		formatConflicts(lines))...)
+	return nil
+}
+
+// formatConflicts returns the highest share of retries at any level, and the sum of the failures.
+func formatConflicts(lines []*levelLine) []string {
+	var retries float64
+	var failed, calls int64
+	for _, l := range lines {
+		retries = max(retries, float64(l.tries.Load())/float64(l.calls.Load())-1)
+		failed, calls = failed+l.failed.Load(), calls+l.calls.Load()
+	}
+	return []string{fmt.Sprintf("%.1f", 100*retries), fmt.Sprintf("%d of %d", failed, calls)}
 }
 
 // levelLine makes transfers at one level. Its counters include the warm-ups.

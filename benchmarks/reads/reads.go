@@ -21,11 +21,9 @@ const writers, readers = 12, 4
 const readsHeading = `
 ## Consistent reads in parallel with writers
 
-%d writers make transfers between two PostgreSQL databases while %d readers read both. Servers,
-coordinator and clients ran on one machine. Each figure is the median of %d rounds, with minimum and
-maximum in brackets. A ratio compares two measurements of %v in the same round. Unthrottled readers
-take CPU time from the writers at any level, so the cost of consistency is the difference to readers
-with plain statements.
+%d writers make transfers between two PostgreSQL databases while %d readers read both, in %d rounds
+of %v. Unthrottled readers take CPU time from the writers at any level, so the cost of consistency
+is the difference to readers with plain statements.
 
 | figure | result |
 |---|---|
@@ -71,7 +69,7 @@ func (b *benchmark) measureReads(ctx context.Context) error {
 			section.FormatRatio(alone, all[len(all)-1].PerSecond))
 	}
 	for i, m := range modes {
-		b.AddRow(fmt.Sprintf("transfers in parallel with readers at %s, against none", m),
+		b.AddRow(fmt.Sprintf("transfers with readers at %s, against none", m),
 			section.FormatRatio(withReaders[i].PerSecond, alone))
 		if i > 0 && m.interval == 0 {
 			b.AddRow(fmt.Sprintf("the same at %s, against readers with plain statements", m),

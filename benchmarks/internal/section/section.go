@@ -107,9 +107,15 @@ func (s *Section) Run(
 		if err := measure(ctx); err != nil {
 			return err
 		}
-		fmt.Fprintf(s.Report, "\n- PostgreSQL: %s\n%s", s.Postgres.Version, s.Machine.Markdown())
+		s.WriteConditions()
 		return os.WriteFile(s.File, text.Bytes(), 0o644)
 	})
+}
+
+// WriteConditions ends a section with PostgreSQL's version and the machine. [Section.Run] calls it
+// for the last section of a report.
+func (s *Section) WriteConditions() {
+	fmt.Fprintf(s.Report, "\n- PostgreSQL: %s\n%s", s.Postgres.Version, s.Machine.Markdown())
 }
 
 // Clients is the number of clients that the servers of [NewConfig] allow.

@@ -48,10 +48,9 @@ public class Worker {
       case "own" -> new String[] {"spring.datasource.url=" + readJdbcUrl("BANK_A"),
         "spring.datasource.hikari.maximum-pool-size=1"};
       case "narayana" -> new String[] {"spring.main.sources=overhead.Narayana"};
-      case "gavel" -> new String[] {"gavel.resources.a.url=" + readJdbcUrl("BANK_A"),
-        "gavel.resources.a.hikari.maximum-pool-size=1", "gavel.resources.a.primary=true",
-        "gavel.jta=true", "gavel.strict-pools=true", "gavel.plain-commit=true",
-        "gavel.resources.b.url=" + readJdbcUrl("BANK_B")};
+      case "gavel" -> new String[] {"gavel.databases.a.url=" + readJdbcUrl("BANK_A"),
+        "gavel.databases.a.hikari.maximum-pool-size=1", "gavel.databases.a.primary=true",
+        "gavel.databases.b.url=" + readJdbcUrl("BANK_B")};
       default -> throw new IllegalArgumentException("unknown manager " + manager);
     };
   }

@@ -41,10 +41,10 @@ final class GavelLines {
   static Worker.Transfer connectSpring(Worker.Target target) {
     var context = new AnnotationConfigApplicationContext();
     context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("target", Map.of(
-        "gavel.address", target.coordinators(), "gavel.jta", true, "gavel.plain-commit", true,
-        "gavel.resources.bank_a.url", target.urlA(), "gavel.resources.bank_b.url", target.urlB(),
-        "gavel.resources.bank_a.hikari.maximum-pool-size", target.poolSize(),
-        "gavel.resources.bank_b.hikari.maximum-pool-size", target.poolSize())));
+        "gavel.address", target.coordinators(),
+        "gavel.databases.bank_a.url", target.urlA(), "gavel.databases.bank_b.url", target.urlB(),
+        "gavel.databases.bank_a.hikari.maximum-pool-size", target.poolSize(),
+        "gavel.databases.bank_b.hikari.maximum-pool-size", target.poolSize())));
     context.register(GavelAutoConfiguration.class);
     context.refresh();
     var template = new TransactionTemplate(context.getBean(GavelTransactionManager.class));
@@ -66,7 +66,7 @@ final class GavelLines {
   }
 
   private static Gavel newClient(Worker.Target target) {
-    return Gavel.builder().address(target.coordinators().split(",")).plainCommit(true).nativeMysql(true).build();
+    return Gavel.configure().address(target.coordinators().split(",")).build();
   }
 
   private static DataSource openPool(String url, int size) {

@@ -2,21 +2,21 @@
 import { randomUUID } from "node:crypto";
 import { open } from "node:fs/promises";
 import { createInterface } from "node:readline";
-import { AbortedError, Gavel, RefusedError } from "@gavel-tx/client";
+import { AbortedError, connect, RefusedError } from "@gavel-tx/client";
 import pg from "pg";
 
 const retries = Number(process.env["WORKER_RETRIES"] ?? 0);
 const log = await open("decisions", "a");
-/** @type {Gavel} */
+/** @type {import("@gavel-tx/client").Gavel} */
 let gavel;
 /** @type {pg.Pool[]} */
 let pools;
 /** @type {string[]} */
 let names;
 
-function connect(urls, http, max, nameB) {
+function openPools(urls, http, max, nameB) {
   names = ["bank_a", nameB];
-  gavel = new Gavel({ url: http.split(",").map((address) => `http://${address}`), plainCommit: true });
+  gavel = connect({}, { url: http.split(",").map((address) => `http://${address}`) });
   pools = urls.map((connectionString) => new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 }));
   // Without a listener, the loss of an idle connection terminates the process.
   for (const pool of pools) pool.on("error", console.error);
@@ -84,7 +84,7 @@ async function runCallers(callers, seconds, databases) {
 for await (const command of createInterface({ input: process.stdin })) {
   const [verb, ...args] = command.split(" ");
   if (verb === "connect") {
-    connect(args.slice(0, 2), args[3], Number(args[4]), args[5]);
+    openPools(args.slice(0, 2), args[3], Number(args[4]), args[5]);
     console.log("= ok");
   } else if (verb === "start") {
     void reportTransfer(args[0], Number(args[1]), Number(args[2]));

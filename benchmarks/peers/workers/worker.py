@@ -26,7 +26,7 @@ class Worker:
     """Each caller has a thread, and a connection to each database."""
 
     def __init__(self, url_a: str, url_b: str, _grpc: str, http: str, pool: str, name_b: str) -> None:
-        self.client = gavel.Client([f"http://{address}" for address in http.split(",")], plain_commit=True)
+        self.client = gavel.connect(url=[f"http://{address}" for address in http.split(",")])
         self.names = ("bank_a", name_b)
         self.urls = (url_a, url_b)
         if RETRIES:
