@@ -227,8 +227,7 @@ class Transaction:
             raise RuntimeError("a transaction can be used once: call transaction() for each")
         if outer := find_outer(self._options):
             outer.require_mode(asynchronous)
-            if self._request.key not in (None, outer.request.key):
-                raise ValueError("the enclosing block lacks this idempotency key: give the key to the outermost block")
+            outer.request.check_inner_key(self._request.key)
             self._committer, self._inner = outer, InnerBlock(outer)
             return outer
         refuse_discarded_context(self._options)

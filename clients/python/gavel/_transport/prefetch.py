@@ -30,6 +30,10 @@ class BeginRequest(NamedTuple):
     label: str
     key: IdempotencyKey | None = None
 
+    def check_inner_key(self, key: IdempotencyKey | None) -> None:
+        if key not in (None, self.key):
+            raise ValueError("the enclosing block lacks this idempotency key: give the key to the outermost block")
+
     def encode(self) -> dict[str, Any]:
         key = {"idempotencyKey": self.key.name, "body": self.key.body_hash} if self.key else {}
         return {"resources": self.resources, "timeout": seconds(self.timeout), "label": self.label, **key}

@@ -11,10 +11,11 @@ from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
 from django import db
-from django.db import connections, transaction
+from django.db import connections
 
 from .._branch.enlistment import Isolation
 from .._client import Client
+from .._compat import django as compat
 from .._core.native_errors import combine_errors
 from .._core.options import GlobalIsolation
 from .._core.retries import retry, will_retry
@@ -24,7 +25,6 @@ from .._libraries.django import (
     Savepoints,
     check_can_enter,
     enter_database,
-    get_adapter,
     get_resource,
     has_engine,
     is_in_test_case,
@@ -33,7 +33,6 @@ from .._libraries.django import (
 )
 from .._scope import Scope
 from .._transport.failures import Failure
-from .._transport.idempotency import create_key
 from ..testing import local_commits
 from ._registration import get_client
 
@@ -133,7 +132,8 @@ class Atomic:
                     return function(*args, **kwargs)
 
             # Only the outermost block can do the whole transaction again.
-            is_inner = (self._client or get_client())._joins_outer(self._separate) or self._find_unregistered_outer()
+            client = self._client or get_client()
+            is_inner = client._joins_outer(self._separate) or compat.find_outer(self._aliases, self._separate)
             return retry(attempt, 0 if is_inner else self._retries)
 
         return cast(F, decorated)
@@ -162,8 +162,8 @@ class Atomic:
             raise RuntimeError(NESTED_DURABLE)
         if is_inner:
             return self._open_inner(client, databases)
-        if outer := self._find_unregistered_outer():
-            return self._open_unregistered_inner(outer)
+        if outer := compat.find_outer(self._aliases, self._separate):
+            return compat.open_inner(outer, self._aliases, self._options, self._savepoint)
         return self._open_outermost(client, databases)
 
     @contextlib.contextmanager
@@ -188,22 +188,6 @@ class Atomic:
                 enter_database(database, scope)
         with Savepoints(scope, savepoint=self._savepoint):
             yield tx
-
-    def _find_unregistered_outer(self) -> Transaction | None:
-        """Without the registration, a block joins only an enclosing block that has all of its aliases."""
-        outer = {getattr(get_adapter(connections[alias]), "transaction", None) for alias in self._aliases}
-        return outer.pop() if len(outer) == 1 and not self._separate else None
-
-    @contextlib.contextmanager
-    def _open_unregistered_inner(self, outer: Transaction) -> Iterator[Transaction]:
-        outer._options.check_inner(self._options["global_isolation"] or "none", self._options["read_only"])
-        key = create_key(self._options.get("idempotency_key"), self._options.get("idempotency_body", b""))
-        if key not in (None, outer._request.key):
-            raise ValueError("the enclosing block lacks this idempotency key: give the key to the outermost block")
-        with contextlib.ExitStack() as savepoints:
-            for alias in self._aliases:
-                savepoints.enter_context(transaction.atomic(alias, self._savepoint))
-            yield outer
 
 
 def adapt_to_test_case(client: Client, databases: list[Any]) -> contextlib.AbstractContextManager[None]:
