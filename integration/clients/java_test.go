@@ -48,7 +48,7 @@ var javaLanguage = register(&language{
 func javaTemplate(boot string) *library {
 	return &library{name: "template-" + boot, title: "JdbcTemplate on Spring Boot", driver: boot,
 		write: javaAnnotated, has: []trait{hooksBefore, hooksAfter, plainLeads},
-		refusals: map[string]string{"other-data-source": "name it in gavel.resources"}}
+		refusals: map[string]string{"other-data-source": "name it in gavel.databases"}}
 }
 
 func javaJPA(boot string) *library {

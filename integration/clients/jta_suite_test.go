@@ -29,7 +29,7 @@ func TestJavaSeams(t *testing.T) {
 	const pkg = "io.github.gaveltx."
 	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
 		"GuardChecks", "BorrowChecks", pkg+"LayersTest", pkg+"SessionTest", pkg+"PoolGateTest",
-		pkg+"ScannerTest", pkg+"spring.HibernateEventsTest")...)
+		pkg+"ScannerTest", pkg+"spring.HibernateEventsTest", pkg+"spring.CompatTest")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.

@@ -35,7 +35,7 @@ final class Appender {
 
   private Appender(JsonNode config) {
     String[] urls = config.get("HTTP").asText().split(",");
-    gavel = Gavel.builder().address(urls).plainCommit(true).build();
+    gavel = Gavel.configure().address(urls).build();
     timeout = Duration.ofMillis(config.get("TimeoutMillis").asLong());
     for (var database : config.get("JDBC").properties()) {
       HikariDataSource pool = new HikariDataSource();

@@ -3,6 +3,7 @@ package driver;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.InDoubtException;
@@ -29,10 +30,15 @@ public class JdbcLibrary implements Library {
   private final Map<String, HikariDataSource> pools;
 
   public JdbcLibrary(Settings settings) {
-    Gavel.Builder builder = Gavel.builder().address(settings.urls()).patience(settings.patience())
-        .connectTimeout(settings.connectTimeout()).plainCommit(settings.plainCommit())
-        .nativeMysql(settings.nativeMysql())
+    Gavel.Builder builder = Gavel.configure().address(settings.urls()).patience(settings.patience())
+        .connectTimeout(settings.connectTimeout())
         .globalIsolation(GlobalIsolation.parse(settings.globalIsolation())).token(settings.token());
+    if (!settings.plainCommit()) {
+      builder.plainCommit(false);
+    }
+    if (!settings.nativeMysql()) {
+      builder.nativeMysql(false);
+    }
     if (!settings.tls().isEmpty()) {
       builder.tls(Path.of(settings.tls()));
     }
@@ -73,7 +79,7 @@ public class JdbcLibrary implements Library {
   @Override
   public void transaction(Step step, Body body) throws Exception {
     List<String> banks = step.json().has("resources") ? step.texts("resources") : Settings.BANKS;
-    Options options = Options.over(banks.toArray(String[]::new))
+    ExtendedOptions options = ExtendedOptions.of(Options.over(banks.toArray(String[]::new)))
         .withTimeout(step.millis("timeout_ms")).withRetries(step.number("retries"));
     if (!step.text("isolation").isEmpty()) {
       options = options.withIsolation(
@@ -82,6 +88,9 @@ public class JdbcLibrary implements Library {
     }
     if (!step.text("global_isolation").isEmpty()) {
       options = options.withGlobalIsolation(GlobalIsolation.parse(step.text("global_isolation")));
+    }
+    if (!step.text("key").isEmpty()) {
+      options = options.withIdempotencyKey(step.text("key"));
     }
     gavel.transaction(options, tx -> {
       Map<String, Connection> joined = new ConcurrentHashMap<>();

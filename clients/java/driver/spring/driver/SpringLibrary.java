@@ -1,10 +1,12 @@
 package driver;
 
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelFilter;
 import io.github.gaveltx.spring.GavelInterceptor;
 import io.github.gaveltx.spring.GavelOutbox;
+import io.github.gaveltx.spring.GavelTransactionManager;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -62,12 +64,19 @@ public abstract class SpringLibrary implements Library {
     properties.put("gavel.patience", settings.patience().toMillis() + "ms");
     properties.put("gavel.connect-timeout", settings.connectTimeout().toMillis() + "ms");
     properties.put("gavel.global-isolation", settings.globalIsolation().replace(' ', '-'));
-    properties.put("gavel.plain-commit", settings.plainCommit());
-    properties.put("gavel.native-mysql", settings.nativeMysql());
-    properties.put("gavel.resources.bank_a.primary", "true");
+    // Resource-local JPA is an older mode, so its library has the older prefix.
+    boolean isCurrent = !settings.library().startsWith("jpa-");
+    String prefix = isCurrent ? "gavel.databases." : "gavel.resources.";
+    if (settings.plainCommit() != isCurrent) {
+      properties.put("gavel.plain-commit", settings.plainCommit());
+    }
+    if (settings.nativeMysql() != isCurrent) {
+      properties.put("gavel.native-mysql", settings.nativeMysql());
+    }
+    properties.put(prefix + "bank_a.primary", "true");
     for (String bank : Settings.BANKS) {
-      properties.put("gavel.resources." + bank + ".url", settings.jdbcUrl(bank));
-      properties.put("gavel.resources." + bank + ".hikari.minimum-idle", "0");
+      properties.put(prefix + bank + ".url", settings.jdbcUrl(bank));
+      properties.put(prefix + bank + ".hikari.minimum-idle", "0");
     }
     properties.put("spring.flyway.enabled", "false");
     properties.put("spring.main.banner-mode", "off");
@@ -113,7 +122,14 @@ public abstract class SpringLibrary implements Library {
     }, work());
     long seconds = step.millis("timeout_ms").toSeconds();
     Gavel.retry(step.number("retries"), () -> {
-      if (!step.text("global_isolation").isEmpty()) {
+      if (!step.text("key").isEmpty()) {
+        var options = Options.over().withIdempotencyKey(step.text("key"))
+            .withTimeout(step.millis("timeout_ms"));
+        context.getBean(GavelTransactionManager.class).execute(options, status -> {
+          block.run();
+          return null;
+        });
+      } else if (!step.text("global_isolation").isEmpty()) {
         runWithLabel(step, block);
       } else if (step.text("isolation").equals("serializable")) {
         service.serializable(block);

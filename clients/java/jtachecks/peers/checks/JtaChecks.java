@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import bank.Entry;
-import com.arjuna.ats.arjuna.common.arjPropertyManager;
 import com.arjuna.ats.internal.jta.transaction.arjunacore.TransactionSynchronizationRegistryImple;
 import com.zaxxer.hikari.HikariDataSource;
 import io.agroal.api.AgroalDataSource;
@@ -39,7 +38,7 @@ import org.postgresql.xa.PGXADataSource;
 final class JtaChecks extends Checks {
   private static final Duration POOL_TIMEOUT = Duration.ofMinutes(1);
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
   private final GavelJta jta = new GavelJta(gavel);
   private final DataSource a = jta.dataSource("bank_a", connect(A));
   private final DataSource b = jta.dataSource("bank_b", connect(B));

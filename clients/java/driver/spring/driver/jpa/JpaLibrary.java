@@ -50,12 +50,8 @@ public class JpaLibrary extends SpringLibrary {
   }
 
   public JpaLibrary(Settings settings) {
-    this(settings, false);
-  }
-
-  JpaLibrary(Settings settings, boolean jta) {
-    super(settings, Application.class, Map.of("gavel.jta", String.valueOf(jta),
-        "spring.jpa.properties.hibernate.cache.use_second_level_cache", "false"));
+    super(settings, Application.class,
+        Map.of("spring.jpa.properties.hibernate.cache.use_second_level_cache", "false"));
   }
 
   @Override

@@ -8,7 +8,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** Spring Data JPA with Hibernate in JTA mode. */
 public final class JtaLibrary extends JpaLibrary {
   public JtaLibrary(Settings settings) {
-    super(settings, true);
+    super(settings);
   }
 
   /** A JTA factory has no local transactions. */

@@ -1,8 +1,5 @@
 gavel:
   address: ${GAVEL_URL}
-  jta: true
-  strict-pools: true
-  plain-commit: true
-  resources:
+  databases:
     bank_a: {url: "${JDBC_A}", primary: true}
     bank_b: {url: "${JDBC_B}"}

@@ -1,6 +1,6 @@
 gavel:
   address: ${GAVEL_URL}
-  resources:
+  databases:
     bank_a:
       url: ${JDBC_A}
     bank_b:

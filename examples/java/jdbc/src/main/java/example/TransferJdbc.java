@@ -28,7 +28,7 @@ public final class TransferJdbc {
   }
 
   public static void main(String[] args) {
-    Gavel gavel = Gavel.builder().plainCommit(true).build(); // The address comes from GAVEL_URL.
+    Gavel gavel = Gavel.connect(); // The address comes from GAVEL_URL.
     try (Connection a = DriverManager.getConnection(System.getenv("JDBC_A"));
         Connection b = DriverManager.getConnection(System.getenv("JDBC_B"))) {
       transfer(gavel, a, b, args[0], args[1], Long.parseLong(args[2]));

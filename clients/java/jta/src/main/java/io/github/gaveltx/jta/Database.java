@@ -41,17 +41,6 @@ record Database(String system, String catalog, String primary) {
     }
   }
 
-  /** Reports whether the connection is in a read-only transaction of PostgreSQL. */
-  static boolean isReadOnly(Connection connection) throws SQLException {
-    if (!connection.getMetaData().getDatabaseProductName().equals("PostgreSQL")) {
-      return false;
-    }
-    try (Statement statement = connection.createStatement()) {
-      ResultSet row = statement.executeQuery("SHOW transaction_read_only");
-      return row.next() && row.getString(1).equals("on");
-    }
-  }
-
   boolean hasDataOf(Database other) {
     return Objects.equals(system, other.system) && Objects.equals(catalog, other.catalog)
         && (primary == null || other.primary == null || primary.equals(other.primary));

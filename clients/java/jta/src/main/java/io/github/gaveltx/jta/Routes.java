@@ -32,9 +32,9 @@ import javax.sql.DataSource;
  * determineTargetDataSource of Spring's AbstractRoutingDataSource, and determineDataSource of
  * dynamic-datasource. Any other router must pass {@code unwrap} on to a closeable pool.
  */
-final class Routes {
+class Routes {
   private static final int MAX_WRAPPERS = 16;
-  private static final String CURE = "wrap each pool of the router in "
+  static final String CURE = "wrap each pool of the router in "
       + "GavelJta.dataSource(name, pool), and do not make the router a resource";
   /** The pool of a standby that is down may block for longer than the transaction's timeout. */
   private static final long PROBE_NANOS = TimeUnit.SECONDS.toNanos(2);
@@ -71,18 +71,14 @@ final class Routes {
   /** A background attempt to identify a target. Queries wait for it until the deadline. */
   private record Probe(FutureTask<Database> result, Thread thread, long deadlineNanos) {}
 
-  private final GavelJta manager;
   private final String resource;
   private final DataSource pool;
   private final Map<DataSource, Database> databases =
       Collections.synchronizedMap(new WeakHashMap<>());
   private final Map<DataSource, Probe> probes = Collections.synchronizedMap(new WeakHashMap<>());
-  private final Map<DataSource, LogicalReplica> replicas =
-      Collections.synchronizedMap(new WeakHashMap<>());
   private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
-  Routes(GavelJta manager, String resource, DataSource pool) {
-    this.manager = manager;
+  Routes(String resource, DataSource pool) {
     this.resource = resource;
     this.pool = pool;
   }
@@ -170,16 +166,16 @@ final class Routes {
    */
   void checkVisible(DataSource target) throws SQLException {
     if (target != null && hasSeveralPools(target)) {
-      refuseOrWarn("has several pools and hides its choice, so all statements of a transaction "
-          + "would use the first pool: " + CURE + ". For a primary and its replicas, add a method "
-          + "determineTargetDataSource() to " + target.getClass().getName());
+      reportHiddenTarget("has several pools and hides its choice, so all statements of a "
+          + "transaction would use the first pool: " + CURE + ". For a primary and its replicas, "
+          + "add a method determineTargetDataSource() to " + target.getClass().getName());
     }
   }
 
   /**
    * Checks that the connection from the first target has the data of the wanted target. An unknown
-   * target costs one of its connections. Either target may be null. A query may run in any case,
-   * because a logical replica looks like any other database, and a standby may be down.
+   * target costs one of its connections. Either target may be null. A query also runs if its target
+   * does not answer, because a standby may be down.
    */
   void checkSameDatabase(Connection joined, DataSource first, DataSource wanted, String sql)
       throws SQLException {
@@ -192,52 +188,35 @@ final class Routes {
       own = Database.read(joined);
       databases.put(first, own);
     }
-    boolean mayWrite = mayWrite(sql);
-    Database other = databases.containsKey(wanted) || mayWrite
+    Database other = databases.containsKey(wanted) || mayWrite(sql)
         ? identifyTarget(wanted)
         : probeTarget(wanted);
-    if (other == null || own.hasDataOf(other)) {
-      return;
-    }
-    if (manager.hasStrictPools()
-        || mayWrite && !Database.isReadOnly(joined) && !isReplicated(joined, own, wanted, sql)) {
-      replicas.remove(wanted);
+    if (other != null && !own.hasDataOf(other) && !acceptsOtherDatabase(joined, own, wanted, sql)) {
       probes.remove(wanted);
       databases.remove(first); // A failover may have outdated either entry.
       databases.remove(wanted);
       throw newRefusal("now routes to another database, but a resource is one database: " + CURE);
     }
-    warnOnce("routes SQL to another database; gavel assumes a logical replica, and runs the "
-        + "SQL on the transaction's first connection. If the data differs, " + CURE, null);
   }
 
-  /** Reports whether a write on the joined connection reaches the wanted target. */
-  private boolean isReplicated(Connection joined, Database own, DataSource wanted, String sql)
+  boolean acceptsOtherDatabase(Connection joined, Database own, DataSource wanted, String sql)
       throws SQLException {
-    LogicalReplica replica = replicas.get(wanted);
-    if (replica == null || !replica.publisher().equals(own)) {
-      replica = LogicalReplica.find(joined, own, wanted);
-      replicas.put(wanted, replica);
-    }
-    return replica != null && replica.canReceive(sql);
+    return false;
+  }
+
+  void reportHiddenTarget(String problem) throws SQLException {
+    throw newRefusal(problem);
   }
 
   static boolean mayWrite(String sql) {
     return !QUERY.matcher(sql).lookingAt();
   }
 
-  private void refuseOrWarn(String problem) throws SQLException {
-    if (manager.hasStrictPools()) {
-      throw newRefusal(problem);
-    }
-    warnOnce(problem, null);
-  }
-
   private SQLException newRefusal(String problem) {
     return new SQLFeatureNotSupportedException(describe(problem), "25000");
   }
 
-  private void warnOnce(String problem, Throwable cause) {
+  void warnOnce(String problem, Throwable cause) {
     if (warnings.add(problem)) {
       System.getLogger("io.github.gaveltx")
           .log(System.Logger.Level.WARNING, describe(problem), cause);

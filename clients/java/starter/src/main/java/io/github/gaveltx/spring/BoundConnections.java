@@ -5,13 +5,10 @@ import io.github.gaveltx.jta.GavelJta;
 import java.sql.Connection;
 import java.sql.Statement;
 import java.util.Objects;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.BeanWrapper;
@@ -23,35 +20,28 @@ import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /**
- * Checks the connections that Spring binds to a transaction, as for JdbcTemplate and MyBatis. With
- * gavel.strict-pools, a wrong connection is refused before its statement. Otherwise it is logged.
+ * Checks the connections that Spring binds to a transaction, as for JdbcTemplate and MyBatis.
+ * A wrong connection is refused before its statement.
  */
-final class BoundConnections {
+class BoundConnections {
   private final Settings settings;
   private final BeanFactory beans;
-  /** It is null without gavel.strict-pools. */
   private final ThreadBindings bindings;
-  private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
-  BoundConnections(Settings settings, BeanFactory beans) {
+  BoundConnections(Settings settings, BeanFactory beans, ThreadBindings bindings) {
     this.settings = settings;
     this.beans = beans;
-    this.bindings = settings.strictPools ? new ThreadBindings() : null;
+    this.bindings = bindings;
   }
 
   void enterMethod(TransactionStatus method) {
-    if (bindings != null && method.hasTransaction()) {
+    if (method.hasTransaction()) {
       bindings.watch(method, this::checkPool);
     }
   }
 
   /** Runs the commit or rollback of a method. Its hooks can still bind connections. */
   void leaveMethod(TransactionStatus method, Runnable completion) {
-    if (bindings == null) {
-      warnOfPools();
-      completion.run();
-      return;
-    }
     try {
       completion.run();
     } finally {
@@ -59,22 +49,14 @@ final class BoundConnections {
     }
   }
 
-  private void warnOfPools() {
-    try {
-      TransactionSynchronizationManager.getResourceMap().forEach(this::checkPool);
-    } catch (RuntimeException e) { // A warning must not prevent the completion.
-      LogFactory.getLog(getClass()).warn("the transaction's pools could not be checked", e);
-    }
-  }
-
-  private void checkPool(Object key, Object holder) {
+  void checkPool(Object key, Object holder) {
     if (!(key instanceof DataSource pool) || !DataSources.isHidden(pool)
         || beans.getBean(GavelJta.class).getTransaction() == null || isIndependent(pool)) {
       return;
     }
     Connection connection = findConnection(holder);
     if (connection != null && !DataSources.wraps(connection, EnlistingDataSource.class)) {
-      refuseOrWarn("a pool of type " + pool.getClass().getName() + " commits alone within this "
+      reportMistake("a pool of type " + pool.getClass().getName() + " commits alone within this "
           + "transaction: wrap it in GavelJta.dataSource(name, pool), or declare it as a bean and "
           + "list that bean in gavel.independent");
     }
@@ -136,19 +118,14 @@ final class BoundConnections {
       // A program that holds a connection itself expects the connection to keep its database.
       if (!Objects.equals(first, chosen) && TransactionSynchronizationManager.getResourceMap()
           .values().stream().anyMatch(holder -> findConnection(holder) == connection)) {
-        refuseOrWarn("DataSource " + bean + " now routes to another pool, but Spring keeps its "
+        reportMistake("DataSource " + bean + " now routes to another pool, but Spring keeps its "
             + "connection to " + first + ": use a JdbcTemplate or SqlSessionFactory for each "
             + "database. For a primary and its standbys, name the router in " + settings.prefix);
       }
     }
   }
 
-  private void refuseOrWarn(String message) {
-    if (bindings != null) {
-      throw new InvalidDataAccessApiUsageException(message);
-    }
-    if (logged.add(message)) {
-      LogFactory.getLog(getClass()).warn(message + ". Set gavel.strict-pools=true to refuse this.");
-    }
+  void reportMistake(String message) {
+    throw new InvalidDataAccessApiUsageException(message);
   }
 }

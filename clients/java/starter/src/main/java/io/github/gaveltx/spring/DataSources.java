@@ -49,7 +49,9 @@ final class DataSources
   public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
     this.settings = new Settings(beans.getBean("environment", Environment.class));
     this.beans = beans;
-    this.boundConnections = new BoundConnections(settings, beans);
+    this.boundConnections = settings.strictPools
+        ? new BoundConnections(settings, beans, new ThreadBindings())
+        : new LenientConnections(settings, beans);
     for (String resource : settings.databases.keySet()) {
       String bean = settings.beanName(resource);
       if (resourceOfBean.put(bean, resource) != null || settings.isIndependent(bean)) {

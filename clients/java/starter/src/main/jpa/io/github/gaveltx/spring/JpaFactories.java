@@ -94,9 +94,11 @@ final class JpaFactories
         factories.add(new Factory(name, bean, mode));
       }
     });
-    return factories.isEmpty()
-        ? Sessions.NONE
-        : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null, settings.prefix);
+    SessionTracker hibernate = HAS_HIBERNATE ? tracker.obtain() : null;
+    if (factories.stream().anyMatch(factory -> factory.mode() != Mode.JTA)) {
+      return new ResourceLocalSessions(factories, hibernate, settings.prefix);
+    }
+    return factories.isEmpty() ? Sessions.NONE : new JpaSessions(factories, hibernate);
   }
 
   /**

@@ -75,7 +75,12 @@ final class TrackedSessions {
   synchronized boolean surviveSavepointRollback() {
     cacheIsSuspect = true;
     return entries.values().stream().allMatch(entry -> entry.factory.mode() != Mode.JTA
-        || entry.session.isOpen() && HibernateSession.isEmpty(entry.session));
+        || entry.session.isOpen() && isEmpty(entry.session));
+  }
+
+  /** A session without entities is dirty if it has yet to delete an unloaded reference. */
+  static boolean isEmpty(SessionImplementor session) {
+    return session.getStatistics().getEntityCount() == 0 && !session.isDirty();
   }
 
   private final class Entry implements Synchronization, SessionEventListener {

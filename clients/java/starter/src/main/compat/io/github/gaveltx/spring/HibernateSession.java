@@ -85,12 +85,7 @@ final class HibernateSession {
   /** Hibernate cannot undo changes of its entities, and detaching them would lose later ones. */
   boolean surviveSavepointRollback() {
     cacheIsSuspect = true;
-    return !isRollbackOnly() && isEmpty(session);
-  }
-
-  /** A session without entities is dirty if it has yet to delete an unloaded reference. */
-  static boolean isEmpty(SessionImplementor session) {
-    return session.getStatistics().getEntityCount() == 0 && !session.isDirty();
+    return !isRollbackOnly() && TrackedSessions.isEmpty(session);
   }
 
   /** Commits, and runs the decision after Hibernate's last write and before its cache updates. */
