@@ -200,7 +200,13 @@ abstract class Branch {
         throw new RefusedException("a retry would lose the work before the join: with retries, "
             + "join the connection before its first statement");
       }
-      startExclusively();
+      runExclusively(false, () -> {
+        start();
+        if (source == connection) {
+          wrapped.markUsed();
+        }
+        return null;
+      });
     } catch (SQLException e) {
       boolean isTooLate =
           e instanceof RefusedException || StandardSql.SNAPSHOT_TAKEN.equals(e.getSQLState());
@@ -212,16 +218,6 @@ abstract class Branch {
           + "within a transaction, which rules out retries, locks and an isolation level: "
           + "switch the pool's autocommit on").causedBy(e);
     }
-  }
-
-  private void startExclusively() throws SQLException {
-    runExclusively(false, () -> {
-      start();
-      if (source == connection) {
-        wrapped.markUsed();
-      }
-      return null;
-    });
   }
 
   boolean isDeferred() {

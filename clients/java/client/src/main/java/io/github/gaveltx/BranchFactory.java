@@ -15,19 +15,16 @@ final class BranchFactory {
   private final Gavel gavel;
   private final Transaction transaction;
   private final Enlistment enlistment;
-  private final PoolUser pools;
   private boolean isPlain;
   /** The latest branch, or null. */
   private Branch last;
   /** It is null unless a branch runs without XA at a database that has opted in. */
   private DelegateBranch delegate;
 
-  BranchFactory(Gavel gavel, Transaction transaction, Enlistment enlistment, PoolUser pools,
-      boolean mayStayAlone) {
+  BranchFactory(Gavel gavel, Transaction transaction, Enlistment enlistment, boolean mayStayAlone) {
     this.gavel = gavel;
     this.transaction = transaction;
     this.enlistment = enlistment;
-    this.pools = pools;
     this.isPlain = gavel.testMode || mayStayAlone && (gavel.plainCommit || gavel.nativeMysql);
   }
 
@@ -96,7 +93,8 @@ final class BranchFactory {
   private Branch borrowBranch(String resource, DataSource pool) throws SQLException {
     DataSource replica = transaction.canUseReplica() ? Replicas.findPool(pool) : null;
     PoolLimit limit = PoolLimit.of(replica == null ? pool : replica);
-    Connection connection = pools.borrow(transaction, resource, pool, limit);
+    passGate(resource, limit);
+    Connection connection = gavel.poolStalls.borrow(enlistment.id(), pool, limit);
     try {
       if (replica != null) {
         Replicas.chooseReadOnlyPool(connection);
@@ -112,6 +110,18 @@ final class BranchFactory {
       }
       throw e;
     }
+  }
+
+  /** Fails the transaction if it is the victim of a cycle of waits for pools. */
+  private void passGate(String resource, PoolLimit limit) throws GavelException {
+    var cycle = gavel.poolGate.request(transaction.poolUser, resource, limit, transaction.deadline);
+    if (!cycle.isEmpty()) {
+      transaction.fail(() -> Outcomes.aborted(enlistment.id(), "deadlock between the connection "
+          + "pools of " + String.join(", ", cycle) + ": each connection belongs to a transaction "
+          + "that waits for another of these pools; name all databases in Options.over, or use "
+          + "them in a fixed order", "ROLLED_BACK_BY_CLIENT", "40P01"));
+    }
+    transaction.checkNotFailed();
   }
 
   private Branch newBranch(String resource, Object source, Connection connection)

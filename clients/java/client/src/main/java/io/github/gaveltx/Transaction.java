@@ -42,6 +42,7 @@ public final class Transaction implements AutoCloseable {
   final boolean isTest;
   final boolean isIsolated;
   final Snapshots snapshots;
+  final PoolGate.User poolUser;
   final DatabaseErrors errors = new DatabaseErrors();
 
   private final Background background;
@@ -52,7 +53,7 @@ public final class Transaction implements AutoCloseable {
   private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
-  private final PoolUser pools;
+  private final PoolGate gate;
   private final BranchFactory factory;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
   /** Makes a new exception for each call, because one instance cannot suppress itself. */
@@ -70,8 +71,8 @@ public final class Transaction implements AutoCloseable {
     this.options = extended.base();
     this.idempotencyKey = extended.idempotencyKey;
     this.locks = locks;
-    this.pools =
-        new PoolUser(gavel.poolGate, gavel.poolStalls, new PoolGate.User(options.resources()));
+    this.gate = gavel.poolGate;
+    this.poolUser = new PoolGate.User(options.resources());
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(extended);
     this.enlistment = new Enlistment(gavel, extended, deadline, part, errors);
@@ -82,7 +83,7 @@ public final class Transaction implements AutoCloseable {
     boolean mayStayAlone = options.resources().size() <= 1
         && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
         && part == null && idempotencyKey == null && !Attempt.needsCoordinator();
-    this.factory = new BranchFactory(gavel, this, enlistment, pools, mayStayAlone);
+    this.factory = new BranchFactory(gavel, this, enlistment, mayStayAlone);
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
@@ -168,7 +169,7 @@ public final class Transaction implements AutoCloseable {
         snapshots.checkJoin(resource, locks);
         branch = factory.create(resource, source);
         branches.add(branch);
-        pools.recordConnection(resource);
+        gate.connect(poolUser, resource); // A lazy proxy has connected by now.
         branch.begin();
         if (!isTest && !branch.canCommitAlone()) {
           factory.leavePlainMode(List.of());
@@ -298,7 +299,7 @@ public final class Transaction implements AutoCloseable {
 
   private void commitBranches() throws GavelException {
     snapshots.release();
-    pools.leave();
+    gate.leave(poolUser);
     if (!enlistment.remoteVotes.isComplete()) {
       throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
     }
@@ -464,7 +465,7 @@ public final class Transaction implements AutoCloseable {
     try {
       if (state == State.OPEN) {
         state = State.ENDED;
-        pools.leave();
+        gate.leave(poolUser);
         snapshots.release();
         rollBack("the client rolled back");
         recordOutcome(Outcome.ROLLED_BACK);
@@ -551,7 +552,7 @@ public final class Transaction implements AutoCloseable {
   /** Records the first cause, and frees the rows without waiting for the program. */
   void fail(Supplier<GavelException> cause) {
     if (failure.compareAndSet(null, cause)) {
-      pools.leave();
+      gate.leave(poolUser);
       if (part != null) {
         part.recordError(cause.get());
       }

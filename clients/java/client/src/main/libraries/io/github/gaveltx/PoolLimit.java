@@ -1,8 +1,6 @@
 package io.github.gaveltx;
 
 import java.lang.reflect.Method;
-import java.sql.SQLException;
-import java.util.Optional;
 import javax.sql.DataSource;
 
 /**
@@ -14,32 +12,18 @@ record PoolLimit(Object pool, int size) {
   /** Some versions of HikariCP apply their default only when the pool starts. */
   private static final int DEFAULT_SIZE = 10;
 
-  private record Hikari(Class<?> type, Method getSize) {}
-
-  private static final ClassValue<Optional<Hikari>> HIKARI = new ClassValue<>() {
-    @Override
-    protected Optional<Hikari> computeValue(Class<?> source) {
-      try {
-        Class<?> type =
-            Class.forName("com.zaxxer.hikari.HikariDataSource", false, source.getClassLoader());
-        return Optional.of(new Hikari(type, type.getMethod("getMaximumPoolSize")));
-      } catch (ReflectiveOperationException e) {
-        return Optional.empty(); // The application uses another pool.
-      }
-    }
-  };
+  private static final SourceType HIKARI = new SourceType("com.zaxxer.hikari.HikariDataSource");
 
   /** Finds the current pool, because a routing DataSource may choose another one each time. */
   static PoolLimit of(DataSource source) {
-    Hikari hikari = HIKARI.get(source.getClass()).orElse(null);
+    Object pool = HIKARI.find(source);
     try {
-      if (hikari != null && source.isWrapperFor(hikari.type())) {
-        Object pool = source.unwrap(hikari.type());
-        int size = (Integer) hikari.getSize().invoke(pool);
+      if (pool != null) {
+        int size = (Integer) HIKARI.get(source.getClass()).orElseThrow()
+            .getMethod("getMaximumPoolSize").invoke(pool);
         return new PoolLimit(pool, size > 0 ? size : DEFAULT_SIZE);
       }
-    } catch (SQLException | ReflectiveOperationException | RuntimeException e) {
-      // Many wrappers implement only getConnection, and they can still join.
+    } catch (ReflectiveOperationException | RuntimeException e) {
       Background.LOG.log(System.Logger.Level.DEBUG, "the size of a pool is unknown", e);
     }
     return new PoolLimit(source, 0);
