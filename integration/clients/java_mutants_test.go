@@ -51,7 +51,7 @@ func javaOutcomeMutants() []mutant {
 			`enlistment.rollBack("");`, "changed by +0 and +0"),
 		javaClient("block-fails", "Gavel", "transaction.close();", "transaction.commit();",
 			"changed by -30 and +30"),
-		javaClient("statement-fails", "PostgresBranch", "unproven = !hasMarker();",
+		javaClient("statement-fails", "PostgresBranch", "unproven = !isSameTransaction();",
 			`session.query("CLOSE ALL; COMMIT");`, "changed by +0 and +5000"),
 		javaClient("error-ignored", "PostgresBranch", "vote() throws SQLException {",
 			"vote() throws SQLException { if (session.hasFailed()) { return null; }",

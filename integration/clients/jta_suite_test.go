@@ -16,8 +16,8 @@ import (
 func TestSampledJTA(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
-	s.mustRun(t, s.shop(t, "boot3"),
-		junit("JtaModeChecks", "BootChecks", "ManagerChecks", "RuntimeChecks", "SettingsChecks")...)
+	s.mustRun(t, s.shop(t, "boot3"), junit("JtaModeChecks", "BootChecks", "ManagerChecks",
+		"RuntimeChecks", "SettingsChecks", "CostChecks")...)
 }
 
 // TestJavaSeams checks the client's layers, and its use of wrappers and of other libraries' names.
@@ -28,8 +28,9 @@ func TestJavaSeams(t *testing.T) {
 	units := languages.Javac(t, root, path, s.home+"/client/src/test", s.home+"/starter/src/test")
 	const pkg = "io.github.gaveltx."
 	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
-		"GuardChecks", "BorrowChecks", pkg+"LayersTest", pkg+"SessionTest", pkg+"PoolGateTest",
-		pkg+"ScannerTest", pkg+"spring.HibernateEventsTest", pkg+"spring.CompatTest")...)
+		"GuardChecks", "DeferredChecks", "BorrowChecks", pkg+"LayersTest", pkg+"SessionTest",
+		pkg+"PoolGateTest", pkg+"ScannerTest", pkg+"spring.HibernateEventsTest",
+		pkg+"spring.CompatTest")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.

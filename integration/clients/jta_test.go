@@ -35,7 +35,7 @@ func TestJTA(t *testing.T) {
 		t.Run("shop-"+boot, func(t *testing.T) {
 			s.mustRun(t, s.shop(t, boot),
 				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
-					"ManagerChecks", "RuntimeChecks", "SettingsChecks")...)
+					"ManagerChecks", "RuntimeChecks", "SettingsChecks", "CostChecks")...)
 		})
 		t.Run("factories-"+boot, func(t *testing.T) {
 			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)
@@ -51,7 +51,7 @@ func TestJTA(t *testing.T) {
 func TestJavaCheckMutants(t *testing.T) {
 	t.Parallel()
 	const guard, runtime, borrow = "GuardChecks#", "RuntimeChecks#", "BorrowChecks#"
-	const managers = "ManagerChecks#managersWorkInJtaMode"
+	const managers, deferred = "ManagerChecks#managersWorkInJtaMode", "DeferredChecks#"
 	s := newJTASuite(t)
 	path := s.shop(t, "boot3")
 	for _, m := range []struct{ class, old, new, check string }{
@@ -69,6 +69,20 @@ func TestJavaCheckMutants(t *testing.T) {
 			guard + "replacementOfAFailedTransactionCannotCommit"},
 		{"PostgresBranch", " && pool.size() > 0", "",
 			guard + "sharedConnectionHasItsGuardFromTheStart"},
+		{"PostgresBranch", "List.of(Sql.CHECK_GUARD)", "List.of()",
+			deferred + "replacedTransactionGetsNoMarker"},
+		{"PostgresBranch", "!session.query(Sql.FIND_GUARD).isEmpty()", "true",
+			deferred + "replacedTransactionGetsNoMarker"},
+		{"PostgresBranch", "sendLateMarker();\n    return result;", "return result;",
+			deferred + "limitsReturnAfterASavepoint"},
+		{"PostgresBranch", " && session.beginsReadOnly()", "",
+			deferred + "modesApplyWithEachSettingOfTheDriver"},
+		{"BranchFactory", "last.applyTimeout();", "",
+			deferred + "eachParticipantSetsTheLimitsAtOnce"},
+		{"Transaction", "(deadline.start())", "(deadline.start() && false)",
+			deferred + "secondDatabaseStartsTheTimer"},
+		{"Transaction", " || !mayStayAlone", "",
+			deferred + "coordinatedTransactionHasLimitsFromTheStart"},
 		{"Transaction", "earlier.noteRefusal();", "", borrow + "refusedCleanupCostsTheConnection"},
 		{"Transaction", " && globalLevel() == GlobalLevel.NONE", "",
 			borrow + "readOnlyTransactionUsesTheReadOnlyPool"},

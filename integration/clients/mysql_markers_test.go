@@ -29,7 +29,7 @@ const (
 	// markerDrivers has one bare driver of each language, including Go.
 	markerDrivers = mysqlDrivers + " pgx"
 	// keyedDrivers pass the key of a transaction step to the client.
-	keyedDrivers = "pgx pymysql pg"
+	keyedDrivers = "pgx jdbc pymysql pg"
 )
 
 // markerRow runs a check at the delegate, with the option that each client needs for markers.

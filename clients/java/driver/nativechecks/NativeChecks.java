@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Part;
@@ -17,6 +18,7 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.sql.Statement;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -48,7 +50,7 @@ final class NativeChecks {
 
   private static GavelJta newManager(String variable) {
     return new GavelJta(
-        Gavel.builder().address(System.getenv(variable).split(",")).nativeMysql(true).build());
+        Gavel.configure().address(System.getenv(variable).split(",")).build());
   }
 
   @Test
@@ -61,12 +63,32 @@ final class NativeChecks {
     comparePrograms(newManager("DEAD_URL"), 1);
   }
 
+  /** With XA, the branch also outlasts the coordinator's transaction that has named it. */
+  @Test
+  void oneDatabaseOutlastsADeferredTimeout() throws Exception {
+    runAtEach("CREATE TABLE patient (id INT PRIMARY KEY)");
+    var options = ExtendedOptions.of(Options.over()).withDeferredTimeout(Duration.ofSeconds(2));
+    try (Gavel gavel = Gavel.connect()) {
+      for (int i = 0; i < pools.size(); i++) {
+        try (Transaction tx = gavel.begin(options)) {
+          Connection only = tx.join(List.of("bank_a", "bank_b").get(i), pools.get(i));
+          only.createStatement().execute("INSERT INTO patient VALUES (1)");
+          only.createStatement().execute("DO SLEEP(3)");
+          tx.commit();
+        }
+        try (Connection after = pools.get(i).getConnection()) {
+          assertEquals(1, after.createStatement().executeUpdate("DELETE FROM patient"));
+        }
+      }
+    }
+  }
+
   @Test
   void procedureCannotHideItsOwnTransaction() throws SQLException {
     runAtEach("CREATE PROCEDURE hide(own INT) BEGIN DECLARE EXIT HANDLER FOR "
         + "SQLEXCEPTION BEGIN END; IF own THEN START TRANSACTION; END IF; END");
     List<String> banks = List.of("bank_a", "bank_b");
-    try (Gavel gavel = Gavel.builder().nativeMysql(true).build()) {
+    try (Gavel gavel = Gavel.connect()) {
       for (List<Integer> used : List.of(List.of(0), List.of(1), List.of(0, 1), List.of(1, 0))) {
         Gavel.Block<String, Boolean, SQLException> call = sql -> gavel.transaction(Options.over(),
             tx -> {

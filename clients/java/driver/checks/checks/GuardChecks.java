@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.Options;
@@ -23,18 +24,24 @@ import org.postgresql.core.BaseStatement;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 
 /** A writer always has the guard's cursor. A reader gets the cursor before it could commit. */
-final class GuardChecks extends Checks {
-  private interface Step {
+class GuardChecks extends Checks {
+  interface Step {
     void run(Connection connection) throws SQLException;
   }
 
-  private static final Options READ_ONLY = Options.over().withReadOnly(true);
+  final Gavel gavel = Gavel.connect();
+  final HikariDataSource a = DriverChecks.newPool(A);
+  final HikariDataSource b = DriverChecks.newPool(B);
 
-  private final Gavel gavel = Gavel.builder().plainCommit(true).build();
-  private final HikariDataSource a = DriverChecks.newPool(A);
-  private final HikariDataSource b = DriverChecks.newPool(B);
+  ExtendedOptions options() {
+    return ExtendedOptions.of(Options.over());
+  }
 
-  private static ResultSet query(Connection connection, String sql) throws SQLException {
+  final ExtendedOptions readOnly() {
+    return options().withReadOnly(true);
+  }
+
+  static ResultSet query(Connection connection, String sql) throws SQLException {
     ResultSet row = connection.prepareStatement(sql).executeQuery();
     row.next();
     return row;
@@ -47,7 +54,7 @@ final class GuardChecks extends Checks {
 
   private void expectReaderHasGuard(DataSource source, Step stray) {
     List<SQLException> errors = new ArrayList<>();
-    assertThrows(SQLException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+    assertThrows(SQLException.class, () -> gavel.transaction(readOnly(), tx -> {
       Connection connection = tx.join("bank_a", source);
       query(connection, "SELECT 1");
       return errors.add(assertThrows(SQLException.class, () -> stray.run(connection)));
@@ -58,7 +65,7 @@ final class GuardChecks extends Checks {
   /** Runs a stray end with one database, before a second database, and after it. */
   private void expectNoWriteCommits(Step stray) throws SQLException {
     for (String order : List.of("stray", "stray second", "second stray")) {
-      assertThrows(SQLException.class, () -> gavel.transaction(Options.over(), tx -> {
+      assertThrows(SQLException.class, () -> gavel.transaction(options(), tx -> {
         write(tx.join("bank_a", a), entry);
         for (String step : order.split(" ")) {
           if (step.equals("stray")) {
@@ -75,11 +82,11 @@ final class GuardChecks extends Checks {
 
   @Test
   void readerNeedsNoGuard() throws SQLException {
-    assertEquals(0, (int) gavel.transaction(READ_ONLY, tx -> query(
+    assertEquals(0, (int) gavel.transaction(readOnly(), tx -> query(
         tx.join("bank_a", a), "SELECT count(*) FROM pg_cursors WHERE is_holdable").getInt(1)));
   }
 
-  private Connection keepDriver() throws SQLException {
+  final Connection keepDriver() throws SQLException {
     try (Connection lent = a.getConnection()) {
       return lent.unwrap(BaseConnection.class);
     }
@@ -94,10 +101,11 @@ final class GuardChecks extends Checks {
   @Test
   void readerNoticesAHiddenEnd() throws SQLException {
     Connection driver = keepDriver();
-    assertThrows(HeuristicException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+    assertThrows(HeuristicException.class, () -> gavel.transaction(readOnly(), tx -> {
       query(tx.join("bank_a", a), "SELECT 1");
       driver.commit();
-      return write(tx.join("bank_a", a), entry);
+      query(tx.join("bank_a", a), "SELECT 1");
+      return driver.isReadOnly() ? 0 : write(tx.join("bank_a", a), entry);
     }));
     assertEquals("", where(entry));
   }
@@ -130,8 +138,8 @@ final class GuardChecks extends Checks {
   @Test
   void refcursorCannotCommit() throws SQLException {
     try (Connection only = a.getConnection()) {
-      only.createStatement().execute("CREATE FUNCTION " + System.getenv("SCHEMA") + ".open_rows"
-          + "(OUT c refcursor) LANGUAGE plpgsql AS 'BEGIN OPEN c FOR SELECT 1; END'");
+      only.createStatement().execute("CREATE OR REPLACE FUNCTION " + System.getenv("SCHEMA")
+          + ".open_rows(OUT c refcursor) LANGUAGE plpgsql AS 'BEGIN OPEN c FOR SELECT 1; END'");
     }
     expectNothingCommits(c -> {
       Object rows = query(c, "SELECT " + System.getenv("SCHEMA") + ".open_rows()").getObject(1);
@@ -157,7 +165,7 @@ final class GuardChecks extends Checks {
       write(c, entry);
     };
     expectNoWriteCommits(replace);
-    assertThrows(HeuristicException.class, () -> gavel.transaction(READ_ONLY, tx -> {
+    assertThrows(HeuristicException.class, () -> gavel.transaction(readOnly(), tx -> {
       replace.run(tx.join("bank_a", a));
       return null;
     }));
@@ -173,7 +181,7 @@ final class GuardChecks extends Checks {
 
   @Test
   void secondDatabaseCanJoinInASavepoint() throws SQLException {
-    gavel.transaction(Options.over(), tx -> {
+    gavel.transaction(options(), tx -> {
       Connection first = tx.join("bank_a", a);
       write(first, entry);
       Savepoint savepoint = first.setSavepoint();
@@ -187,7 +195,7 @@ final class GuardChecks extends Checks {
 
   @Test
   void calledServiceDecidesTheEarlierWork() throws SQLException {
-    assertThrows(AbortedException.class, () -> gavel.transaction(Options.over(), tx -> {
+    assertThrows(AbortedException.class, () -> gavel.transaction(options(), tx -> {
       write(tx.join("bank_a", a), entry);
       return tx.beginCall("a service that never responds");
     }));

@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import javax.sql.DataSource;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -27,22 +28,22 @@ import org.springframework.web.client.RestClient;
 public abstract class SpringLibrary implements Library {
   /** The annotations that programs need. */
   public static class Service {
-    @Transactional(timeout = 600)
+    @Transactional
     public void plain(Runnable work) {
       work.run();
     }
 
-    @Transactional(timeout = 600, isolation = Isolation.REPEATABLE_READ)
+    @Transactional(isolation = Isolation.REPEATABLE_READ)
     public void repeatable(Runnable work) {
       work.run();
     }
 
-    @Transactional(timeout = 600, isolation = Isolation.SERIALIZABLE)
+    @Transactional(isolation = Isolation.SERIALIZABLE)
     public void serializable(Runnable work) {
       work.run();
     }
 
-    @Transactional(timeout = 600, label = "gavel.global-isolation=read-committed")
+    @Transactional(label = "gavel.global-isolation=read-committed")
     public void isolated(Runnable work) {
       work.run();
     }
@@ -78,6 +79,7 @@ public abstract class SpringLibrary implements Library {
       properties.put(prefix + bank + ".url", settings.jdbcUrl(bank));
       properties.put(prefix + bank + ".hikari.minimum-idle", "0");
     }
+    properties.put("spring.transaction.default-timeout", "600");
     properties.put("spring.flyway.enabled", "false");
     properties.put("spring.main.banner-mode", "off");
     properties.put("logging.level.root", "error");
@@ -94,6 +96,9 @@ public abstract class SpringLibrary implements Library {
     application.addInitializers((ConfigurableApplicationContext c) ->
         c.getBeanFactory().registerSingleton("settings", settings));
     context = application.run();
+    // No setting gives a deferred timeout another length, and 30 s would end the waits of tests.
+    new DirectFieldAccessor(context.getBean(GavelTransactionManager.class))
+        .setPropertyValue("workflow.defersTimeout", isCurrent);
     Settings.BANKS.forEach(bank -> banks.put(bank, context.getBean(bank, DataSource.class)));
     service = context.getBean(Service.class);
     rest = !settings.isService() ? null : RestClient.builder()

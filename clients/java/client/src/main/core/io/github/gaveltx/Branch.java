@@ -115,6 +115,9 @@ abstract class Branch {
   /** Does what the branch could omit while it was alone. */
   void leaveOnePhase() throws SQLException {}
 
+  /** Gives the server the time limits that the branch has omitted for a deferred timeout. */
+  void applyTimeout() throws SQLException {}
+
   /** Replaces the slot of a branch that began alone. */
   void acceptSlot(Slot enlisted) throws SQLException {
     slot = enlisted;
@@ -167,7 +170,7 @@ abstract class Branch {
 
   /** Returns the text that stands for a savepoint method of JDBC in {@link #runStatement}. */
   String savepointText(String method) {
-    return "SAVEPOINT";
+    return method.equals("rollback") ? "ROLLBACK TO" : "SAVEPOINT";
   }
 
   /** Returns what to throw for a call that sends no statement. It may have read streamed rows. */
@@ -239,6 +242,7 @@ abstract class Branch {
     if (lacksGuard() && transaction.isOpen()) {
       runExclusively(true, () -> {
         addGuard();
+        openIfDeferred();
         return null;
       });
     }
@@ -401,7 +405,8 @@ abstract class Branch {
    * standbys, so the connection is closed instead when the limit is over.
    */
   void commitPlainly(Duration limit) throws SQLException {
-    Background.Task timeout = background.after(limit, this::disconnect);
+    Background.Task timeout =
+        transaction.deadline.isStarted() ? background.after(limit, this::disconnect) : null;
     inUse.lock();
     try {
       transaction.stopTimer();
@@ -411,7 +416,9 @@ abstract class Branch {
       state = State.ENDED;
     } finally {
       inUse.unlock();
-      timeout.cancel();
+      if (timeout != null) {
+        timeout.cancel();
+      }
     }
   }
 

@@ -77,7 +77,7 @@ final class FirstStatement {
         && original.getFetchSize() == 0;
   }
 
-  /** Runs the opening, whose last statement alone returns rows, and then the program's method. */
+  /** Runs the opening, whose semicolons all separate statements, and then the program's method. */
   Object run(Connection connection, Bound opening, String method) throws SQLException {
     PreparedStatement statement = connection.prepareStatement(opening.text() + ";" + text);
     combined = statement;
@@ -88,11 +88,11 @@ final class FirstStatement {
       args[0] = (Integer) args[0] + opening.values().size();
       Guard.callTarget(statement, parameter.setter(), args);
     }
-    boolean hasRows = statement.execute();
-    while (!hasRows && statement.getUpdateCount() >= 0) {
-      hasRows = statement.getMoreResults();
+    statement.execute();
+    for (int at = 0; (at = opening.text().indexOf(';', at + 1)) >= 0; ) {
+      statement.getMoreResults();
     }
-    hasRows = statement.getMoreResults();
+    boolean hasRows = statement.getMoreResults();
     if (method.equals("execute")) {
       return hasRows;
     }

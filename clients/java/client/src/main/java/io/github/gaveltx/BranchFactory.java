@@ -33,6 +33,12 @@ final class BranchFactory {
     return isPlain;
   }
 
+  /** A reader without a timeout also ends with COMMIT, as it does without gavel. */
+  boolean canCommitPlainly() {
+    return isPlain && last != null
+        || last instanceof PostgresBranch && !transaction.deadline.isStarted();
+  }
+
   /** Returns the branch that decides the transaction, or null if the coordinator decides. */
   DelegateBranch findDelegate() {
     return delegate == null || delegate.slot.readOnly() ? null : delegate;
@@ -58,12 +64,16 @@ final class BranchFactory {
 
   /** Switches to two phases, before further resources or a called service join. */
   void leavePlainMode(List<String> joining) throws GavelException {
-    if (isPlain && last != null) {
+    transaction.startTimeout();
+    if (last != null) {
       String resource = last.slot.resource();
       try {
-        last.leaveOnePhase();
-        enlistment.enlistAfterWork(Stream.concat(Stream.of(resource), joining.stream()).toList());
-        last.acceptSlot(enlistment.slot(resource));
+        if (isPlain) {
+          last.leaveOnePhase();
+          enlistment.enlistAfterWork(Stream.concat(Stream.of(resource), joining.stream()).toList());
+          last.acceptSlot(enlistment.slot(resource));
+        }
+        last.applyTimeout();
       } catch (GavelException e) {
         throw e;
       } catch (SQLException e) {
@@ -128,7 +138,10 @@ final class BranchFactory {
       throws SQLException {
     String product = connection.getMetaData().getDatabaseProductName();
     boolean isMysql = MysqlBranch.supports(product);
-    isPlain &= gavel.testMode || (isMysql ? gavel.nativeMysql : gavel.plainCommit);
+    if (!gavel.testMode && !(isMysql ? gavel.nativeMysql : gavel.plainCommit)) {
+      isPlain = false;
+      transaction.startTimeout();
+    }
     if (!isMysql) {
       Slot slot = assignSlot(resource);
       return gavel.testMode && !"PostgreSQL".equalsIgnoreCase(product)

@@ -14,18 +14,21 @@ public final class ExtendedOptions {
   /** It is null for a transaction without a key. */
   final IdempotencyKey idempotencyKey;
 
+  final boolean isTimeoutDeferred;
   private final Options base;
   private final GlobalLevel level;
 
-  private ExtendedOptions(Options base, GlobalLevel level, IdempotencyKey idempotencyKey) {
+  private ExtendedOptions(
+      Options base, GlobalLevel level, IdempotencyKey idempotencyKey, boolean isTimeoutDeferred) {
     this.base = Objects.requireNonNull(base, "base");
     this.level = Objects.requireNonNull(level, "level");
     this.idempotencyKey = idempotencyKey;
+    this.isTimeoutDeferred = isTimeoutDeferred;
   }
 
   /** Returns options with the same meaning as the argument. */
   public static ExtendedOptions of(Options base) {
-    return new ExtendedOptions(base, GlobalLevel.DEFAULT, null);
+    return new ExtendedOptions(base, GlobalLevel.DEFAULT, null, false);
   }
 
   /** Returns the other settings. */
@@ -45,12 +48,21 @@ public final class ExtendedOptions {
 
   /** Sets {@link #base}. */
   public ExtendedOptions withBase(Options base) {
-    return new ExtendedOptions(base, level, idempotencyKey);
+    return new ExtendedOptions(base, level, idempotencyKey, isTimeoutDeferred);
   }
 
-  /** Sets {@link Options#timeout}. */
+  /** Sets {@link Options#timeout}, which counts from the begin. */
   public ExtendedOptions withTimeout(Duration timeout) {
-    return withBase(base.withTimeout(timeout));
+    return new ExtendedOptions(base.withTimeout(timeout), level, idempotencyKey, false);
+  }
+
+  /**
+   * Sets a timeout that starts when a second database, a message or a service call joins. Until
+   * then, nothing limits the transaction or frees its rows, as without gavel. The timeout starts at
+   * once if the transaction needs the coordinator anyway, as with a lock or an idempotency key.
+   */
+  public ExtendedOptions withDeferredTimeout(Duration timeout) {
+    return new ExtendedOptions(base.withTimeout(timeout), level, idempotencyKey, true);
   }
 
   /** Sets {@link Options#isolation}. */
@@ -75,7 +87,7 @@ public final class ExtendedOptions {
 
   /** Sets {@link #globalLevel}, which takes precedence over {@link Options#globalIsolation}. */
   public ExtendedOptions withGlobalLevel(GlobalLevel level) {
-    return new ExtendedOptions(base, level, idempotencyKey);
+    return new ExtendedOptions(base, level, idempotencyKey, isTimeoutDeferred);
   }
 
   /** Calls {@link #withIdempotencyKey(String, byte[])} with an empty body. */
@@ -98,7 +110,7 @@ public final class ExtendedOptions {
     if (key == null || key.isEmpty()) {
       throw new IllegalArgumentException("idempotencyKey must not be empty");
     }
-    return new ExtendedOptions(
-        base, level, new IdempotencyKey(key, Base64.getEncoder().encodeToString(body)));
+    return new ExtendedOptions(base, level,
+        new IdempotencyKey(key, Base64.getEncoder().encodeToString(body)), isTimeoutDeferred);
   }
 }

@@ -62,6 +62,7 @@ public final class Transaction implements AutoCloseable {
   /** Held by join, commit and close. It guards the enlistment and writes of state. */
   private final ReentrantLock lifecycle = new ReentrantLock();
   private volatile State state = State.OPEN;
+  /** It is null while the timeout is deferred. */
   private volatile Background.Task timer;
   private volatile List<String> pending = List.of();
 
@@ -73,7 +74,7 @@ public final class Transaction implements AutoCloseable {
     this.locks = locks;
     this.gate = gavel.poolGate;
     this.poolUser = new PoolGate.User(options.resources());
-    this.deadline = Deadline.after(options.timeout());
+    this.deadline = new Deadline(options.timeout());
     this.isIsolated = gavel.isIsolated(extended);
     this.enlistment = new Enlistment(gavel, extended, deadline, part, errors);
     this.snapshots = new Snapshots(gavel, extended, enlistment);
@@ -81,9 +82,12 @@ public final class Transaction implements AutoCloseable {
     this.outcomes = gavel.outcomes;
     this.isTest = gavel.testMode;
     boolean mayStayAlone = options.resources().size() <= 1
-        && locks.isEmpty() && snapshots.level == GlobalLevel.NONE && !options.readOnly()
+        && locks.isEmpty() && snapshots.level == GlobalLevel.NONE
         && part == null && idempotencyKey == null && !Attempt.needsCoordinator();
-    this.factory = new BranchFactory(gavel, this, enlistment, mayStayAlone);
+    this.factory = new BranchFactory(gavel, this, enlistment, mayStayAlone && !options.readOnly());
+    if (!extended.isTimeoutDeferred || !mayStayAlone || !factory.isPlain() && !options.readOnly()) {
+      deadline.start();
+    }
     if (part != null) {
       part.attach(enlistment, addBarrier());
     }
@@ -93,7 +97,26 @@ public final class Transaction implements AutoCloseable {
     if (!factory.isPlain()) {
       enlistment.begin(options.resources());
     }
+    if (deadline.isStarted()) {
+      scheduleTimer();
+    }
+  }
+
+  /** Starts a deferred timeout. Further calls have no effect. */
+  void startTimeout() {
+    if (deadline.start()) {
+      scheduleTimer();
+    }
+  }
+
+  private void scheduleTimer() {
     timer = background.after(deadline.left(), this::handleTimeout);
+  }
+
+  private void cancelTimer() {
+    if (timer != null) {
+      timer.cancel();
+    }
   }
 
   /** Returns the level that this transaction has, which is never DEFAULT. */
@@ -303,7 +326,7 @@ public final class Transaction implements AutoCloseable {
     if (!enlistment.remoteVotes.isComplete()) {
       throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
     }
-    if (factory.isPlain() && !branches.isEmpty()) {
+    if (factory.canCommitPlainly()) {
       commitPlainly();
       return;
     }
@@ -369,12 +392,14 @@ public final class Transaction implements AutoCloseable {
     }
     state = State.COMMITTED;
     branches.forEach(Branch::release);
-    enlistment.noteLocalCommit(branches.get(0).canReuseName());
+    if (!options.readOnly()) {
+      enlistment.noteLocalCommit(branches.get(0).canReuseName());
+    }
   }
 
   /** Throws if the transaction has failed. Otherwise the timeout no longer rolls it back. */
   void stopTimer() throws GavelException {
-    timer.cancel();
+    cancelTimer();
     checkNotFailed();
   }
 
@@ -479,7 +504,7 @@ public final class Transaction implements AutoCloseable {
   }
 
   private void rollBack(String reason) throws HeuristicException {
-    timer.cancel();
+    cancelTimer();
     branches.forEach(Branch::rollBack);
     branches.forEach(Branch::release);
     enlistment.rollBack(reason);

@@ -109,6 +109,7 @@ abstract class MysqlBranch extends Branch {
 
   /** Returns false if the facts about the server are stale, or another session has the lock. */
   boolean tryLock() throws SQLException {
+    transaction.startTimeout(); // LOCK limits the idle time, and lets the adapter end the session.
     waitTimeout = session.server().waitTimeout();
     // The server frees the rows of a paused process at least a second after the timeout.
     long idleLimit = transaction.deadline.left().toSeconds() + MysqlSql.IDLE_MARGIN_SECONDS;
@@ -232,11 +233,6 @@ abstract class MysqlBranch extends Branch {
     }
     session.query(statement);
     state = State.OPEN;
-  }
-
-  @Override
-  String savepointText(String method) {
-    return method.equals("rollback") ? "ROLLBACK TO" : "SAVEPOINT";
   }
 
   @Override

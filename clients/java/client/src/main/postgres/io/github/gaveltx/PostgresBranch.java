@@ -19,14 +19,17 @@ import java.util.regex.Pattern;
  * to a savepoint can drop the cursor. A branch that can write always has the cursor, because the
  * program may have kept the driver's connection from an earlier use.
  *
+ * <p>While the timeout is deferred, the opening omits the marker and the time limits. Only the
+ * cursor identifies the server's transaction then, so the late marker requires the cursor. A reader
+ * without the cursor sends no opening at all.
+ *
  * <p>A branch that opened before its transaction had an id lacks the tag for deadlock detection.
  * The tag only matters while the transaction waits. It is therefore sent before the branch's next
  * statement, or when another branch has waited for a while.
  */
 final class PostgresBranch extends Branch {
-  /** A rollback to a savepoint releases a tag that came after the savepoint. */
-  private static final Pattern MAY_DROP_TAG =
-      Pattern.compile("ROLLBACK|SAVEPOINT", Pattern.CASE_INSENSITIVE);
+  /** A rollback to a savepoint undoes a tag or a marker that came after the savepoint. */
+  private static final Pattern MAY_UNDO = Pattern.compile("ROLLBACK", Pattern.CASE_INSENSITIVE);
   /** pgjdbc reports an unset parameter with this state, before it sends anything. */
   private static final String INVALID_PARAMETER = "22023";
   /** PREPARE uses this state for all work that it rejects, so the advice lists every cure. */
@@ -47,7 +50,10 @@ final class PostgresBranch extends Branch {
   /** The error that has put the server's transaction into its failed state. */
   private SQLException firstError;
   private boolean openedWithoutId;
+  private boolean openedWithoutMarker;
   private boolean hasTag;
+  private volatile boolean lacksMarker;
+  private boolean hasSetReadOnly;
   private volatile boolean lacksGuard;
 
   PostgresBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Session session)
@@ -82,6 +88,10 @@ final class PostgresBranch extends Branch {
     lacksGuard = lacksGuard && pool != null && pool.size() > 0 && wrapped.isOnlyHikari()
         && session.canCombine() && transaction.locks.isEmpty()
         && transaction.globalLevel() == GlobalLevel.NONE;
+    if (lacksGuard && !transaction.deadline.isStarted() && !connection.isReadOnly()) {
+      hasSetReadOnly = true;
+      connection.setReadOnly(true);
+    }
     if (!transaction.locks.isEmpty()) {
       raiseFences();
     }
@@ -104,6 +114,14 @@ final class PostgresBranch extends Branch {
     }
   }
 
+  @Override
+  void restoreSettings() throws SQLException {
+    if (hasSetReadOnly) {
+      connection.setReadOnly(false);
+    }
+    super.restoreSettings();
+  }
+
   private void raiseFences() throws SQLException {
     if (!session.isIdle()) {
       throw new RefusedException("under a lock, join the connection before its first statement");
@@ -120,6 +138,10 @@ final class PostgresBranch extends Branch {
 
   @Override
   void open() throws SQLException {
+    if (!needsOpening()) {
+      noteBeginOfDriver();
+      return;
+    }
     boolean wasOpen = !session.isIdle();
     if (transaction.snapshots.areImported()) {
       importSnapshot(transaction.snapshots.fetch(slot));
@@ -134,6 +156,19 @@ final class PostgresBranch extends Branch {
           + "statement alone: use a wrapper that passes setAutoCommit(false) on");
     }
     state = State.OPEN;
+  }
+
+  private boolean needsOpening() {
+    return !lacksGuard || transaction.deadline.isStarted() || !listModes(List.of()).isEmpty();
+  }
+
+  /** A branch without an opening stays deferred until a call of the program reaches the server. */
+  private void noteBeginOfDriver() {
+    if (isDeferred() && !session.isIdle()) {
+      state = State.OPEN;
+      openedWithoutMarker = true;
+      lacksMarker = true;
+    }
   }
 
   private void importSnapshot(Json snapshot) throws SQLException {
@@ -155,7 +190,7 @@ final class PostgresBranch extends Branch {
       checks.add(Sql.refuseEarlyNumber(wasOpen));
     }
     // The guard comes first, because its time limit and tag must cover a wait for a fence.
-    Bound guard = newGuard().after(checks);
+    Bound guard = newOpening(checks, true);
     String level = session.queryAfter(listModes(first), first, guard).get(0);
     for (Lock lock : transaction.locks) {
       session.query(Sql.withLock(BranchSql.CHECK_FENCE, lock));
@@ -164,15 +199,56 @@ final class PostgresBranch extends Branch {
   }
 
   private List<String> listModes(List<String> first) {
-    return StandardSql.modes(transaction.isolation(), first, slot.readOnly());
+    boolean isReadOnlyAlready =
+        lacksGuard && !transaction.deadline.isStarted() && session.beginsReadOnly();
+    return StandardSql.modes(transaction.isolation(), first, slot.readOnly() && !isReadOnlyAlready);
   }
 
-  private Bound newGuard() {
+  /** With returnsLevel, the last row of the result starts with the isolation level. */
+  private Bound newOpening(List<String> first, boolean returnsLevel) {
     String id = transaction.id();
     openedWithoutId = id.isEmpty();
     hasTag = !openedWithoutId;
-    return Sql.open(id, marker, transaction.deadline.left())
-        .after(lacksGuard ? List.of() : List.of(BranchSql.DECLARE_GUARD));
+    openedWithoutMarker = !transaction.deadline.isStarted();
+    lacksMarker = openedWithoutMarker;
+    List<String> texts = new ArrayList<>(first);
+    if (!lacksGuard) {
+      texts.add(BranchSql.DECLARE_GUARD);
+    }
+    if (!lacksMarker) {
+      return Sql.open(id, marker, transaction.deadline.left()).after(texts);
+    }
+    if (returnsLevel) { // Unlike SHOW, a query takes the snapshot.
+      texts.add("SELECT pg_catalog.current_setting('transaction_isolation')");
+    }
+    return new Bound(String.join(";", texts), List.of());
+  }
+
+  @Override
+  void applyTimeout() throws SQLException {
+    if (lacksMarker) {
+      runExclusively(false, () -> {
+        sendLateMarker();
+        return null;
+      });
+    }
+  }
+
+  /** Sends the marker, the time limits and the tag, once the timeout has started. */
+  private void sendLateMarker() throws SQLException {
+    if (!lacksMarker || !transaction.deadline.isStarted() || state != State.OPEN
+        || session.isIdle() || session.hasFailed()) {
+      return;
+    }
+    String id = transaction.id();
+    try {
+      session.queryAfter(lacksGuard ? List.of() : List.of(Sql.CHECK_GUARD), List.of(),
+          Sql.open(id, marker, transaction.deadline.left()));
+    } catch (SQLException e) {
+      throw failBy(explainCheck(e));
+    }
+    lacksMarker = false;
+    hasTag = !id.isEmpty();
   }
 
   @Override
@@ -195,7 +271,7 @@ final class PostgresBranch extends Branch {
 
   @Override
   boolean hasPrefix() {
-    return !session.isObserved && (isDeferred() || opening == null && needsTag());
+    return !session.isObserved && (isDeferred() ? needsOpening() : opening == null && needsTag());
   }
 
   @Override
@@ -207,7 +283,7 @@ final class PostgresBranch extends Branch {
       return alone.run();
     }
     try {
-      return statement.run(connection, newGuard().after(listModes(List.of())), method);
+      return statement.run(connection, newOpening(listModes(List.of()), false), method);
     } catch (SQLException e) {
       if (!session.isIdle()) {
         // If the opening has failed, no savepoint exists, so the transaction can only roll back.
@@ -246,12 +322,19 @@ final class PostgresBranch extends Branch {
 
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
+    if (isDeferred()) {
+      return observeCall(call);
+    }
     lacksGuard &= !session.isIdle(); // After a hidden end, the marker must be checked.
     sendTag();
-    if (openedWithoutId && hasTag) {
-      hasTag = texts.stream().noneMatch(MAY_DROP_TAG.asPredicate());
+    boolean hasLateState = openedWithoutId && hasTag || openedWithoutMarker && !lacksMarker;
+    if (hasLateState && texts.stream().anyMatch(MAY_UNDO.asPredicate())) {
+      hasTag = false;
+      lacksMarker = openedWithoutMarker;
     }
-    return opening == null ? observeCall(call) : opening.run(texts, () -> observeCall(call));
+    T result = opening == null ? observeCall(call) : opening.run(texts, () -> observeCall(call));
+    sendLateMarker();
+    return result;
   }
 
   @Override
@@ -279,7 +362,8 @@ final class PostgresBranch extends Branch {
       } else if (firstError == null) {
         firstError = error;
       }
-      if (session.isIdle()) {
+      noteBeginOfDriver();
+      if (session.isIdle() && !isDeferred()) {
         endedByStatement(error);
       }
     }
@@ -296,6 +380,7 @@ final class PostgresBranch extends Branch {
   @Override
   Map<String, ?> vote() throws SQLException {
     checkCanCommit();
+    sendLateMarker();
     if (slot.readOnly()) {
       checkReadOnly();
       return null;
@@ -305,7 +390,7 @@ final class PostgresBranch extends Branch {
       return null;
     }
     // In a replaced transaction, the error of the mark would hide the error of CHECK.
-    if (transaction.snapshots.needsMarks() && !hasMarker()) {
+    if (transaction.snapshots.needsMarks() && !isSameTransaction()) {
       throw endUnproven();
     }
     state = State.ENDED;
@@ -357,7 +442,7 @@ final class PostgresBranch extends Branch {
   }
 
   private void checkReadOnly() throws SQLException {
-    if (!hasMarker()) {
+    if (!isSameTransaction()) {
       throw endUnproven();
     }
     // The branch may have opened before the coordinator said that the resource is read-only.
@@ -366,9 +451,13 @@ final class PostgresBranch extends Branch {
     }
   }
 
-  private boolean hasMarker() throws SQLException {
-    return !session.isIdle()
-        && (lacksGuard || marker.equals(session.query(BranchSql.READ_MARKER).get(0)));
+  private boolean isSameTransaction() throws SQLException {
+    if (session.isIdle() || lacksGuard) {
+      return !session.isIdle();
+    }
+    return lacksMarker
+        ? !session.query(Sql.FIND_GUARD).isEmpty()
+        : marker.equals(session.query(BranchSql.READ_MARKER).get(0));
   }
 
   /** The program has bypassed the guard, and ended the server's transaction. */
@@ -397,7 +486,8 @@ final class PostgresBranch extends Branch {
     checkCanCommit();
     state = State.ENDED;
     try {
-      session.commit();
+      String guarded = transaction.deadline.isStarted() ? Sql.TIMED_COMMIT : Sql.COMMIT;
+      session.commit(lacksGuard ? "COMMIT" : guarded);
     } catch (SQLException | RuntimeException | Error e) {
       if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
         throw explainCheck(refusal);
@@ -411,7 +501,7 @@ final class PostgresBranch extends Branch {
   void sendRollback() throws SQLException {
     // In a failed transaction nothing can be asked.
     if (state == State.OPEN && !session.hasFailed()) {
-      unproven = !hasMarker();
+      unproven = !isSameTransaction();
     }
     if (!session.isIdle()) {
       connection.rollback();
@@ -421,6 +511,8 @@ final class PostgresBranch extends Branch {
   @Override
   void publish(Message message) throws SQLException {
     transaction.checkOpen();
+    transaction.startTimeout();
+    applyTimeout();
     Connection driver = Guard.wrap(transaction, this, wrapped.findDriver());
     try (PreparedStatement insert = driver.prepareStatement(Sql.PUBLISH)) {
       insert.setString(1, message.topic());

@@ -24,6 +24,7 @@ import org.postgresql.util.ServerErrorMessage;
  *
  * <p>JDBC has no transaction status, so it uses names that pgjdbc calls internal: BaseConnection,
  * getTransactionState, and TransactionState with IDLE and FAILED. {@link #of} tries each of them.
+ * The method hintReadOnly is optional.
  */
 final class Session {
   /** The result of {@link BranchSql#CALLS_OUT} for each physical connection. */
@@ -89,6 +90,15 @@ final class Session {
     return isIdle() && !driver.getAutoCommit() && !describesFirst()
         && driver.getAutosave() == AutoSave.NEVER
         && driver.getPreferQueryMode() != PreferQueryMode.SIMPLE;
+  }
+
+  /** Reports whether the driver sends BEGIN READ ONLY. That depends on its readOnlyMode. */
+  boolean beginsReadOnly() {
+    try {
+      return driver.hintReadOnly();
+    } catch (LinkageError olderDriver) {
+      return false;
+    }
   }
 
   PlanCache plans() {
@@ -161,8 +171,8 @@ final class Session {
   }
 
   /** Commits without PREPARE. It also fails if the wait for a standby was cancelled. */
-  void commit() throws SQLException {
-    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(Sql.COMMIT.text())) {
+  void commit(String text) throws SQLException {
+    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(text)) {
       statement.setFetchSize(0);
       statement.execute();
       for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {

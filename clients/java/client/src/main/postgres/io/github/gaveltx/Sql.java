@@ -11,12 +11,14 @@ final class Sql {
   static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
   private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
 
-  /**
-   * Deferred triggers run first, because the statement timeout does not apply during COMMIT. CLOSE
-   * fails in a failed or replaced transaction, so the server skips the COMMIT.
-   */
-  static final Bound COMMIT =
-      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
+  /** CLOSE fails in a failed or replaced transaction, so the server skips the COMMIT. */
+  static final String COMMIT = BranchSql.CLOSE_GUARD + ";COMMIT";
+  /** Deferred triggers run first, because the statement timeout does not apply during COMMIT. */
+  static final String TIMED_COMMIT = BranchSql.RUN_TRIGGERS + ";" + COMMIT;
+  /** Fails in a replaced transaction. It does not run the guard's query. */
+  static final String CHECK_GUARD = "MOVE 0 IN gavel_guard";
+  static final String FIND_GUARD =
+      "SELECT 1 FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard'";
 
   private Sql() {}
 

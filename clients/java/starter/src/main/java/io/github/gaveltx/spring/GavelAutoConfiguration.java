@@ -39,6 +39,8 @@ import org.springframework.util.function.SingletonSupplier;
 @ConditionalOnBooleanProperty(name = "gavel.enabled", matchIfMissing = true)
 @Import({PoolRegistrar.class, OutcomeMetrics.class, WebErrors.class})
 public final class GavelAutoConfiguration {
+  private static final String TIMEOUT = "spring.transaction.default-timeout";
+
   GavelAutoConfiguration() {}
 
   /** A parameter would cause a lookup by type, which can create pools too early. */
@@ -86,7 +88,7 @@ public final class GavelAutoConfiguration {
 
   private static ExtendedOptions readDefaults(Environment environment) {
     Duration timeout = DurationStyle.detectAndParse(
-        environment.getProperty("spring.transaction.default-timeout", "30"), ChronoUnit.SECONDS);
+        environment.getProperty(TIMEOUT, "30"), ChronoUnit.SECONDS);
     // The level also holds if the application has its own bean of Gavel.
     return Options.over().withTimeout(timeout).withGlobalLevel(readGlobalLevel(environment));
   }
@@ -109,8 +111,11 @@ public final class GavelAutoConfiguration {
   GavelTransactionManager transactionManager(Gavel gavel, GavelJta jta, Environment environment,
       DataSources dataSources, ObjectProvider<Sessions.Provider> orm,
       ObjectProvider<TransactionExecutionListener> listeners) {
+    // A UserTransaction keeps its timeout, because the application can forget to end it.
+    boolean defersTimeout =
+        new Settings(environment).hasCurrentDefaults && !environment.containsProperty(TIMEOUT);
     Workflow workflow = new Workflow(gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE),
-        readDefaults(environment), dataSources);
+        readDefaults(environment), dataSources, defersTimeout);
     listeners.orderedStream().forEach(workflow::addListener);
     return new GavelTransactionManager(workflow, dataSources.boundConnections);
   }

@@ -36,14 +36,16 @@ final class Workflow extends AbstractPlatformTransactionManager {
   private final transient Sessions.Provider orm;
   private final transient ExtendedOptions defaults;
   private final transient DataSources sources;
+  private final boolean defersTimeout;
 
   Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, ExtendedOptions defaults,
-      DataSources sources) {
+      DataSources sources, boolean defersTimeout) {
     this.gavel = gavel;
     this.jta = jta;
     this.orm = orm;
     this.defaults = defaults;
     this.sources = sources;
+    this.defersTimeout = defersTimeout;
     setNestedTransactionAllowed(true);
   }
 
@@ -158,13 +160,14 @@ final class Workflow extends AbstractPlatformTransactionManager {
       case TransactionDefinition.ISOLATION_REPEATABLE_READ -> Options.Isolation.REPEATABLE_READ;
       default -> Options.Isolation.READ_COMMITTED; // PostgreSQL has nothing weaker.
     };
-    GlobalLevel level = readLabel(definition, defaults.globalLevel());
+    var options = defaults.withGlobalLevel(readLabel(definition, defaults.globalLevel()))
+        .withIsolation(isolation).withReadOnly(definition.isReadOnly());
     int seconds = definition.getTimeout();
-    boolean isDefault = seconds == TransactionDefinition.TIMEOUT_DEFAULT;
+    if (seconds == TransactionDefinition.TIMEOUT_DEFAULT) {
+      return defersTimeout ? options.withDeferredTimeout(options.base().timeout()) : options;
+    }
     try {
-      return defaults.base().withIsolation(isolation).withReadOnly(definition.isReadOnly())
-          .withTimeout(isDefault ? defaults.base().timeout() : Duration.ofSeconds(seconds))
-          .withGlobalLevel(level);
+      return options.withTimeout(Duration.ofSeconds(seconds));
     } catch (IllegalArgumentException e) {
       throw new InvalidTimeoutException(e.getMessage(), seconds);
     }
