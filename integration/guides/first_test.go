@@ -78,7 +78,7 @@ func (r *reader) checkFirstJavaPrograms() {
 	r.Helper()
 	r.setJDBCAddresses()
 	r.reserveService("http://localhost:8080")
-	r.writeSpringProgram("{{java.md: plain-commit: true}}")
+	r.writeSpringProgram("{{java.md: databases:}}")
 	r.write("jta/Transfer.java", "{{jta.md: class Transfer}}")
 	r.write("services/Main.java", "{{services.md: class Main}}")
 	r.buildJava("boot4,web")

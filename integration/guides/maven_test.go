@@ -10,7 +10,7 @@ import (
 )
 
 // TestJavaExamples builds the projects in examples/java against the Maven package, and runs the
-// commands of their README.
+// commands of their README. It does the same with the guides' first programs.
 func TestJavaExamples(t *testing.T) {
 	t.Parallel()
 	rows := regexp.MustCompile(`(?m)^\| \[(\w+)\].*`+"`(java .*)`").FindAllStringSubmatch(
@@ -22,6 +22,11 @@ func TestJavaExamples(t *testing.T) {
 	r.setJDBCAddresses()
 	languages.JavaLibraries(t, root, "boot3") // This creates the tests' local repository.
 	r.env["JAVA_TOOL_OPTIONS"] = languages.QuickJVM + " -XX:+UseSerialGC"
+	const sources = "java/guide/src/main/"
+	r.write(sources+"resources/application.yaml", "{{java.md: databases:}}")
+	r.write(sources+"java/bank/Bank.java", "{{java.md: public void transfer}}")
+	r.write(sources+"java/bank/Main.java", "{{java.md: class Main}}")
+	r.write("java/jta/src/main/java/Transfer.java", "{{jta.md: class Transfer}}")
 	// The local repository may have an earlier package with the same version.
 	languages.Output(t, "env", "-C", r.dir, "CLONE="+r.env["CLONE"], "bash", "-euc", `
 		build=$CLONE/build/_clients/java
@@ -31,10 +36,16 @@ func TestJavaExamples(t *testing.T) {
 		MAVEN_OPTS+=" -Dmaven.test.skip=true"
 		"$CLONE/clients/java/package.sh" .
 		cp -r "$CLONE/examples/java" .
+		cp java/spring/pom.xml java/guide
+		sed s/gavel-client/gavel-jta/ java/jdbc/pom.xml >java/jta/pom.xml
 		for project in java/*/; do
 			tar -xzf gavel-maven-*.tar.gz -C "$project"
 			mvn --batch-mode --quiet -f "$project" package
 		done`)
+	r.expectAtomic("java -jar java/guide/target/transfer-1.jar", transferred,
+		"{{java.md: alice has 940}}")
+	r.expectAtomic("cd java/jta; java -cp 'target/*:target/dependency/*' Transfer", transferred,
+		"{{jta.md: alice has 940}}")
 	for _, row := range rows {
 		r.expectAtomic("cd java/"+row[1]+"; "+row[2], transferred, "moved 30 from alice to bob")
 	}

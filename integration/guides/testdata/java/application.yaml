@@ -7,8 +7,8 @@ spring:
 ---
 spring.config.activate.on-profile: java
 spring.autoconfigure.exclude: org.springframework.boot.autoconfigure.jms.activemq.ActiveMQAutoConfiguration
-# {{java.md: plain-commit: true}}
+# {{java.md: databases:}}
 ---
 spring.config.activate.on-profile: jta
-# {{jta.md: plain-commit: true}}
+# {{java.md: databases:}}
 # {{jta.md: gavel.independent}}

@@ -43,12 +43,12 @@ public final class Steps {
   }
 
   static void execute() throws Exception {
-    Gavel gavel = Gavel.builder().build();
+    Gavel gavel = Gavel.connect();
     // {{clients.md: gavel.execute(Request}}
   }
 
   static void publishUnderLock() throws Exception {
-    Gavel gavel = {{isolation.md span: Gavel.builder().globalLevel}}.build();
+    Gavel gavel = {{isolation.md span: Gavel.configure().globalLevel}}.build();
     String topic = "reports";
     String key = "nightly";
     byte[] payload = {'o', 'k'};
@@ -73,7 +73,7 @@ public final class Steps {
   // {{jta.md: BankRouter}}
 
   static void useRouter() throws Exception {
-    GavelJta jta = new GavelJta(Gavel.builder().build());
+    GavelJta jta = new GavelJta(Gavel.connect());
     BankRouter router = (BankRouter) new Steps().router(jta);
     router.afterPropertiesSet();
     jta.begin();
@@ -84,7 +84,7 @@ public final class Steps {
   }
 
   static void useHibernate() throws Exception {
-    GavelJta jta = new GavelJta(Gavel.builder().build());
+    GavelJta jta = new GavelJta(Gavel.connect());
     DataSource a = jta.dataSource("bank_a", poolA);
     Configuration hibernate = new Configuration().addAnnotatedClass(Invoice.class);
     hibernate.getProperties().putAll({{jta.md: coordinator_class}});

@@ -13,7 +13,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** Loads a test's context as Spring's extension for JUnit does, and moves money in it. */
 @ContextConfiguration
 @TestPropertySource(properties = {
-  "gavel.resources.bank_a.url=${ADMIN_A}", "gavel.resources.bank_b.url=${ADMIN_B}"})
+  "gavel.databases.bank_a.url=${ADMIN_A}", "gavel.databases.bank_b.url=${ADMIN_B}"})
 class SpringSuite extends CoordinatedTest {
   @Configuration
   @ImportAutoConfiguration(io.github.gaveltx.spring.GavelAutoConfiguration.class)
