@@ -136,8 +136,20 @@ func TestStarterContract(t *testing.T) {
 	newWorld(t).runRows(t, rows, (*library).can)
 }
 
-// starterTrips: the starter and Hibernate add no round trips to those of the client.
-func starterTrips(c *trial) { c.boundCosts(add(bankA, c.account, -1), add(bankB, c.account, 1)) }
+// starterTrips: the starter and Hibernate add no round trips to those of the client. With a
+// deferred timeout, the second join takes one to check the guard and set the limits at bank_a.
+func starterTrips(c *trial) {
+	debit, credit := add(bankA, c.account, -1), add(bankB, c.account, 1)
+	p, limits := c.usePlainCommit(), maxCosts[c.library.name]
+	c.expectCost(p, "a plain commit", single(debit), limits.plain)
+	// The driver sets no timeout on a transaction with longTimeout.
+	c.expectCost(p, "a transfer with a timeout", transaction(debit, credit).within(longTimeout/2),
+		limits.transfer)
+	if !strings.HasPrefix(c.library.name, "jpa-") {
+		limits.transfer.trips++
+	}
+	c.expectCost(p, "a transfer", transaction(debit, credit), limits.transfer)
+}
 
 // peers returns the class path of the comparisons, without gavel.
 func (s jtaSuite) peers(t *testing.T, profiles string) []string {

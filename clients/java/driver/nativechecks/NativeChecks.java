@@ -32,6 +32,7 @@ import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
+import org.springframework.jdbc.core.JdbcTemplate;
 
 /** Compares the option nativeMysql with plain JDBC, at the databases JDBC_A and JDBC_B. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
@@ -63,24 +64,30 @@ final class NativeChecks {
     comparePrograms(newManager("DEAD_URL"), 1);
   }
 
-  /** With XA, the branch also outlasts the coordinator's transaction that has named it. */
+  /** The branch outlasts the coordinator's transaction that has named it, but only alone. */
   @Test
   void oneDatabaseOutlastsADeferredTimeout() throws Exception {
     runAtEach("CREATE TABLE patient (id INT PRIMARY KEY)");
     var options = ExtendedOptions.of(Options.over()).withDeferredTimeout(Duration.ofSeconds(2));
+    List<String> banks = List.of("bank_a", "bank_b");
+    List<JdbcTemplate> servers = pools.stream().map(JdbcTemplate::new).toList();
+    // MariaDB with a binary log always takes two phases.
+    int mysql = servers.get(0).queryForObject("SELECT VERSION() LIKE '%MariaDB%'", Integer.class);
+    int other = 1 - mysql;
+    String insert = "INSERT INTO patient VALUES (1)";
     try (Gavel gavel = Gavel.connect()) {
-      for (int i = 0; i < pools.size(); i++) {
-        try (Transaction tx = gavel.begin(options)) {
-          Connection only = tx.join(List.of("bank_a", "bank_b").get(i), pools.get(i));
-          only.createStatement().execute("INSERT INTO patient VALUES (1)");
-          only.createStatement().execute("DO SLEEP(3)");
-          tx.commit();
-        }
-        try (Connection after = pools.get(i).getConnection()) {
-          assertEquals(1, after.createStatement().executeUpdate("DELETE FROM patient"));
-        }
-      }
+      Gavel.Block<Boolean, Boolean, SQLException> run = alone -> gavel.transaction(options, tx -> {
+        Connection first = tx.join(banks.get(mysql), pools.get(mysql));
+        first.createStatement().execute(insert);
+        first.createStatement().execute("DO SLEEP(4)");
+        return alone
+            || tx.join(banks.get(other), pools.get(other)).createStatement().execute(insert);
+      });
+      assertThrows(AbortedException.class, () -> run.run(false));
+      run.run(true);
     }
+    assertEquals(1, servers.get(mysql).update("DELETE FROM patient"));
+    assertEquals(0, servers.get(other).update("DELETE FROM patient"));
   }
 
   @Test
