@@ -1,0 +1,51 @@
+package docs
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// olderMode matches the entry points and switches that only released programs need.
+var olderMode = regexp.MustCompile(`(?i:plain[_-]?commit|native-?mysql|strict-?pools)|` +
+	`gavel\.(jta|resources)\b|jta: true|gavel\.Client\(|new Gavel\(|Gavel\.builder\(`)
+
+// listUserPages returns all pages except the index and the internals.
+func listUserPages(t *testing.T) []string {
+	t.Helper()
+	return slices.DeleteFunc(glob(t, "docs/*.md", "docs/*/*.md"), func(page string) bool {
+		return page == "docs/README.md" || strings.HasPrefix(page, "docs/internals/")
+	})
+}
+
+func TestUserPagesDoNotLinkToInternals(t *testing.T) {
+	for _, page := range listUserPages(t) {
+		for _, target := range listLinks(t, page) {
+			if strings.HasPrefix(target, "docs/internals") {
+				t.Errorf("%s links to %s", page, target)
+			}
+		}
+	}
+}
+
+func TestSwitchesAppearOnlyInSettingsAndOlderModes(t *testing.T) {
+	for _, page := range listUserPages(t) {
+		if page == "docs/reference/older-modes.md" {
+			continue
+		}
+		isInSettings := false
+		for line := range strings.Lines(readFile(t, page)) {
+			if strings.HasPrefix(line, "## ") {
+				isInSettings = line == "## Settings\n" && strings.HasPrefix(page, "docs/reference/")
+			}
+			if isInSettings && strings.HasPrefix(line, "|") {
+				continue
+			}
+			text := rowAnchor.ReplaceAllString(link.ReplaceAllString(line, ""), "")
+			if name := olderMode.FindString(text); name != "" {
+				t.Errorf("%s names %q outside a table of settings: %s", page, name, line)
+			}
+		}
+	}
+}
