@@ -37,9 +37,9 @@ func (l language) withOnly(names string) *language {
 
 // library is one way to use a client.
 type library struct {
-	// name is what the driver calls it. Title and write are for docs/reference/libraries.md; a
+	// name is what the driver calls it. The title is for docs/reference/libraries.md; a
 	// library without a title is not listed there.
-	name, title, write string
+	name, title string
 	// driver names the process that runs it, if the language has several.
 	driver string
 	has    []trait

@@ -15,7 +15,6 @@ import (
 const (
 	javaSDKAdvice = "MariaDB and MySQL cannot join from Java"
 	javaDrivers   = "use MySQL Connector/J or MariaDB Connector/J"
-	javaAnnotated = "`@Transactional`"
 	// oneOfEachStarter has a library for each way to use the starter.
 	oneOfEachStarter = "template-boot4 jta-boot4 jpa-boot3"
 )
@@ -23,7 +22,7 @@ const (
 var javaLanguage = register(&language{
 	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(), has: []trait{cures},
 	libraries: []*library{
-		{name: "jdbc", title: "JDBC with HikariCP", write: "`tx.join(name, pool)`", driver: "boot4",
+		{name: "jdbc", title: "JDBC with HikariCP", driver: "boot4",
 			has: []trait{plainLeads, reportsFailures},
 			refusals: map[string]string{
 				"MySQL": javaDrivers, "MariaDB": javaDrivers, "H2": "use pgjdbc",
@@ -47,13 +46,13 @@ var javaLanguage = register(&language{
 
 func javaTemplate(boot string) *library {
 	return &library{name: "template-" + boot, title: "JdbcTemplate on Spring Boot", driver: boot,
-		write: javaAnnotated, has: []trait{hooksBefore, hooksAfter, plainLeads},
+		has:      []trait{hooksBefore, hooksAfter, plainLeads},
 		refusals: map[string]string{"other-data-source": "name it in gavel.databases"}}
 }
 
 func javaJPA(boot string) *library {
 	return &library{name: "jpa-" + boot, title: "Spring Data JPA on Spring Boot", driver: boot,
-		write: javaAnnotated, has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites},
+		has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites},
 		refusals: map[string]string{"lock-inside": "take the lock first",
 			"inner-transaction": "in a transaction already"}}
 }

@@ -21,7 +21,6 @@ var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, stateme
 	refusals: map[string]string{"pool": "pool.getconn()"}}
 
 func pythonLibraries() []*library {
-	const join, awaitJoin = "`tx.join(name, connection)`", "`await tx.join(name, connection)`"
 	const twice, autocommit = "has joined transaction", "AUTOCOMMIT cannot join"
 	const mysql, unawaited = "MariaDB and MySQL", "await tx.join"
 	bare := []trait{texts, seesAll, statementLists}
@@ -31,34 +30,33 @@ func pythonLibraries() []*library {
 	connection := map[string]string{"twice": twice, "autocommit": autocommit,
 		"engine": "engine.connect()"}
 	return addPythonApplicationTraits([]*library{
-		{name: "psycopg", title: "psycopg", write: join, has: bare, refusals: map[string]string{
+		{name: "psycopg", title: "psycopg", has: bare, refusals: map[string]string{
 			"twice": twice, "lookalike": "pass a connection of psycopg", "aiomysql": mysql,
 			"pool": "pool.connection()", "pipeline": "then enter pipeline()"}},
-		{name: "psycopg-asyncio", title: "psycopg for asyncio", write: awaitJoin, has: bare,
+		{name: "psycopg-asyncio", title: "psycopg for asyncio", has: bare,
 			refusals: map[string]string{"twice": twice, "blocking": "block the event loop",
 				"unawaited": unawaited}},
 		{name: "psycopg2", title: "psycopg2", has: bare,
-			write:    join + ", with `connection_factory=gavel.psycopg2.Connection`",
 			refusals: map[string]string{"twice": twice, "pool": "pool.getconn()"}},
-		{name: "asyncpg", title: "asyncpg", write: awaitJoin, has: bare,
+		{name: "asyncpg", title: "asyncpg", has: bare,
 			refusals: map[string]string{"twice": twice, "pool": "pool.acquire()",
 				"begun": "join it first", "unawaited": unawaited}},
-		{name: "sqlalchemy-connection", title: "SQLAlchemy, connection", write: join, driver: "orm",
+		{name: "sqlalchemy-connection", title: "SQLAlchemy, connection", driver: "orm",
 			has: []trait{texts, seesAll, hooksBefore}, refusals: connection},
 		{name: "sqlalchemy-session", title: "SQLAlchemy, session", driver: "orm",
-			has: plainSession, write: "`tx.join(name, session)`",
+			has: plainSession,
 			refusals: map[string]string{"twice": "bind=engine",
 				"autocommit": autocommit, "twophase": "leave that option out", "cymysql": mysql}},
 		{name: "sqlalchemy-binds", title: "SQLAlchemy, session with several binds", driver: "orm",
-			write: "`tx.join(name, session, bind=engine)`", has: session,
+			has:      session,
 			refusals: map[string]string{"twice": "bind=engine", "half": "bind=engine"}},
 		{name: "sqlalchemy-asyncio-connection", title: "SQLAlchemy for asyncio, connection",
-			write: awaitJoin, driver: "orm", has: []trait{hooksBefore}, refusals: connection},
+			driver: "orm", has: []trait{hooksBefore}, refusals: connection},
 		{name: "sqlalchemy-asyncio-session", title: "SQLAlchemy for asyncio, session",
-			write: "`await tx.join(name, session)`", driver: "orm",
+			driver:   "orm",
 			has:      []trait{hooksBefore, hooksAfter, defersWrites},
 			refusals: map[string]string{"autocommit": autocommit, "unawaited": "has not joined"}},
-		{name: "django", title: "Django", write: "`with gavel.django.atomic(alias, …)`",
+		{name: "django", title: "Django",
 			driver: "orm", has: []trait{texts, hooksAfter}, refusals: map[string]string{
 				"connection": "gavel.django.atomic(", "inside_atomic": "the outermost block"}},
 
