@@ -6,7 +6,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/callfields"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // ErrNoVotes is wrapped by the error of a call whose response lacks the service's votes. The
@@ -23,19 +25,32 @@ func callKind() callfields.Kind {
 			"grpc.Server the interceptors UnaryServer and StreamServer of grpctx, or its " +
 			"connect handlers that of connecttx",
 		Error: func(code callfields.Code, err error) error {
-			return &callError{codes.Code(code), err}
+			return &callError{status.New(codes.Code(code), err.Error()), err}
 		},
 	}
 }
 
-// callError attaches a gRPC status code to an error.
+// keepStatus makes gRPC send the status that a handler's function has returned to InTx. InTx wraps
+// the status, and gRPC would replace its message with the text of the wrapper. If the handler has
+// wrapped the error again, the handler's text is sent as usual.
+func keepStatus(err error) error {
+	aborted, ok := err.(*client.AbortedError)
+	if ok && aborted.Cause == txn.CauseClient {
+		if s, isStatus := status.FromError(aborted.Err); isStatus && s.Code() != codes.OK {
+			return &callError{s, err}
+		}
+	}
+	return err
+}
+
+// callError attaches a gRPC status to an error.
 type callError struct {
-	code codes.Code
-	err  error
+	status *status.Status
+	err    error
 }
 
 func (e *callError) Error() string { return e.err.Error() }
 func (e *callError) Unwrap() error { return e.err }
 
 // GRPCStatus returns the status that gRPC sends if a handler returns the error.
-func (e *callError) GRPCStatus() *status.Status { return status.New(e.code, e.err.Error()) }
+func (e *callError) GRPCStatus() *status.Status { return e.status }

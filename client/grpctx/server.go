@@ -59,8 +59,9 @@ func takePart(
 	handle func(context.Context) error,
 ) error {
 	md, _ := metadata.FromIncomingContext(ctx)
-	return callKind().Serve(ctx, c, md.Get(callfields.ID), md.Get(callfields.Expiry),
+	err := callKind().Serve(ctx, c, md.Get(callfields.ID), md.Get(callfields.Expiry),
 		func(votes []byte) error {
 			return setTrailer(metadata.Pairs(callfields.VotesBin, string(votes)))
 		}, handle)
+	return keepStatus(err)
 }

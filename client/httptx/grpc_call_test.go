@@ -189,6 +189,23 @@ func TestAFailedCallRollsBack(t *testing.T) {
 	}
 }
 
+func TestStatusKeepsItsMessageThroughInTx(t *testing.T) {
+	w := banktest.New(t)
+	want := status.Error(codes.OutOfRange, "too much")
+	svc := serveGRPC(w, func(ctx context.Context) error {
+		return w.Client.InTx(ctx, func(ctx context.Context) error {
+			if err := w.Debit(ctx); err != nil {
+				return err
+			}
+			return want
+		})
+	}, grpcOptions{})
+	if got := callGRPC(t.Context(), svc); !errors.Is(got, want) {
+		t.Errorf("the caller receives %v, want %v", got, want)
+	}
+	w.Want(100, 100)
+}
+
 // recoverGRPC turns a panic into a status, as an interceptor around ours would.
 func recoverGRPC(code codes.Code) grpc.UnaryServerInterceptor {
 	return func(
