@@ -84,7 +84,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 	first := []string{"certs", "dev", dir, "--server", "bank-a,db-a.example.org,10.0.0.7",
 		"--client", "shop"}
 	clitest.Run(t, first...).Want(t, exit.OK, "db-a.example.org localhost 10.0.0.7",
-		"gavel participant --name bank-a", `it'\''s`)
+		"bank-a' to gavel participant", `it'\''s`)
 	before := files(t, dir)
 	clitest.Run(t, first...).Want(t, exit.OK, "exists")
 	for _, args := range [][]string{{"--client", "bank-a"}, {"--server", "shop"},

@@ -193,6 +193,7 @@ func suggestNextStep(all []entry) string {
 		return "add " + ui.ShellJoin("--tls", use.Directory) + " to gavel coordinator, or to " +
 			"gavel init for a new set-up"
 	}
-	return ui.ShellJoin("gavel", "participant", "--name", use.Name, "--postgres",
-		"env:DATABASE_URL", "--data", "participant", "--tls", use.Directory)
+	// A sidecar's --name is the name of its resource, which this command does not know.
+	return "add " + ui.ShellJoin("--tls", use.Directory) + " to gavel participant, or to " +
+		"gavel coordinator"
 }
