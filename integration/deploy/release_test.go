@@ -28,6 +28,7 @@ func TestReleases(t *testing.T) {
 		"settings": checkSettings, "shared": checkSharedLog, "tls": checkCertificate,
 		"enlarge": checkEnlarge, "move": checkMove, "released": checkReleasedChart,
 		"xfs": checkXFS, "postgres": checkNoVolumes,
+		"silent-new": checkSilentClientIsSet, "silent-old": checkSilentClientStaysUnset,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -79,7 +80,7 @@ func checkSharedLog(n namespace) {
 		if m.Kind != "StatefulSet" || m.Metadata.Name != "gavel" {
 			continue
 		}
-		want := m.Spec.Template.Spec.Containers[0].Args
+		want := append(m.Spec.Template.Spec.Containers[0].Args, "--silent-client=5s")
 		for i, arg := range want { // The page replaces the chart's default keys.
 			want[i] = strings.Replace(arg, "=env:BANK_", "=env:COORD_", 1)
 		}
@@ -298,6 +299,40 @@ func checkReleasedChart(n namespace) {
 	// The pod of an orphaned StatefulSet still writes to the log.
 	n.run("kubectl delete statefulset gavel --cascade=orphan")
 	n.wantRejected(upgrade+"--values deploy/ha/values.yaml", "kubectl delete pod gavel-0")
+}
+
+// wantSilentClient runs a script, and then checks the coordinator's --silent-client flags.
+func (n namespace) wantSilentClient(script string, want ...string) {
+	n.t.Helper()
+	n.run(script)
+	set := objects(n.t, []byte(n.run("kubectl get statefulset gavel -o yaml")))[0]
+	var got []string
+	for _, arg := range set.Spec.Template.Spec.Containers[0].Args {
+		if value, ok := strings.CutPrefix(arg, "--silent-client="); ok {
+			got = append(got, value)
+		}
+	}
+	if !slices.Equal(got, want) {
+		n.t.Errorf("%s: --silent-client is %q, want %q", script, got, want)
+	}
+}
+
+const recreateStatefulSet = "kubectl delete statefulset gavel --cascade=orphan\n" + upgrade
+
+// checkSilentClientIsSet: a new release has the setting, and keeps it unless a value overrides it.
+func checkSilentClientIsSet(n namespace) {
+	n.wantSilentClient("helm install gavel deploy/helm/gavel", "5s")
+	n.wantSilentClient(recreateStatefulSet, "5s")
+	n.wantSilentClient(upgrade+"--set settings.silent-client=0s", "0s")
+	n.wantSilentClient("helm upgrade gavel deploy/helm/gavel --reset-values", "5s")
+}
+
+// checkSilentClientStaysUnset: upgrades do not add the setting to an unedited release of 0.6.0.
+func checkSilentClientStaysUnset(n namespace) {
+	tree := releases.Find(n.t, "0.6.0").Extract(n.t, "deploy")
+	n.wantSilentClient(fmt.Sprintf("helm install gavel %q", tree+"/deploy/helm/gavel"))
+	n.wantSilentClient("helm upgrade gavel deploy/helm/gavel")
+	n.wantSilentClient(recreateStatefulSet)
 }
 
 // checkXFS: each claim has room for XFS.

@@ -8,6 +8,7 @@
 #   kubectl apply -f deploy/ha/kubernetes
 #
 # Applications use GAVEL_ADDR=gavel-0.gavel:7440,gavel-1.gavel:7440,gavel-2.gavel:7440, and find the owner by themselves.
+# Add --silent-client=5s to the arguments of the coordinator, to free the rows of an application that hangs.
 # Pods talk in plain text; the chart can encrypt it (tlsSecret).
 ---
 # Source: gavel/templates/budget.yaml

@@ -32,6 +32,8 @@ access:
   # Mount the pod's token, for an issuer with service-account in that file.
   serviceAccountToken: false
 # More flags of `gavel coordinator`, such as drain: 20s. A list repeats its flag: publish: ['orders=env:KAFKA', '*=env:NATS'].
+# `helm install` defaults to silent-client: 5s, and 0s turns that off. Upgrades keep the default of their first installation.
+# With `helm template`, set it here.
 settings: {}
 # For how many seconds a coordinator may finish running transactions before it is killed: those of --drain, and 20 more.
 terminationGracePeriodSeconds: 30

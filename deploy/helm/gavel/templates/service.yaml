@@ -3,6 +3,9 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}
   labels: {{ include "gavel.labels" . }}
+  {{- with include "gavel.silentClient" . }}
+  annotations: {gavel/default-silent-client: {{ quote . }}}
+  {{- end }}
 spec:
   # Each coordinator has a name of its own. One address for all of them would lead to standbys too.
   clusterIP: None

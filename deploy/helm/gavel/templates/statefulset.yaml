@@ -87,6 +87,11 @@ spec:
             {{- if or .Values.access.configMap .Values.access.secret }}
             - --access=/etc/gavel/access/access.yaml
             {{- end }}
+            {{- if kindIs "invalid" (dig "silent-client" nil (.Values.settings | default dict)) }}
+            {{- with include "gavel.silentClient" . }}
+            - --silent-client={{ . }}
+            {{- end }}
+            {{- end }}
             {{- range $flag, $values := .Values.settings }}
             {{- range kindIs "slice" $values | ternary $values (without (list $values) nil) }}
             {{- /* Helm reads numbers as floats, which print as 1e+06 except in JSON. */}}
