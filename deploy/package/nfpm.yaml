@@ -68,14 +68,17 @@ contents:
   - dst: /etc/gavel
     type: dir
     file_info: {mode: 0755}
-  - src: deploy/etc/coordinator.yaml
-    dst: /etc/gavel/coordinator.yaml
-    type: config|noreplace
+  # postinstall copies these samples to /etc/gavel at the first installation. If they were configuration files of the
+  # package, an upgrade would replace unedited settings, and change what a running installation does.
+  - src: deploy/etc/coordinator.*
+    dst: /usr/share/gavel/
     file_info: {mode: 0644}
-  # It holds passwords. systemd reads it as root.
-  - src: deploy/etc/coordinator.env
-    dst: /etc/gavel/coordinator.env
-    type: config|noreplace
+  # Up to 0.6.0 the package contained the copies. Without these entries, rpm would remove them in an upgrade.
+  - dst: /etc/gavel/coordinator.yaml
+    type: ghost
+    file_info: {mode: 0644}
+  - dst: /etc/gavel/coordinator.env
+    type: ghost
     file_info: {mode: 0600}
 
 rpm:

@@ -35,6 +35,8 @@ func TestPackage(t *testing.T) {
 	t.Run("files", func(t *testing.T) { checkFiles(t, deb) })
 	m := machine{t.TempDir()}
 	run(t, "dpkg-deb", "--raw-extract", deb, m.root)
+	// The installation script makes this copy; upgrade_test.go runs that script.
+	run(t, "cp", m.path("/usr/share/gavel/coordinator.yaml"), m.path("/etc/gavel"))
 
 	t.Run("version", func(t *testing.T) { m.checkVersion(t, deb) })
 	t.Run("the unit", m.checkUnit)
@@ -44,7 +46,7 @@ func TestPackage(t *testing.T) {
 		r := newBanks(t, rig.Config{Gavel: m.path("/usr/bin/gavel")})
 		flags := []string{"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"}
 		for _, d := range r.Databases {
-			t.Setenv(strings.ToUpper(d.Name), d.ResourceURL())
+			t.Setenv(strings.Replace(strings.ToUpper(d.Name), "BANK", "COORD", 1), d.ResourceURL())
 			flags = append(flags, "--execute", d.Name+"="+d.FlagURL(rig.AppRole))
 		}
 		address := serve(t, m.coordinator(flags...))
@@ -97,7 +99,6 @@ func findFile(t *testing.T, dir, pattern string) string {
 func checkFiles(t *testing.T, deb string) {
 	special := map[string]string{
 		"./usr/bin/gavel": "-rwxr-xr-x", "./usr/lib/gavel/first-log": "-rwxr-xr-x",
-		"./etc/gavel/coordinator.env": "-rw-------",
 	}
 	for line := range strings.Lines(run(t, "dpkg-deb", "--contents", deb)) {
 		words := strings.Fields(line)

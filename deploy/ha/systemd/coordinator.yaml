@@ -19,8 +19,11 @@ witness: /var/lib/gavel
 
 # The databases. Their URLs are in /etc/gavel/coordinator.env, since they hold passwords.
 resource:
-  bank_a: env:BANK_A
-  bank_b: env:BANK_B
+  bank_a: env:COORD_A
+  bank_b: env:COORD_B
+
+# Roll back an application that is silent for this long while its prepared branches block other sessions.
+silent-client: 5s
 
 # The certificate must have the host name of the machine: that is how the coordinators find each other.
 grpc: 0.0.0.0:7440
