@@ -59,7 +59,7 @@ func run(ctx context.Context) error {
 
 	r, err := replica.Open(ctx, replica.Config{
 		Log:         pglog.Config{DSN: os.Getenv("GAVEL_LOG")},
-		Coordinator: coordinator.Config{Resources: resources},
+		Coordinator: coordinator.Config{Resources: resources, SilentClient: 5 * time.Second},
 		Listen:      os.Getenv("LISTEN"), // defaults to :7440
 	})
 	if err != nil {
