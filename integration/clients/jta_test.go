@@ -88,7 +88,7 @@ func TestJavaCheckMutants(t *testing.T) {
 			borrow + "readOnlyTransactionUsesTheReadOnlyPool"},
 		{"GavelException", "Disconnects.disguise(this, cause)", "cause",
 			runtime + "errorsAreNotTakenForDisconnects"},
-		{"Endpoint", "isGrpc = true;", "",
+		{"Endpoint", "isWrongAddress = true;", "",
 			runtime + "grpcPortIsRefusedUnlessAnotherAddressIsRight"},
 		{"Gavel", "background.close();", "", runtime + "threadsEndWithTheContext"},
 		{"spring/OtherManagers", " && isRequestOfSpring()", "", managers},

@@ -52,9 +52,10 @@ func TestSecuredClients(t *testing.T) {
 			if s.code == 0 || !strings.Contains(s.text, "Refused") {
 				t.Errorf("a client without a name: exit %d\n%s", s.code, s.text)
 			}
+			// Only errors that end the call without retries have these texts.
 			for cure, env := range map[string][]string{
-				"HTTP address": {"GAVEL_URL=https://" + server.GRPC, byCertificate[1]},
-				"use https://": {"GAVEL_URL=http://" + server.HTTP},
+				"a gRPC port:": {"GAVEL_URL=https://" + server.GRPC, byCertificate[1]},
+				"requires TLS": {"GAVEL_URL=http://" + server.HTTP},
 				"in GAVEL_TLS": {"GAVEL_URL=" + url},
 			} {
 				if s := run(t, env, command...); s.code == 0 || !strings.Contains(s.text, cure) {

@@ -209,7 +209,11 @@ func (r *reloading) ClientHandshake(
 }
 
 func (r *reloading) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return credentials.NewTLS(r.store.current().server()).ServerHandshake(conn)
+	config := r.store.current().server()
+	// An HTTP/1 client at the wrong port then receives the first frame of HTTP/2, and can report
+	// its mistake. Otherwise gRPC closes the connection silently, which looks like a crash.
+	config.NextProtos = []string{"h2", "http/1.1"}
+	return credentials.NewTLS(config).ServerHandshake(conn)
 }
 
 func (r *reloading) Info() credentials.ProtocolInfo { return credentials.NewTLS(nil).Info() }

@@ -91,7 +91,7 @@ class Coordinators:
                 return response
             except CallError as failure:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
-                failure.is_final |= not is_uncertain and all(other.is_grpc for other in self.endpoints)
+                failure.is_final |= not is_uncertain and all(other.is_wrong_address for other in self.endpoints)
                 is_refused = failure.is_final and not (once and is_uncertain)
                 is_refused |= method in ISOLATION_METHODS and failure.reason in LAG_REASONS
                 is_refused |= failure.is_outage_of(unused)

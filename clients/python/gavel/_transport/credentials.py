@@ -59,6 +59,7 @@ def _read_versions(directory: Path) -> list[tuple[int, int, int]]:
 def _load_context(directory: Path) -> ssl.SSLContext:
     (directory / "ca.pem").stat()  # The error of the ssl module would not name the missing file.
     context = ssl.create_default_context(cafile=str(directory / "ca.pem"))
+    context.set_alpn_protocols(["http/1.1"])  # Without ALPN, a gRPC port closes the connection silently.
     if (directory / "cert.pem").exists():
         context.load_cert_chain(str(directory / "cert.pem"), str(directory / "key.pem"))
     return context

@@ -32,6 +32,8 @@ _CERTIFICATE_ALERTS = ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")
 _READ_SIZE = 8192
 # A server of HTTP/2 starts with a SETTINGS frame.
 _SETTINGS_FRAME = re.compile(rb"\x00..\x04\x00{5}", re.S)
+# A coordinator with TLS sends this response to plain HTTP, without running the request.
+_TLS_REQUIRED = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server"
 _OTHER_HEADERS = rb"(?:(?!Content-Length|Transfer-Encoding|Connection)[^\r\n]+\r\n)*"
 # The head of a coordinator's usual response. http.client parses all others, which takes several times as long.
 _SIMPLE_HEAD = re.compile(
@@ -39,7 +41,7 @@ _SIMPLE_HEAD = re.compile(
 )
 
 
-class _GRPCPortError(Exception):
+class _WrongAddressError(Exception):
     pass
 
 
@@ -109,8 +111,8 @@ class Endpoint:
     def __init__(self, url: str, tls: TLS | None) -> None:
         parts = _parse_url(url)
         self.url = parts.geturl()
-        #: The last attempt has reached a gRPC server.
-        self.is_grpc = False
+        #: The last attempt has reached a server with another protocol.
+        self.is_wrong_address = False
         if tls and parts.scheme != "https":
             raise ValueError(f"url must begin with https:// if tls is set (got {self.url!r})")
         self._certificates = Certificates(tls) if parts.scheme == "https" else None
@@ -134,7 +136,7 @@ class Endpoint:
             f"POST {self._prefix}{path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Type: application/json\r\n"
             f"Content-Length: {len(body)}\r\n{headers}\r\n{body}"
         ).encode("ascii")
-        self.is_grpc = False
+        self.is_wrong_address = False
         idle = self._take_idle()
         sock, is_reusable = idle or self._open_socket(), False
         try:
@@ -145,16 +147,15 @@ class Endpoint:
                 sock.sendall(request)
                 status, content, is_reusable = _read_response(sock, attempt)
             return status, content
-        except _GRPCPortError:
-            self.is_grpc = True
-            text = f"{self.url} is a gRPC port: use the coordinator's HTTP address (--http, port 7441 by default)"
-            raise CallError(text, unsent=True) from None
+        except _WrongAddressError as advice:
+            self.is_wrong_address = True
+            raise CallError(f"{self.url} {advice}", unsent=True) from None
         except (OSError, http.client.HTTPException) as error:
             if isinstance(error, ssl.SSLError) and any(alert in str(error.reason) for alert in _CERTIFICATE_ALERTS):
                 text = f"{self.url} does not accept this client's certificate, or wants one: {error}"
                 raise CallError(text, code="unauthenticated") from error
             text = f"no answer from {self.url}: {error or type(error).__name__}"
-            # With TLS, a gRPC server closes the connection without a greeting.
+            # With TLS, a gRPC server may close the connection without a greeting.
             if self._certificates and not idle and not isinstance(error, TimeoutError):
                 text += "; if this is the gRPC port, use the coordinator's HTTP address"
             raise CallError(text) from error
@@ -282,7 +283,9 @@ def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple
     if head and head.end() + int(head[1]) == len(received):
         return 200, received[head.end() :], True
     if _SETTINGS_FRAME.match(received):
-        raise _GRPCPortError
+        raise _WrongAddressError("is a gRPC port: use the coordinator's HTTP address (--http, port 7441 by default)")
+    if received.startswith(_TLS_REQUIRED):
+        raise _WrongAddressError("requires TLS: use https://")
     with http.client.HTTPResponse(cast(socket.socket, _StartedResponse(sock, received))) as response:
         response.begin()
         # After an interim response, the next call would read the final response to this call.

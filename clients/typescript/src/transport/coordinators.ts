@@ -57,7 +57,7 @@ export class Coordinators {
   readonly #plain = new http.Agent({ keepAlive: true });
   readonly #secure: SecurePool;
   readonly #keepAlive = new KeepAlive((route, request, timeout) => this.#sendKeepAlive(route, request, timeout));
-  readonly #grpcOrigins = new Set<string>();
+  readonly #wrongOrigins = new Set<string>();
   #current = 0;
   #isClosed = false;
 
@@ -199,21 +199,23 @@ export class Coordinators {
         clearTimeout(timer);
         timer = startTimer();
       };
+      const rejectAddress = (advice: string, cause?: Error) => {
+        this.#wrongOrigins.add(origin);
+        // Another address may still be right.
+        const isFinal = this.#addresses.every((address) => this.#wrongOrigins.has(address.origin));
+        reject(new CallError(`${origin} ${advice}`, isFinal ? "failed_precondition" : "", { isUnsent: true, cause }));
+      };
       const onError = (cause: NodeJS.ErrnoException) => {
         clearTimeout(timer);
         if (isHttp2Greeting(cause)) {
-          this.#grpcOrigins.add(origin);
-          // Another address may still be right.
-          const isFinal = this.#addresses.every((address) => this.#grpcOrigins.has(address.origin));
-          const advice = `${origin} is a gRPC port: use the coordinator's HTTP address, whose default port is 7441`;
-          reject(new CallError(advice, isFinal ? "failed_precondition" : "", { isUnsent: true, cause }));
+          rejectAddress("is a gRPC port: use the coordinator's HTTP address, whose default port is 7441", cause);
           return;
         }
         const code = /CERT|UNKNOWN_CA|SIGNATURE/.test(cause.code ?? "") ? "unauthenticated" : "";
         const text = `${isConnected ? "no answer from" : "no connection to"} ${origin}: ${cause.message || String(cause.code)}`;
         let advice = "";
         if (code && !isConnected) advice = "; check the URL's host, and the ca.pem in GAVEL_TLS";
-        // With TLS, a gRPC server closes the connection without a greeting.
+        // With TLS, a gRPC server may close the connection without a greeting.
         else if (!code && isSecure && isConnected && !isTimeout && !call.reusedSocket) {
           advice = "; if this is the gRPC port, use the coordinator's HTTP address";
         }
@@ -240,7 +242,12 @@ export class Coordinators {
         response.on("error", onError);
         response.on("end", () => {
           clearTimeout(timer);
-          resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString(), isTracked: "gavel-call" in response.headers });
+          this.#wrongOrigins.delete(origin);
+          const text = Buffer.concat(parts).toString();
+          // A coordinator with TLS sends this response to plain HTTP, without running the request.
+          const needsTls = response.httpVersion === "1.0" && text.startsWith("Client sent an HTTP request to an HTTPS server");
+          if (needsTls) rejectAddress("requires TLS: use https://");
+          else resolve({ status: response.statusCode ?? 0, text, isTracked: "gavel-call" in response.headers });
         });
       });
       call.end(body);

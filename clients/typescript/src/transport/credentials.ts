@@ -45,7 +45,7 @@ export class SecurePool {
       this.#directory = tls;
       this.#version = readFileVersions(tls);
     }
-    this.#agent = typeof tls === "string" ? loadAgent(tls) : new https.Agent({ keepAlive: true, ...tls });
+    this.#agent = typeof tls === "string" ? loadAgent(tls) : createAgent(tls);
   }
 
   /** Returns the agent for the next request. */
@@ -88,5 +88,10 @@ function readFileVersions(directory: string): string {
 function loadAgent(directory: string): https.Agent {
   const read = (name: string) => readFileSync(join(directory, name));
   const identity = existsSync(join(directory, "cert.pem")) ? { cert: read("cert.pem"), key: read("key.pem") } : {};
-  return new https.Agent({ keepAlive: true, secureContext: createSecureContext({ ca: read("ca.pem"), ...identity }) });
+  return createAgent({ secureContext: createSecureContext({ ca: read("ca.pem"), ...identity }) });
+}
+
+/** Without ALPN, a gRPC port would close the connection silently. */
+function createAgent(options: https.AgentOptions | undefined): https.Agent {
+  return new https.Agent({ keepAlive: true, ALPNProtocols: ["http/1.1"], ...options });
 }

@@ -301,8 +301,8 @@ final class Coordinators {
           endedId, rpc == Rpc.BEGIN || rpc == Rpc.BEGIN_EMPTY ? answer : answer.get("next"));
       return answer;
     } catch (CallFailure failure) {
-      boolean isFinal = failure.getCause() instanceof HttpConnection.Http2Exception
-          && endpoints.stream().allMatch(other -> other.isGrpc);
+      boolean isFinal = failure.getCause() instanceof HttpConnection.WrongAddressException
+          && endpoints.stream().allMatch(other -> other.isWrongAddress);
       throw isFinal
           ? CallFailure.notSent(failure.getMessage(), "failed_precondition", null)
           : failure;

@@ -25,8 +25,8 @@ final class Endpoint {
   private record Idle(HttpConnection connection, SSLContext context, Background.Task expiry) {}
 
   final String url;
-  /** The latest response came from a gRPC server. */
-  volatile boolean isGrpc;
+  /** The latest response came from a server with another protocol. */
+  volatile boolean isWrongAddress;
 
   private final String authority;
   private final String host;
@@ -105,12 +105,11 @@ final class Endpoint {
       HttpConnection.Response response =
           connection.send(head, body, () -> attempt.setConnection(null));
       isHealthy = true;
-      isGrpc = false;
+      isWrongAddress = false;
       return response;
-    } catch (HttpConnection.Http2Exception e) {
-      isGrpc = true;
-      throw CallFailure.notSent(url + " is a gRPC port: use the coordinator's HTTP address, whose "
-          + "default port is 7441", "", e);
+    } catch (HttpConnection.WrongAddressException e) {
+      isWrongAddress = true;
+      throw CallFailure.notSent(url + " " + e.getMessage(), "", e);
     } catch (IOException e) {
       if (Thread.interrupted()) {
         throw new InterruptedException();
@@ -121,7 +120,7 @@ final class Endpoint {
       if (isUntrusted(e)) {
         message += "; check the URL's host, and the ca.pem in GAVEL_TLS";
       } else if (context != null && isNew && isSent && !end.hasPassed()) {
-        // With TLS, a gRPC server closes the connection without a greeting.
+        // With TLS, a gRPC server may close the connection without a greeting.
         message += "; if this is the gRPC port, use the coordinator's HTTP address";
       }
       throw isSent

@@ -29,10 +29,17 @@ final class HttpConnection {
   private static final int MAX_RESPONSE_BYTES = 32 << 20;
   /** The type, flags and stream of the first frame of HTTP/2. They follow a length of 3 bytes. */
   private static final byte[] SETTINGS = {4, 0, 0, 0, 0, 0};
+  /** A coordinator with TLS sends this response to plain HTTP. */
+  private static final String TLS_REQUIRED =
+      "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
-  /** The server speaks only HTTP/2, so it has not run the request. */
-  static final class Http2Exception extends ProtocolException {
+  /** The server speaks only HTTP/2 or only TLS, so it has not run the request. */
+  static final class WrongAddressException extends ProtocolException {
     private static final long serialVersionUID = 1;
+
+    WrongAddressException(String advice) {
+      super(advice);
+    }
   }
 
   /** A tracked response repeats the header Gavel-Call, so the coordinator offers KeepAlive. */
@@ -108,7 +115,11 @@ final class HttpConnection {
     requireInput();
     if (limit - position >= 9
         && Arrays.equals(buffer, position + 3, position + 9, SETTINGS, 0, SETTINGS.length)) {
-      throw new Http2Exception();
+      throw new WrongAddressException(
+          "is a gRPC port: use the coordinator's HTTP address, whose default port is 7441");
+    } else if (limit - position == TLS_REQUIRED.length()
+        && TLS_REQUIRED.equals(new String(buffer, position, limit - position, UTF_8))) {
+      throw new WrongAddressException("requires TLS: use https://");
     }
     String line = readLine();
     if (!line.startsWith("HTTP/1.") || line.length() < 12) {

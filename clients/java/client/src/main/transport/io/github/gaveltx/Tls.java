@@ -103,6 +103,8 @@ final class Tls implements Supplier<SSLContext> {
     boolean hasUnderscore = host.contains("_");
     SSLParameters parameters = socket.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm(hasUnderscore ? null : "HTTPS");
+    // Without ALPN, a gRPC port closes the connection silently.
+    parameters.setApplicationProtocols(new String[] {"http/1.1"});
     socket.setSSLParameters(parameters);
     socket.startHandshake();
     if (hasUnderscore) {
