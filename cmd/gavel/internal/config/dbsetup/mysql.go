@@ -165,6 +165,9 @@ func (s *MySQL) Apply(ctx context.Context, timeout time.Duration) (grantErr, err
 		}
 		for _, statement := range s.statements {
 			if _, err := conn.ExecContext(ctx, statement); err != nil {
+				if _, account, isGrant := strings.Cut(statement, " TO "); isGrant {
+					err = fmt.Errorf("grant to %s: %w", account, err)
+				}
 				return s.suggestGrants(ctx, conn, s.explainError(err))
 			}
 		}

@@ -49,8 +49,23 @@ func optInDelegate(ctx context.Context, io ui.IO, o Options, s MySQL, applicatio
 	if s.Place.BinaryLog && !s.Place.BinaryLogSynced {
 		fmt.Fprintf(io.Err, "%s: one step remains: clients use XA until sync_binlog is 1\n", s.Name)
 	}
-	return nil
+	return s.WithConn(ctx, o.Timeout, func(ctx context.Context, conn *sql.Conn) error {
+		var omitted string
+		err := conn.QueryRowContext(ctx, omittedAccountsSQL).Scan(&omitted)
+		if omitted != "" {
+			fmt.Fprintf(io.Err, "%s: these accounts still use XA, until you name them with "+
+				"--application: %s\n", s.Name, omitted)
+		}
+		return err
+	})
 }
+
+// omittedAccountsSQL returns the applications' accounts that cannot write markers.
+const omittedAccountsSQL = `SELECT COALESCE(GROUP_CONCAT(REPLACE(grantee, '''', '')
+	ORDER BY grantee SEPARATOR ', '), '') FROM (SELECT grantee
+	FROM information_schema.table_privileges WHERE table_schema = 'gavel'
+	AND privilege_type = 'INSERT' AND table_name IN ('branch', 'marker')
+	GROUP BY grantee HAVING MAX(table_name) = 'branch') AS omitted`
 
 // requireSetup returns an error unless the server has gavel's other tables.
 func (s *MySQL) requireSetup(ctx context.Context, conn *sql.Conn) error {

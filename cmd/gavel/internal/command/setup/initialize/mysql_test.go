@@ -152,11 +152,15 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	clitest.Run(t, "init", "markers", "--config", s.config).
 		Want(t, exit.OK, "resource stock is left out")
 	optIn("--resource=stock="+urlAs("root", "my_stok")).Want(t, exit.Refused, "my_stok")
-	optIn(stock, "--application=app").Want(t, exit.Usage, "Name accounts that exist")
+	optIn(stock, "--application=app").Want(t, exit.Usage, "'app'@'%'", "Name accounts that exist")
 	wantDelegate("my_stock", false)
 
+	optIn(stock).Want(t, exit.OK, "with --application: app@localhost")
 	for range 2 {
-		optIn(stock, "--application=app@localhost").Want(t, exit.OK, "stay locked")
+		r := optIn(stock, "--application=app@localhost").Want(t, exit.OK, "stay locked")
+		if strings.Contains(r.Err, "still use XA") {
+			t.Errorf("an account is reported as omitted: %s", r.Err)
+		}
 	}
 	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed+"stock.")
 	wantDelegate("my_stock", true)
