@@ -101,8 +101,7 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 			d.hasCalled = true
 			d.mayHaveCommitted.Store(true)
 		}
-	case !mayHideEnd && d.pendingCheck != nil &&
-		!containsWord(text, "FOUND_ROWS", "ROW_COUNT", "DIAGNOSTICS"):
+	case !mayHideEnd && d.pendingCheck != nil && !containsWord(text, "ROW_COUNT", "DIAGNOSTICS"):
 		err = s.checkCalls(ctx)
 	}
 	return err

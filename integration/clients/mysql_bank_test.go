@@ -41,9 +41,10 @@ var mysqlSchema = []string{
 		END CASE;
 		RETURN 0;
 	END`,
+	// A SET would make each deadlock in a procedure unprovable: see markersConflictAfterCall.
 	`CREATE TRIGGER note BEFORE UPDATE ON acct FOR EACH ROW BEGIN
 		IF NEW.bal < 0 THEN SIGNAL SQLSTATE '23514'; END IF;
-		SET @account = NEW.id, @is_over = NEW.bal > 100000;
+		IF CONCAT(@account := NEW.id, @is_over := NEW.bal > 100000) = '' THEN BEGIN END; END IF;
 	END`,
 	`CREATE TRIGGER gavel.cap BEFORE INSERT ON gavel.branch FOR EACH ROW BEGIN
 		IF @is_over THEN SET @is_over = 0; SIGNAL SQLSTATE 'P0001'; END IF;

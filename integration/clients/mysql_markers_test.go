@@ -333,15 +333,21 @@ func markersHiddenCommit(c *trial, bank string) {
 func markersConflictAfterCall(c *trial, bank string) {
 	harmless := c.createProcedure(bank, `SET @unused = 1; CREATE TEMPORARY TABLE scratch (n INT);
 		DROP TEMPORARY TABLE scratch`)
-	deadlock := c.createProcedure(bank,
-		"ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213")
+	const victim = "ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213"
+	deadlock := c.createProcedure(bank, victim)
 	o := c.attempt(c.transferThen(harmless, sql(bank, "SET @unused = 2"), deadlock))
 	c.expectRollback(o)
 	c.expectState(o, "40001", true)
-	// The check of a procedure keeps the savepoints of the program and of the procedure.
+	// Within the victim, a SET could have been SET autocommit.
+	o = c.attempt(c.transferThen(c.createProcedure(bank, "SET @unused = 3; "+victim)))
+	c.expectRollback(o, heuristic, inDoubt)
+	// The check of a procedure keeps the program's savepoints, and the procedure's FOUND_ROWS().
+	count := c.createProcedure(bank, `SELECT SQL_CALC_FOUND_ROWS 1 INTO @unused
+		FROM (SELECT 1 UNION SELECT 2 UNION SELECT 3) AS a, (SELECT 1 UNION SELECT 2) AS b,
+		(SELECT 1 UNION SELECT 2) AS c LIMIT 1`)
 	c.expectCommit(c.attempt(c.transferThen(sql(bank, "SAVEPOINT early"), harmless,
-		c.update(bank, 1), c.createProcedure(bank, "SAVEPOINT late"), c.update(bank, 1),
-		sql(bank, "ROLLBACK TO late"), sql(bank, "ROLLBACK TO early"))))
+		c.update(bank, 1), count, sql(bank, "ROLLBACK TO early"),
+		sql(bank, "SELECT IF(FOUND_ROWS() = 12, 0, refuse('P0001'))"))))
 }
 
 // markersHiddenRollback: the work after a procedure's ROLLBACK must not commit without the rest.

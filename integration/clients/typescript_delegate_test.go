@@ -63,7 +63,7 @@ func nodeDelegateMutants() []mutant {
 		m("work after a hidden", delegate, "(connection) && ", "(connection) && false && ",
 			otherError),
 		m("after a CALL", delegate, " || this.#countBefore !== undefined", "", otherError),
-		m("after a CALL", delegate, "readsResult.test(statement)", "true", otherError),
+		m("after a CALL", delegate, "readsResult.test(statement)))", "true))", otherError),
 		m("has swallowed", delegate, "=== text.UNKNOWN_SAVEPOINT", "=== 0", otherError),
 		m("work after a hidden", delegate, "(await this.session.readStatus())", "1", differs),
 		m("lost before COMMIT", delegate, "(this.#mayHaveCommitted ||", "(true ||",

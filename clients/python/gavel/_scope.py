@@ -221,14 +221,14 @@ class Scope:
         error.__cause__ = cause
         return error
 
-    def note_hazard(self, resource: str) -> None:
+    def note_hazard(self, resource: str, cause: str = "a COMMIT or ROLLBACK within the block") -> None:
         """Records that a branch has ended in a way that does not prove a rollback."""
         self.hazard = self.hazard or Heuristic(
-            f"a COMMIT or ROLLBACK within the block has ended its work at {resource}: what was committed there "
+            f"{cause} has ended its work at {resource}: what was committed there "
             f"remains, and the rest of {self} was rolled back",
             id=self.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_HAZARD",
         )  # fmt: skip
-        self.fail("a COMMIT or ROLLBACK within the block has ended its work", resource=resource)
+        self.fail(f"{cause} has ended its work", resource=resource)
 
     def has_failed(self) -> bool:
         """Reports whether the transaction can only roll back. It notices the timeout and a lost lock."""

@@ -10,7 +10,8 @@ import (
 
 // WatchCall precedes statements that can hide a commit, such as CALL. Call the returned function
 // once after them. It reports whether they may have committed, which is also true after an error.
-// A SET between the two calls prevents the proof that a deadlock has only rolled back.
+// It drops the savepoints that those statements have set. A SET between the two calls prevents
+// the proof that a deadlock has only rolled back.
 func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, error), error) {
 	before, err := d.countCommits(ctx)
 	if err == nil {
@@ -20,15 +21,11 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 		return nil, err
 	}
 	return func(ctx context.Context) (bool, error) {
-		// The counts come first, because the guard's check drops the procedure's savepoints.
-		if now, err := d.countCommits(ctx); err != nil || now == before {
+		if err := exec(ctx, d.conn, branchsql.CheckCallGuard); Number(err) != numNoSavepoint {
 			return err != nil, err
 		}
-		err := exec(ctx, d.conn, branchsql.CheckCallGuard)
-		if Number(err) == numNoSavepoint {
-			return true, nil
-		}
-		return err != nil, err
+		now, err := d.countCommits(ctx)
+		return err != nil || now != before, err
 	}, nil
 }
 

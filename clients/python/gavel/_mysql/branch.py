@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 # The statements of functions and triggers count too.
 _COUNT_WRITES = "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(insert|update|delete|replace|load)'"
-_LOST_GUARD = "the server has rolled the transaction back, probably for a deadlock whose error was caught"
+_LOST_GUARD = "the server has rolled the transaction back, for a caught deadlock or a procedure's ROLLBACK"
 
 
 class _State(enum.Enum):
@@ -197,7 +197,7 @@ class MysqlBranch(Guard):
                 return
         except Exception as error:
             log.warning("the transaction at %s could not be checked for a hidden commit: %r", self.resource, error)
-        self.scope.note_hazard(self.resource)
+        self.scope.note_hazard(self.resource, "a commit in the block, or a failure that gavel cannot tell from one,")
 
     async def check_constraints(self) -> None:
         """No constraint is deferred."""

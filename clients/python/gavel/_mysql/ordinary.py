@@ -77,9 +77,9 @@ class DelegateTransaction(UnnamedTransaction):
         self.counts = counts
 
     def check_calls(self) -> None:
-        """Must precede each SET, which would count. CHECK_CALL_GUARD is second, because it drops later savepoints."""
-        if self.counts and not self.has_ended and self._driver.run(sql.COUNT_COMMITS) != self.counts:
-            self.may_have_committed |= not self._driver.try_run(sql.CHECK_CALL_GUARD, sql.UNKNOWN_SAVEPOINT)
+        """Must precede each SET, which would count. It drops the savepoints that the stored programs have set."""
+        if self.counts and not self.has_ended and not self._driver.try_run(sql.CHECK_CALL_GUARD, sql.UNKNOWN_SAVEPOINT):
+            self.may_have_committed |= self._driver.run(sql.COUNT_COMMITS) != self.counts
         self.counts = None
 
     def is_uncommitted(self) -> bool:

@@ -25,7 +25,7 @@ PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
 PASSES_COUNT = re.compile(r"(?:CALL|EXECUTE)\b.*\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I | re.S)
 #: The statement reads facts about the previous statement, which a statement of gavel would replace.
 READS_DIAGNOSTICS = re.compile(
-    r"\b(?:ROW_COUNT|FOUND_ROWS)\s*\(|^GET\b|^SHOW\b.*\b(?:WARNINGS|ERRORS)\b|@@[\w.]*(?:warning|error)_count", re.I
+    r"\bROW_COUNT\s*\(|^GET\b|^SHOW\b.*\b(?:WARNINGS|ERRORS)\b|@@[\w.]*(?:warning|error)_count", re.I
 )
 #: MariaDB's SET STATEMENT can run any statement.
 SET = re.compile(r"SET\b(?!\s+STATEMENT\b)", re.I)

@@ -32,7 +32,7 @@ const killDelay = 200;
 const strayEnd = "COMMIT, ROLLBACK or a statement that commits implicitly (such as BEGIN, CREATE, TRUNCATE or LOCK TABLES)";
 const hiddenDeadlock = "the server has ended the branch, probably for a deadlock whose error a procedure's handler has caught";
 const hiddenEnd = "START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure";
-const unprovenRollback = `the cause is ${hiddenEnd}, or a session that was lost before the client could exclude that; check the data`;
+const unprovenRollback = `the cause is ${hiddenEnd}, or a deadlock or lost session that the client cannot tell from those; check the data`;
 const noGrant = "the coordinator cannot grant the commit of an ordinary transaction here, for example because it is older or runs with " +
   "--classic; the next attempt uses XA";
 const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options";

@@ -63,7 +63,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
     this.#restoresAutocommit = true;
   }
 
-  /** Comes before each command of the program. Reports whether it has sent a query, and throws if the transaction has ended. */
+  /** Comes before each command of the program. Reports whether it has replaced a needed result, and throws if the transaction has ended. */
   async watchStatements(statements: string[], connection: Connection): Promise<boolean> {
     if (statements.some(mayHideCommit) || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
       if (this.#countBefore !== undefined) return false;
@@ -73,7 +73,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
     }
     // The next statement may wait for a lock, and its session may then be killed. The counts are lost with the session.
     if (this.#countBefore === undefined || statements.every((statement) => readsResult.test(statement))) return false;
-    await this.#checkCalls();
+    if (await this.#checkCalls()) return statements.some((statement) => readsResult.test(statement));
     // A procedure may have turned autocommit on, and the next statement would then commit.
     if (!((await this.session.readStatus()) & serverStatus.inTransaction)) throw createError("40001", lostGuard);
     return true;
@@ -133,11 +133,12 @@ export class DelegateTransaction extends OrdinaryTransaction {
     }
   }
 
-  /** The counts come first, because the check of the call's guard drops the procedure's savepoints. */
-  async #checkCalls(): Promise<void> {
-    const isCounted = (await this.session.countCommits()) !== this.#countBefore;
-    this.#mayHaveCommitted ||= isCounted && !(await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT));
+  /** Reports whether the call's guard was intact. It drops the savepoints that the procedures have set. */
+  async #checkCalls(): Promise<boolean> {
+    const isIntact = await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT);
+    this.#mayHaveCommitted ||= !isIntact && (await this.session.countCommits()) !== this.#countBefore;
     this.#countBefore = undefined;
+    return isIntact;
   }
 
   #requireName(): NamedBranch {

@@ -18,11 +18,12 @@
 //	alone       CHECK_GUARD, COMMIT
 //	delegate    LOCK when the branch gets its name; CHECK_GUARD, INSERT_DELEGATE_ROW, the other
 //	            branches' votes, the grant, INSERT_MARKER, COMMIT, UNLOCK
-//	procedure   COUNT_COMMITS, SET_CALL_GUARD, the CALL, COUNT_COMMITS, CHECK_CALL_GUARD if the
-//	            counts differ
+//	procedure   COUNT_COMMITS, SET_CALL_GUARD, the CALL, CHECK_CALL_GUARD, and COUNT_COMMITS if
+//	            that fails
 //
 // A deadlock removes the guard, as a commit does. So the client checks a procedure before the next
-// statement can deadlock. Equal counts or an intact call guard prove that it has not committed.
+// statement can deadlock. An intact call guard or equal counts prove that it has not committed.
+// The guard comes first, because the count would replace the procedure's FOUND_ROWS().
 package branchsql
 
 import "strings"

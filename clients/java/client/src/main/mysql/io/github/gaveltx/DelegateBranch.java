@@ -127,8 +127,10 @@ final class DelegateBranch extends OrdinaryBranch {
         && (!MysqlText.keepsTransaction(text) || MysqlText.mayHaveSecondStatement(text));
   }
 
+  /** The check would drop a savepoint of the text. */
   private boolean needsWatch(String text) {
-    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text));
+    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text))
+        && !MysqlText.mentionsSavepoint(text);
   }
 
   /** The client's statements would replace a value such as ROW_COUNT(), so none precedes it. */
@@ -153,11 +155,11 @@ final class DelegateBranch extends OrdinaryBranch {
 
   /** Must precede each SET, which the counters cannot tell from a procedure's SET autocommit. */
   private void checkCalls() throws SQLException {
-    if (countsBeforeCall != null) {
-      mayHaveCommitted |= !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall)
-          && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD);
-      countsBeforeCall = null;
+    if (countsBeforeCall != null && !mayHaveCommitted) {
+      mayHaveCommitted = !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)
+          && !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall);
     }
+    countsBeforeCall = null;
   }
 
   /**

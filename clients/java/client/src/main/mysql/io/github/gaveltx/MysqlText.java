@@ -27,6 +27,7 @@ final class MysqlText {
   private static final Pattern HARMLESS = Pattern.compile(START + "(?:(?:CREATE|DROP)" + TEMPORARY
       + "|(?:USE|PREPARE|DEALLOCATE|GET|LOAD\\s++(?:DATA|XML))\\b)");
   private static final Pattern DIAGNOSTICS = Pattern.compile(START + "(?:SHOW|GET)\\b");
+  private static final Pattern SAVEPOINT = Pattern.compile("(?i)\\bSAVEPOINT\\s");
   private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
   private static final Pattern CALL = Pattern.compile("(?i)(?:CALL|EXECUTE|BEGIN)\\b");
   private static final Pattern LAST_RESULT =
@@ -57,6 +58,10 @@ final class MysqlText {
   static boolean keepsTransaction(String text) {
     return isPlain(text) || HARMLESS.matcher(text).lookingAt()
         || SET.matcher(text).lookingAt() && !setsAutoCommit(text);
+  }
+
+  static boolean mentionsSavepoint(String text) {
+    return SAVEPOINT.matcher(text).find();
   }
 
   static boolean mayReadDiagnostics(String text) {
