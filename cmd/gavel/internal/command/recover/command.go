@@ -151,10 +151,6 @@ func (o options) run(ctx context.Context, io ui.IO) (err error) {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	// A table is for an operator, even if ssh or kubectl exec hides the terminal.
-	if o.format == ui.Table && o.log.Format == "auto" {
-		o.log.Format = "text"
-	}
 	log, err := o.log.NewLogger(io)
 	if err != nil {
 		return err

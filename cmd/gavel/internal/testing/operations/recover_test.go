@@ -95,13 +95,13 @@ func TestApplyDoesIt(t *testing.T) {
 	clitest.Run(t, recoverArgs(c, "--apply")...).Want(t, exit.OK, "0 finished, 0 branches remain.")
 }
 
-// TestApplyTellsWhatItDoes: recover prints its result, and a server log without JSON lines.
+// TestApplyTellsWhatItDoes: the plan first, then what was done, and the journal beside it.
 func TestApplyTellsWhatItDoes(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
 	r := clitest.Run(t, recoverArgs(c, "--apply")...).Want(t, exit.OK, "0 branches remain.")
-	if !strings.Contains(r.Err, "INF coordinator opened") {
-		t.Errorf("the server log is not on stderr as text: %s", r.Err)
+	if !strings.Contains(r.Err, "coordinator opened") {
+		t.Errorf("the journal is not on stderr: %s", r.Err)
 	}
 }
 
