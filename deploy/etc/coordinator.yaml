@@ -22,8 +22,8 @@ data: /var/lib/gavel
 
 # The databases, under the names by which applications enlist them. grpc://HOST:PORT is a participant.
 resource:
-  bank_a: env:COORD_A
-  bank_b: env:COORD_B
+  bank_a: env:BANK_A
+  bank_b: env:BANK_B
 
 # Roll back an application that is silent for this long while its prepared branches block other sessions.
 silent-client: 5s

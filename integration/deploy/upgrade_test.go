@@ -77,7 +77,7 @@ func TestPackagesChangeSettingsOnlyAtFirstInstallation(t *testing.T) {
 		t.Run(format+"/first installation", func(t *testing.T) {
 			i := newInstaller(t, format)
 			i.installFrom(root, "0.7.0")
-			wantText(t, i.readSettings("coordinator.yaml"), "\nsilent-client: 5s\n", "env:COORD_A")
+			wantText(t, i.readSettings("coordinator.yaml"), "\nsilent-client: 5s\n", "env:BANK_A")
 			for name, want := range map[string]fs.FileMode{"yaml": 0o644, "env": 0o600} {
 				info, err := os.Stat(i.path("/etc/gavel/coordinator." + name))
 				if must(t, err); info.Mode() != want {

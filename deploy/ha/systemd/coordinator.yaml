@@ -19,8 +19,8 @@ witness: /var/lib/gavel
 
 # The databases. Their URLs are in /etc/gavel/coordinator.env, since they hold passwords.
 resource:
-  bank_a: env:COORD_A
-  bank_b: env:COORD_B
+  bank_a: env:BANK_A
+  bank_b: env:BANK_B
 
 # Roll back an application that is silent for this long while its prepared branches block other sessions.
 silent-client: 5s

@@ -432,7 +432,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     return insertId;
   }
 
-  /** Reports whether it has sent a query. */
+  /** Reports whether its queries have replaced a result that the program may read. */
   async #watchProcedures(statements: string[]): Promise<boolean> {
     if (this.#delegate) return await this.#delegate.watchStatements(statements, this.lease.connection as Connection);
     if (this.#boundariesBeforeCall !== undefined || !statements.some(isCall)) return false;

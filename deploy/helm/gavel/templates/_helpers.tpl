@@ -16,13 +16,14 @@
 {{/*
 The default of --silent-client. A first installation gets 5s, and an upgrade keeps what the release had. The Service stores
 the value, because some upgrades delete the StatefulSet. `helm template` calls every run an installation, so it gets no
-default: without a cluster, lookup does not even return an empty list.
+default: without a cluster, lookup does not even return an empty list. Helm lists Secrets anyway to find its releases,
+so that test needs no further permission.
 */}}
 {{- define "gavel.silentClient" -}}
 {{- with lookup "v1" "Service" .Release.Namespace .Release.Name }}
 {{- dig "metadata" "annotations" "gavel/default-silent-client" "" . }}
 {{- else }}
-{{- if and .Release.IsInstall (lookup "v1" "Service" .Release.Namespace "") }}5s{{ end }}
+{{- if and .Release.IsInstall (lookup "v1" "Secret" .Release.Namespace "") }}5s{{ end }}
 {{- end }}
 {{- end }}
 
