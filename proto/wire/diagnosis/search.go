@@ -105,3 +105,10 @@ func walStart(p txn.Position) string {
 	}
 	return fmt.Sprintf(" --timeline=%d --start=%X/%X", p.Timeline, p.LSN>>32, uint32(p.LSN))
 }
+
+// FindRows returns a read-only query for the changes of a committed branch, and notes about its
+// limits. The query is empty if the kind of resource or the evidence allows none.
+func FindRows(name txn.Name, kind string, vote txn.Evidence) (query string, notes []string) {
+	return searchFor(txn.BranchStatus{Name: name, State: txn.BranchCommitted},
+		txn.BranchFacts{Kind: kind, Evidence: vote})
+}

@@ -26,6 +26,7 @@ type comparison struct {
 	limit     int
 
 	names    map[protocol.RM]string
+	kinds    map[protocol.RM]string
 	clock    recordClock
 	coverage coverage
 	// batchTxs are the transactions of the next batch, and batchBranches what is asked for them.
@@ -55,6 +56,7 @@ func newComparison(r restoredOptions, historian participant.Historian) *comparis
 	return &comparison{
 		lossReport: lossReport{Resource: r.name, Missing: []loss{}, Because: []string{}},
 		historian:  historian, limit: r.limit, names: map[protocol.RM]string{},
+		kinds:           map[protocol.RM]string{},
 		snapshotCommits: map[txn.ID]protocol.CommitRecord{},
 		delegates:       map[txn.ID]protocol.CommitBranch{}, closeReasons: map[txn.ID]string{},
 		lastResources: map[protocol.RM]protocol.ResourceRecord{}}
@@ -140,7 +142,7 @@ func (c *comparison) handleEntry(ctx context.Context, e txlog.Entry) error {
 // recordResource notes the name of a resource. If an operator has accepted a database that was set
 // back, its position falls.
 func (c *comparison) recordResource(r protocol.ResourceRecord, fromSnapshot bool) {
-	c.names[r.RM] = r.Name
+	c.names[r.RM], c.kinds[r.RM] = r.Name, r.Kind
 	if fromSnapshot {
 		return
 	}
@@ -165,8 +167,8 @@ func (c *comparison) enqueueCommit(ctx context.Context, r protocol.CommitRecord)
 		if name := c.names[b.RM]; name == c.Resource {
 			here = append(here, participant.Branch{Name: txn.NameOf(r.ID, b.Branch),
 				Evidence: b.Evidence})
-		} else if !slices.Contains(l.Others, name) {
-			l.Others = append(l.Others, name)
+		} else {
+			l.addBranch(name, c.kinds[b.RM], b)
 		}
 	}
 	if len(here) == 0 || len(l.Others) == 0 {

@@ -47,6 +47,8 @@ type loss struct {
 	Time  time.Time `json:"committed_at,omitzero"`
 	// Others are the other resources of the transaction, which have their changes.
 	Others []string `json:"other_resources"`
+	// Branches lead to the rows at the other resources.
+	Branches []otherBranch `json:"other_branches"`
 	// Closed is what an operator has written who repaired its data before.
 	Closed string `json:"closed_because,omitempty"`
 }
@@ -118,6 +120,7 @@ func (o options) compareRestored(
 
 func (o options) writeLossReport(io ui.IO, l lossReport) error {
 	if o.format == ui.JSON {
+		addQueries(l.Missing)
 		if err := ui.WriteJSON(io.Out, l); err != nil {
 			return err
 		}
@@ -141,7 +144,7 @@ func (l lossReport) print(io ui.IO) {
 			if m.Closed != "" {
 				note = "repaired before: " + m.Closed
 			}
-			rows[i] = []string{m.ID.String(), m.Label, when, strings.Join(m.Others, " "), note}
+			rows[i] = []string{m.ID.String(), m.Label, when, m.formatBranches(), note}
 		}
 		ui.WriteTable(io.Out, []string{"id", "name", "committed (UTC)", "changes are at", "note"},
 			rows)
@@ -183,4 +186,5 @@ func (l lossReport) print(io ui.IO) {
 		since = "The log has its records since " + l.Since.Format(time.DateTime) + " UTC."
 	}
 	fmt.Fprintln(out, since, "What committed before is not compared.")
+	printQueries(out, l.Missing)
 }

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
@@ -31,12 +32,23 @@ type backups struct {
 // newBackups puts bank_b on that server. A new log keeps init's trial commit out of the counts.
 func newBackups(t *testing.T, bankA rig.DatabaseConfig) *backups {
 	t.Helper()
+	b, bankB := newArchive(t)
+	b.log = clitest.Log(t)
+	b.rig = rig.New(t, rig.Config{Schema: []string{doneSchema},
+		Databases: []rig.DatabaseConfig{bankA, bankB}})
+	b.srv = b.rig.Databases[1].Server()
+	return b
+}
+
+// newArchive returns backups without a server, and the configuration of a server that uses them.
+func newArchive(t *testing.T) (*backups, rig.DatabaseConfig) {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "restored-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	b := &backups{t: t, dir: dir, log: clitest.Log(t)}
+	b := &backups{t: t, dir: dir}
 	// The server may run as another user.
 	for _, d := range []string{dir, b.archive()} {
 		if err := os.MkdirAll(d, 0o777); err != nil {
@@ -46,11 +58,8 @@ func newBackups(t *testing.T, bankA rig.DatabaseConfig) *backups {
 			t.Fatal(err)
 		}
 	}
-	b.rig = rig.New(t, rig.Config{Schema: []string{doneSchema},
-		Databases: []rig.DatabaseConfig{bankA, {Settings: map[string]string{"archive_mode": "on",
-			"archive_command": "cp %p " + b.archive() + "/%f"}}}})
-	b.srv = b.rig.Databases[1].Server()
-	return b
+	return b, rig.DatabaseConfig{Settings: map[string]string{"archive_mode": "on",
+		"archive_command": "cp %p " + b.archive() + "/%f"}}
 }
 
 func (b *backups) archive() string { return filepath.Join(b.dir, "archive") }
@@ -153,9 +162,10 @@ func (b *backups) commit(by client.Decider, names ...string) {
 // lost is the answer of --restored.
 type lost struct {
 	Missing []struct {
-		Label  string   `json:"label"`
-		Time   string   `json:"committed_at"`
-		Others []string `json:"other_resources"`
+		Label    string                   `json:"label"`
+		Time     string                   `json:"committed_at"`
+		Others   []string                 `json:"other_resources"`
+		Branches []struct{ Query string } `json:"other_branches"`
 	} `json:"missing"`
 	LeftOut int      `json:"left_out"`
 	There   int      `json:"there"`
@@ -184,6 +194,19 @@ func (b *backups) missing(code exit.Code, more ...string) (l lost) {
 		b.t.Fatalf("%v: %s", err, r.Out)
 	}
 	return l
+}
+
+// wantRow checks that a printed query finds exactly the row of one transfer at bank_a.
+func (b *backups) wantRow(query, name string) {
+	b.t.Helper()
+	conn, err := b.rig.Databases[0].Admin.Acquire(b.t.Context())
+	rig.Must(b.t, err)
+	defer conn.Release()
+	results, err := conn.Conn().PgConn().Exec(b.t.Context(), query).ReadAll()
+	rig.Must(b.t, err)
+	if rows := results[2].Rows; len(rows) != 1 || !strings.Contains(string(rows[0][1]), name) {
+		b.t.Errorf("the query for %s finds %s", name, rows)
+	}
 }
 
 // TestRestoredDatabase: the transactions after a backup are listed, also when other ones have their
@@ -222,6 +245,7 @@ func TestRestoredDatabase(t *testing.T) {
 			if m.Time == "" || !slices.Equal(m.Others, []string{"bank_a"}) {
 				t.Errorf("%s: %+v", c.what, m)
 			}
+			b.wantRow(m.Branches[0].Query, m.Label)
 		}
 	}
 	l := b.missing(exit.Failure, "--limit", "1")
@@ -229,7 +253,8 @@ func TestRestoredDatabase(t *testing.T) {
 		t.Errorf("with a limit: %+v", l)
 	}
 	b.compare(exit.Failure, "--limit", "1").Want(t, exit.Failure, "bank_b lacks 3 transactions",
-		"three", "bank_a", "2 more are missing", "The log has its records since")
+		"three", "bank_a (xmin ", "2 more are missing", "The log has its records since",
+		l.Missing[0].Branches[0].Query)
 
 	// Without a new timeline, the server hands out its numbers again, and nothing tells since when.
 	// Only what lies beyond its position is proven to be missing.
