@@ -288,6 +288,8 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 		c.startRead(r)
 	case protocol.CheckRead:
 		c.checkRead(r)
+	case protocol.StartHold, protocol.ConfirmHold:
+		c.stepIfOnlyLog(e)
 	default:
 		c.machine.Step(e)
 	}
@@ -340,6 +342,12 @@ func withReq(e protocol.Event, req protocol.ReqID) protocol.Event {
 		e.Req = req
 		return e
 	case protocol.CheckRead:
+		e.Req = req
+		return e
+	case protocol.StartHold:
+		e.Req = req
+		return e
+	case protocol.ConfirmHold:
 		e.Req = req
 		return e
 	case protocol.AwaitCommits:

@@ -37,3 +37,13 @@ func TestOtherLogRefusesAReadByTheTable(t *testing.T) {
 		})
 	}
 }
+
+// TestOtherLogRefusesAHold: unlike a read, a hold is refused for a log at only one database.
+func TestOtherLogRefusesAHold(t *testing.T) {
+	queues := newDriver(t, 1).core.queues
+	queues[0].handleListLogs(
+		participant.Logs{Others: []participant.OtherLog{{Log: 9, Connected: true}}}, nil)
+	if err := checkNoOtherLog(queues); txn.ReasonOf(err) != txn.ReasonOtherLog {
+		t.Errorf("the hold ends with %v, want a refusal", err)
+	}
+}

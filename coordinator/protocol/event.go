@@ -194,6 +194,10 @@ func ReqOf(e Event) ReqID {
 		return e.Req
 	case CheckRead:
 		return e.Req
+	case StartHold:
+		return e.Req
+	case ConfirmHold:
+		return e.Req
 	case AwaitCommits:
 		return e.Req
 	case LockCall:

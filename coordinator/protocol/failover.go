@@ -204,6 +204,15 @@ type commitHistory struct {
 	delegated [2][]CommitAt
 }
 
+// newestTimeline returns the newest timeline on which a commit is known.
+func (f *commitHistory) newestTimeline() uint32 {
+	newest := f.Timeline
+	for _, c := range slices.Concat(f.Last, f.delegated[0], f.delegated[1]) {
+		newest = max(newest, c.At.Timeline)
+	}
+	return newest
+}
+
 // maxRecentCommits bounds each list of commits.
 const maxRecentCommits = 1024
 

@@ -39,6 +39,8 @@ type history struct {
 	move    move
 	// etag is that of the last dry run.
 	etag string
+	// token belongs to the last hold.
+	token string
 	// frozen is the state after the last step, and said what it said then.
 	frozen *State
 	said   string
@@ -110,9 +112,25 @@ func (h *history) step(t *testing.T, d *datadriven.TestData) string {
 	case "moved":
 		return h.moved(d)
 	default:
-		t.Fatalf("%s: no step %q", d.Pos, d.Cmd)
+		h.stepHold(d)
 	}
 	return h.ready()
+}
+
+func (h *history) stepHold(d *datadriven.TestData) {
+	switch d.Cmd {
+	case "hold":
+		e := StartHold{Req: h.nextReq()}
+		for _, name := range h.beginRequest(d).Resources {
+			e.Databases = append(e.Databases, txn.Snapshot{Resource: name,
+				Identity: h.identity(d, name), Timeline: h.position(d).Timeline})
+		}
+		h.ask(e)
+	case "confirmhold":
+		h.ask(ConfirmHold{Req: h.nextReq(), Token: h.token})
+	default:
+		h.t.Fatalf("%s: no step %q", d.Pos, d.Cmd)
+	}
 }
 
 // start makes a machine with resources a and b registered and the first block reserved, silently.
@@ -134,9 +152,11 @@ func (h *history) start(d *datadriven.TestData) string {
 		h.cfg.Retention = Instant(dur)
 	}
 	h.durable, h.pending = nil, nil
+	kind := "test"
+	d.MaybeScanArgs(h.t, "kind", &kind)
 	h.m = New(NewState(testLog), h.cfg, 0)
 	for _, name := range []string{"a", "b"} {
-		h.m.Step(Register{Name: name, Kind: "test", Identity: h.identity(d, name),
+		h.m.Step(Register{Name: name, Kind: kind, Identity: h.identity(d, name),
 			Position: txn.Position{Timeline: 1, LSN: 100}, OnePhase: d.HasArg("onephase"),
 			Delegate: d.HasArg("delegate"), Evidence: true})
 	}
@@ -431,6 +451,9 @@ func (h *history) ready() string {
 		b.WriteByte('\n')
 	}
 	for _, rep := range r.Replies {
+		if rep.Read != nil && rep.Read.Token != "" {
+			h.token = rep.Read.Token
+		}
 		if rep.Resolution != nil {
 			h.etag = rep.Resolution.ETag
 		}
@@ -541,6 +564,8 @@ func describeReply(r Reply) string {
 			s += fmt.Sprintf(" left to %d", r.Begun.Delegate)
 		}
 		return s
+	case r.Read != nil && r.Read.Token != "":
+		return "token"
 	case r.Lock != nil:
 		return fmt.Sprintf("has %s %d for %v, %d waiting", r.Lock.Name, r.Lock.Token, r.Lock.Left,
 			r.Lock.Waiting)

@@ -148,7 +148,8 @@ func (s readSource) Transaction(id txn.ID, buf []readtracker.Branch) readtracker
 	}
 	return readtracker.Transaction{Phase: t.readPhase(), State: t.state, Branches: buf,
 		HasUnlistedCommit: t.resumed && t.plan == txn.PlanDelegate && t.delegateNo == 0,
-		IsResumed:         t.resumed}
+		IsResumed:         t.resumed,
+		InPhaseTwo:        t.inPhaseTwo}
 }
 
 func (t *transaction) readPhase() readtracker.Phase {

@@ -71,6 +71,12 @@ func (w *readWorld) do(e Event) ReqID {
 	case CheckRead:
 		r.Req = w.last
 		e = r
+	case StartHold:
+		r.Req = w.last
+		e = r
+	case ConfirmHold:
+		r.Req = w.last
+		e = r
 	case AwaitCommits:
 		r.Req = w.last
 		e = r

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/coordinator/protocol/internal/readtracker"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -311,6 +312,7 @@ func (m *Machine) onOrderDurable(r ResolveRecord) {
 }
 
 func (m *Machine) sendOrder(o ResolveRecord, b OrderedBranch) {
+	m.reads.HoldBypassed(readtracker.RM(b.RM))
 	m.ready.Messages = append(m.ready.Messages, Message{Act: o.Order.act(), RM: b.RM, ID: o.ID,
 		Name: txn.NameOf(o.ID, b.Branch), Evidence: b.Evidence, Ordered: true})
 }

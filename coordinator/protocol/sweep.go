@@ -280,6 +280,7 @@ func (m *Machine) sendSweepVerdict(r *resource, n SweptName, v Verdict) {
 	msg := Message{Act: ActRollback, RM: r.RM, ID: n.Name.ID(), Name: n.Name, Evidence: n.Evidence}
 	if v == VerdictCommit {
 		msg.Act = ActCommit
+		m.reads.HoldBypassed(readtracker.RM(r.RM))
 		if b := m.branchOf(n.Name); b != nil {
 			msg.Evidence = b.evidence
 		}

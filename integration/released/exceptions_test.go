@@ -25,7 +25,8 @@ func (e exception) excuses(what string) bool {
 // A new call adds a method to a generated gRPC client interface. Only generated code implements
 // those interfaces, so excuse it in api.txt with "./proto/gavel/v1.*ServiceClient.*: added".
 func exceptions() []exception {
-	return nil
+	return []exception{{"0.6.0", "api.txt", "./proto/gavel/v1.AdminServiceClient.*Hold: added",
+		"only generated code implements the interface"}}
 }
 
 // excuse applies the exceptions for one file of one release. It returns the breaks that remain, and

@@ -60,7 +60,7 @@ func (w *world) takeCallerStep(a, b int, k kind) {
 // received it.
 func (w *world) deliverToCaller(r request, rep protocol.Reply) bool {
 	switch e := r.event.(type) {
-	case protocol.StartRead, protocol.CheckRead:
+	case protocol.StartRead, protocol.CheckRead, protocol.StartHold, protocol.ConfirmHold:
 		w.onReadReply(r.client, rep)
 	case protocol.LockCall:
 		w.onLockReply(r.client, e, rep)
@@ -76,7 +76,7 @@ func (w *world) deliverToCaller(r request, rep protocol.Reply) bool {
 func (w *world) disconnect(requests ...request) {
 	for _, r := range requests {
 		switch r.event.(type) {
-		case protocol.StartRead, protocol.CheckRead:
+		case protocol.StartRead, protocol.CheckRead, protocol.StartHold, protocol.ConfirmHold:
 			w.sights.add("read loses its answer")
 			w.retryRead(r.client, nil)
 		case protocol.LockCall:

@@ -21,6 +21,10 @@ func describeCallerEvent(e protocol.Event) string {
 			s += fmt.Sprintf("\n%s %d:%d:%v", snap.Resource, snap.Min, snap.Max, snap.Running)
 		}
 		return s
+	case protocol.StartHold:
+		return "hold"
+	case protocol.ConfirmHold:
+		return "confirmhold token=" + e.Token
 	case protocol.LockCall:
 		return describeLockCall(e)
 	case protocol.AwaitCommits:

@@ -14,6 +14,9 @@ type Read struct {
 	Resources []string
 	// Strict and Hold are the fields of [txn.ReadCheck] and [txn.ReadStart].
 	Strict, Hold bool
+	// RestorePoint uses StartHold and ConfirmHold. Each snapshot then stands for a restore point,
+	// whose contents the coordinator does not learn.
+	RestorePoint bool
 	// Retries is how often it goes on after a refusal, a lost answer or stale snapshots.
 	Retries int
 }
@@ -96,11 +99,13 @@ func (w *world) readChoices(all []choice) []choice {
 // the states.
 func (w *world) needsListing() bool {
 	isUnregistered := func(r resource) bool { return w.sc.registers() && !r.registered }
+	// StartHold does not wait for the listings, so they must be possible before the call.
+	hasRestorePoint := slices.ContainsFunc(w.sc.Reads, func(r Read) bool { return r.RestorePoint })
 	return !w.isListed && !slices.ContainsFunc(w.resources, isUnregistered) &&
-		slices.ContainsFunc(w.requests, func(r request) bool {
+		(hasRestorePoint || slices.ContainsFunc(w.requests, func(r request) bool {
 			_, isStart := r.event.(protocol.StartRead)
 			return isStart || isBarrier(r)
-		})
+		}))
 }
 
 func (w *world) listAll() {
@@ -119,6 +124,16 @@ func (w *world) startRead(i int) {
 		if e := &w.entries[at]; spec.Strict && (e.told == txn.OutcomeCommitted || e.marked) {
 			r.acknowledged |= 1 << at
 		}
+	}
+	if spec.RestorePoint {
+		start := protocol.StartHold{Req: req}
+		for _, name := range spec.Resources {
+			at := &w.resources[w.sc.resource(name)]
+			start.Databases = append(start.Databases,
+				txn.Snapshot{Resource: name, Identity: at.identity, Timeline: at.timeline})
+		}
+		w.ask(i, req, start)
+		return
 	}
 	w.ask(i, req, protocol.StartRead{Req: req, Request: txn.ReadStart{Resources: spec.Resources,
 		Hold: spec.Hold && w.sc.Flaw != HoldDropped}})
@@ -142,11 +157,15 @@ func (w *world) submitSnapshots(i int) {
 	for _, s := range r.snapshots {
 		check.Snapshots = append(check.Snapshots, s.Snapshot)
 	}
-	if spec.Hold {
+	if spec.Hold || spec.RestorePoint {
 		w.recordHeldWork()
 	}
 	r.isWaiting = true
-	w.ask(i, req, protocol.CheckRead{Req: req, Request: check})
+	if spec.RestorePoint {
+		w.ask(i, req, protocol.ConfirmHold{Req: req, Token: r.token})
+	} else {
+		w.ask(i, req, protocol.CheckRead{Req: req, Request: check})
+	}
 	if spec.Hold && len(w.readers) == 1 && !w.deposed {
 		w.checkCommitsResumed()
 	}

@@ -78,11 +78,35 @@ func troubledReads() []Scenario {
 	}
 }
 
+// restorePoints are worlds about the hold that the coordinator confirms.
+func restorePoints() []Scenario {
+	point := readOfBoth(Read{RestorePoint: true})
+	return []Scenario{
+		{Name: "restore point, classic", Resources: resources("ab", proves),
+			Transactions: ofClient("a", "b"), Reads: point, Bounds: Bounds{Ticks: 1},
+			MustSee: []string{"hold delays a commit", "refuse READ_EXPIRED", "read shows a commit"}},
+		{Name: "restore point, delegate", Resources: withDelegate(),
+			Transactions: delegated("a", "b"), Reads: point,
+			MustSee: []string{"hold delays a Begin", "read shows a commit"}},
+	}
+}
+
 // deepReads are worlds about reads for a long run.
 func deepReads() []Scenario {
 	a, ab, strict := resources("a", proves), resources("ab", proves), readOfBoth(Read{Strict: true})
 	const later, shown = "read is accepted by a later epoch", "read shows an acknowledged commit"
 	return []Scenario{
+		{Name: "deep: restore point, parallel, a crash", Resources: ab,
+			Transactions: announced("a", "b"), Reads: readOfBoth(Read{RestorePoint: true}),
+			Bounds: Bounds{Crashes: 1}, MustSee: []string{"hold delays a commit", later}},
+		{Name: "deep: restore point, delegate, a crash", Resources: withDelegate(),
+			Transactions: delegated("a", "b"), Reads: readOfBoth(Read{RestorePoint: true}),
+			Bounds:  Bounds{Crashes: 1},
+			MustSee: []string{"DECIDE answered COMMITTED", later}},
+		{Name: "deep: restore point, a deposed owner", Resources: ab,
+			Transactions: ofClient("a", "b"), Reads: readOfBoth(Read{RestorePoint: true}),
+			Machine: protocol.Config{Shared: true}, Bounds: Bounds{Depositions: 1, Lingers: 1},
+			MustSee: []string{"check waits at a deposed owner", later}},
 		{Name: "deep: read, a deposed owner", Resources: ab, Transactions: ofClient("a", "b"),
 			Machine: protocol.Config{Shared: true}, Reads: readOfBoth(Read{}),
 			Bounds:  Bounds{Depositions: 1, Lingers: 1},

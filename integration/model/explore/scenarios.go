@@ -26,7 +26,8 @@ func Scenarios(d Depth) []Scenario {
 		all = append(append(all, crashes()...), troubles()...)
 		all = append(append(append(all, parallel()...), delegate()...), parts()...)
 		all = append(append(append(all, resolving()...), auditing()...), lost()...)
-		all = slices.Concat(all, strictReads(), troubledReads(), sessionLocks(), transactionLocks())
+		all = slices.Concat(all, strictReads(), troubledReads(), restorePoints(),
+			sessionLocks(), transactionLocks())
 		all = slices.Concat(all, troubledBarriers(), failoverBarriers(), abandoned())
 		all = slices.Concat(all, attachedScenarios(), grantScenarios())
 	}

@@ -12,6 +12,7 @@ type Coordinator interface {
 	AuditWriter
 	ClientTracker
 	CommitAwaiter
+	CommitHolder
 	DeadlockDetector
 	DetailsProvider
 	EpochProvider
@@ -39,6 +40,14 @@ type ClientTracker interface {
 type CommitAwaiter interface {
 	// AwaitCommits returns when the database of a branch has caught up.
 	AwaitCommits(context.Context, txn.Barrier) error
+}
+
+// CommitHolder is a coordinator that delays commits while an operator writes restore points.
+type CommitHolder interface {
+	// StartHold returns the token of a hold of all PostgreSQL resources.
+	StartHold(ctx context.Context, databases []txn.Snapshot) (token string, err error)
+	// ConfirmHold ends the hold. It returns an error unless the hold was effective until now.
+	ConfirmHold(ctx context.Context, token string) (txn.LogID, error)
 }
 
 // DeadlockDetector is a coordinator that finds deadlocks across databases.

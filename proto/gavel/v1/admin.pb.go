@@ -1809,6 +1809,191 @@ func (*RecordMessageChangeResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
+// Request of StartHold.
+type StartHoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One snapshot for each PostgreSQL resource that is not read-only, from the session that will
+	// write the restore point. Only resource, identity and timeline are used.
+	Snapshots     []*Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartHoldRequest) Reset() {
+	*x = StartHoldRequest{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartHoldRequest) ProtoMessage() {}
+
+func (x *StartHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartHoldRequest.ProtoReflect.Descriptor instead.
+func (*StartHoldRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *StartHoldRequest) GetSnapshots() []*Snapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+// Response of StartHold.
+type StartHoldResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An opaque token for ConfirmHold.
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartHoldResponse) Reset() {
+	*x = StartHoldResponse{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartHoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartHoldResponse) ProtoMessage() {}
+
+func (x *StartHoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartHoldResponse.ProtoReflect.Descriptor instead.
+func (*StartHoldResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *StartHoldResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+// Request of ConfirmHold.
+type ConfirmHoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token of StartHold.
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmHoldRequest) Reset() {
+	*x = ConfirmHoldRequest{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmHoldRequest) ProtoMessage() {}
+
+func (x *ConfirmHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmHoldRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmHoldRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ConfirmHoldRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+// Response of ConfirmHold.
+type ConfirmHoldResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The coordinator's log. A new log must replace it after a restore.
+	LogId         string `protobuf:"bytes,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmHoldResponse) Reset() {
+	*x = ConfirmHoldResponse{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmHoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmHoldResponse) ProtoMessage() {}
+
+func (x *ConfirmHoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmHoldResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmHoldResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ConfirmHoldResponse) GetLogId() string {
+	if x != nil {
+		return x.LogId
+	}
+	return ""
+}
+
 var File_gavel_v1_admin_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_admin_proto_rawDesc = "" +
@@ -1922,7 +2107,15 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1a\n" +
 	"\boperator\x18\x06 \x01(\tR\boperator\"\x1d\n" +
-	"\x1bRecordMessageChangeResponse*]\n" +
+	"\x1bRecordMessageChangeResponse\"D\n" +
+	"\x10StartHoldRequest\x120\n" +
+	"\tsnapshots\x18\x01 \x03(\v2\x12.gavel.v1.SnapshotR\tsnapshots\")\n" +
+	"\x11StartHoldResponse\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\"*\n" +
+	"\x12ConfirmHoldRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\",\n" +
+	"\x13ConfirmHoldResponse\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\tR\x05logId*]\n" +
 	"\tBranchEnd\x12\x1a\n" +
 	"\x16BRANCH_END_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14BRANCH_END_COMMITTED\x10\x01\x12\x1a\n" +
@@ -1948,7 +2141,7 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x12AUDIT_ACTION_ADOPT\x10\v\x12!\n" +
 	"\x1dAUDIT_ACTION_ACKNOWLEDGE_LOSS\x10\f\x12\x1e\n" +
 	"\x1aAUDIT_ACTION_RETRY_MESSAGE\x10\r\x12\x1d\n" +
-	"\x19AUDIT_ACTION_DROP_MESSAGE\x10\x0e2\xa8\a\n" +
+	"\x19AUDIT_ACTION_DROP_MESSAGE\x10\x0e2\xbf\b\n" +
 	"\fAdminService\x12a\n" +
 	"\x11ForgetTransaction\x12\".gavel.v1.ForgetTransactionRequest\x1a#.gavel.v1.ForgetTransactionResponse\"\x03\x90\x02\x02\x12^\n" +
 	"\x10RetryTransaction\x12!.gavel.v1.RetryTransactionRequest\x1a\".gavel.v1.RetryTransactionResponse\"\x03\x90\x02\x02\x12_\n" +
@@ -1958,7 +2151,9 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\vAddResource\x12\x1c.gavel.v1.AddResourceRequest\x1a\x1d.gavel.v1.AddResourceResponse\x12S\n" +
 	"\x0eRemoveResource\x12\x1f.gavel.v1.RemoveResourceRequest\x1a .gavel.v1.RemoveResourceResponse\x12[\n" +
 	"\x0fAcknowledgeLoss\x12 .gavel.v1.AcknowledgeLossRequest\x1a!.gavel.v1.AcknowledgeLossResponse\"\x03\x90\x02\x02\x12b\n" +
-	"\x13RecordMessageChange\x12$.gavel.v1.RecordMessageChangeRequest\x1a%.gavel.v1.RecordMessageChangeResponse\x12^\n" +
+	"\x13RecordMessageChange\x12$.gavel.v1.RecordMessageChangeRequest\x1a%.gavel.v1.RecordMessageChangeResponse\x12I\n" +
+	"\tStartHold\x12\x1a.gavel.v1.StartHoldRequest\x1a\x1b.gavel.v1.StartHoldResponse\"\x03\x90\x02\x02\x12J\n" +
+	"\vConfirmHold\x12\x1c.gavel.v1.ConfirmHoldRequest\x1a\x1d.gavel.v1.ConfirmHoldResponse\x12^\n" +
 	"\x10ListAuditEntries\x12!.gavel.v1.ListAuditEntriesRequest\x1a\".gavel.v1.ListAuditEntriesResponse\"\x03\x90\x02\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
@@ -1974,7 +2169,7 @@ func file_gavel_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_gavel_v1_admin_proto_goTypes = []any{
 	(BranchEnd)(0),                      // 0: gavel.v1.BranchEnd
 	(ResourceMode)(0),                   // 1: gavel.v1.ResourceMode
@@ -2002,51 +2197,61 @@ var file_gavel_v1_admin_proto_goTypes = []any{
 	(*AcknowledgeLossResponse)(nil),     // 23: gavel.v1.AcknowledgeLossResponse
 	(*RecordMessageChangeRequest)(nil),  // 24: gavel.v1.RecordMessageChangeRequest
 	(*RecordMessageChangeResponse)(nil), // 25: gavel.v1.RecordMessageChangeResponse
-	(*Transaction)(nil),                 // 26: gavel.v1.Transaction
-	(*durationpb.Duration)(nil),         // 27: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 28: google.protobuf.Timestamp
+	(*StartHoldRequest)(nil),            // 26: gavel.v1.StartHoldRequest
+	(*StartHoldResponse)(nil),           // 27: gavel.v1.StartHoldResponse
+	(*ConfirmHoldRequest)(nil),          // 28: gavel.v1.ConfirmHoldRequest
+	(*ConfirmHoldResponse)(nil),         // 29: gavel.v1.ConfirmHoldResponse
+	(*Transaction)(nil),                 // 30: gavel.v1.Transaction
+	(*durationpb.Duration)(nil),         // 31: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 32: google.protobuf.Timestamp
+	(*Snapshot)(nil),                    // 33: gavel.v1.Snapshot
 }
 var file_gavel_v1_admin_proto_depIdxs = []int32{
-	26, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	26, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	30, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	30, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	0,  // 2: gavel.v1.ResolveTransactionRequest.end:type_name -> gavel.v1.BranchEnd
 	9,  // 3: gavel.v1.ResolveTransactionResponse.actions:type_name -> gavel.v1.ResolveAction
 	0,  // 4: gavel.v1.ResolveAction.end:type_name -> gavel.v1.BranchEnd
 	12, // 5: gavel.v1.ListResourcesResponse.resources:type_name -> gavel.v1.Resource
 	1,  // 6: gavel.v1.Resource.mode:type_name -> gavel.v1.ResourceMode
-	27, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
-	27, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
+	31, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
+	31, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
 	1,  // 9: gavel.v1.SetResourceModeRequest.mode:type_name -> gavel.v1.ResourceMode
 	2,  // 10: gavel.v1.ListAuditEntriesRequest.action:type_name -> gavel.v1.AuditAction
 	21, // 11: gavel.v1.ListAuditEntriesResponse.entries:type_name -> gavel.v1.AuditEntry
-	28, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	32, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
 	2,  // 13: gavel.v1.AuditEntry.action:type_name -> gavel.v1.AuditAction
 	2,  // 14: gavel.v1.RecordMessageChangeRequest.action:type_name -> gavel.v1.AuditAction
-	3,  // 15: gavel.v1.AdminService.ForgetTransaction:input_type -> gavel.v1.ForgetTransactionRequest
-	5,  // 16: gavel.v1.AdminService.RetryTransaction:input_type -> gavel.v1.RetryTransactionRequest
-	7,  // 17: gavel.v1.AdminService.ResolveTransaction:input_type -> gavel.v1.ResolveTransactionRequest
-	10, // 18: gavel.v1.AdminService.ListResources:input_type -> gavel.v1.ListResourcesRequest
-	13, // 19: gavel.v1.AdminService.SetResourceMode:input_type -> gavel.v1.SetResourceModeRequest
-	15, // 20: gavel.v1.AdminService.AddResource:input_type -> gavel.v1.AddResourceRequest
-	17, // 21: gavel.v1.AdminService.RemoveResource:input_type -> gavel.v1.RemoveResourceRequest
-	22, // 22: gavel.v1.AdminService.AcknowledgeLoss:input_type -> gavel.v1.AcknowledgeLossRequest
-	24, // 23: gavel.v1.AdminService.RecordMessageChange:input_type -> gavel.v1.RecordMessageChangeRequest
-	19, // 24: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
-	4,  // 25: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
-	6,  // 26: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
-	8,  // 27: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
-	11, // 28: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
-	14, // 29: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
-	16, // 30: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
-	18, // 31: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
-	23, // 32: gavel.v1.AdminService.AcknowledgeLoss:output_type -> gavel.v1.AcknowledgeLossResponse
-	25, // 33: gavel.v1.AdminService.RecordMessageChange:output_type -> gavel.v1.RecordMessageChangeResponse
-	20, // 34: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	33, // 15: gavel.v1.StartHoldRequest.snapshots:type_name -> gavel.v1.Snapshot
+	3,  // 16: gavel.v1.AdminService.ForgetTransaction:input_type -> gavel.v1.ForgetTransactionRequest
+	5,  // 17: gavel.v1.AdminService.RetryTransaction:input_type -> gavel.v1.RetryTransactionRequest
+	7,  // 18: gavel.v1.AdminService.ResolveTransaction:input_type -> gavel.v1.ResolveTransactionRequest
+	10, // 19: gavel.v1.AdminService.ListResources:input_type -> gavel.v1.ListResourcesRequest
+	13, // 20: gavel.v1.AdminService.SetResourceMode:input_type -> gavel.v1.SetResourceModeRequest
+	15, // 21: gavel.v1.AdminService.AddResource:input_type -> gavel.v1.AddResourceRequest
+	17, // 22: gavel.v1.AdminService.RemoveResource:input_type -> gavel.v1.RemoveResourceRequest
+	22, // 23: gavel.v1.AdminService.AcknowledgeLoss:input_type -> gavel.v1.AcknowledgeLossRequest
+	24, // 24: gavel.v1.AdminService.RecordMessageChange:input_type -> gavel.v1.RecordMessageChangeRequest
+	26, // 25: gavel.v1.AdminService.StartHold:input_type -> gavel.v1.StartHoldRequest
+	28, // 26: gavel.v1.AdminService.ConfirmHold:input_type -> gavel.v1.ConfirmHoldRequest
+	19, // 27: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
+	4,  // 28: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
+	6,  // 29: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
+	8,  // 30: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
+	11, // 31: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
+	14, // 32: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
+	16, // 33: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
+	18, // 34: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
+	23, // 35: gavel.v1.AdminService.AcknowledgeLoss:output_type -> gavel.v1.AcknowledgeLossResponse
+	25, // 36: gavel.v1.AdminService.RecordMessageChange:output_type -> gavel.v1.RecordMessageChangeResponse
+	27, // 37: gavel.v1.AdminService.StartHold:output_type -> gavel.v1.StartHoldResponse
+	29, // 38: gavel.v1.AdminService.ConfirmHold:output_type -> gavel.v1.ConfirmHoldResponse
+	20, // 39: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
+	28, // [28:40] is the sub-list for method output_type
+	16, // [16:28] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_admin_proto_init() }
@@ -2061,7 +2266,7 @@ func file_gavel_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_admin_proto_rawDesc), len(file_gavel_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,8 @@ const (
 	AdminService_RemoveResource_FullMethodName      = "/gavel.v1.AdminService/RemoveResource"
 	AdminService_AcknowledgeLoss_FullMethodName     = "/gavel.v1.AdminService/AcknowledgeLoss"
 	AdminService_RecordMessageChange_FullMethodName = "/gavel.v1.AdminService/RecordMessageChange"
+	AdminService_StartHold_FullMethodName           = "/gavel.v1.AdminService/StartHold"
+	AdminService_ConfirmHold_FullMethodName         = "/gavel.v1.AdminService/ConfirmHold"
 	AdminService_ListAuditEntries_FullMethodName    = "/gavel.v1.AdminService/ListAuditEntries"
 )
 
@@ -76,6 +78,14 @@ type AdminServiceClient interface {
 	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
 	// directly in a database. It changes no message, and returns when the entry is durable.
 	RecordMessageChange(ctx context.Context, in *RecordMessageChangeRequest, opts ...grpc.CallOption) (*RecordMessageChangeResponse, error)
+	// StartHold delays the commits at all PostgreSQL resources, so the caller can write a restore
+	// point at each server. It returns when no transaction is committed at only some of these
+	// resources. The hold lasts until ConfirmHold, and at most one second. Nothing is durable.
+	StartHold(ctx context.Context, in *StartHoldRequest, opts ...grpc.CallOption) (*StartHoldResponse, error)
+	// ConfirmHold ends a hold. Success proves that the restore points written since StartHold are
+	// consistent, provided that their prepared branches are rolled back after a restore. After any
+	// error, start again with new names for the restore points. A token can be confirmed only once.
+	ConfirmHold(ctx context.Context, in *ConfirmHoldRequest, opts ...grpc.CallOption) (*ConfirmHoldResponse, error)
 	// ListAuditEntries returns the operators' actions, newest first. The coordinator keeps the last
 	// 1,000 entries, including entries from earlier coordinators of its log.
 	ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error)
@@ -179,6 +189,26 @@ func (c *adminServiceClient) RecordMessageChange(ctx context.Context, in *Record
 	return out, nil
 }
 
+func (c *adminServiceClient) StartHold(ctx context.Context, in *StartHoldRequest, opts ...grpc.CallOption) (*StartHoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartHoldResponse)
+	err := c.cc.Invoke(ctx, AdminService_StartHold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ConfirmHold(ctx context.Context, in *ConfirmHoldRequest, opts ...grpc.CallOption) (*ConfirmHoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmHoldResponse)
+	err := c.cc.Invoke(ctx, AdminService_ConfirmHold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEntriesResponse)
@@ -234,6 +264,14 @@ type AdminServiceServer interface {
 	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
 	// directly in a database. It changes no message, and returns when the entry is durable.
 	RecordMessageChange(context.Context, *RecordMessageChangeRequest) (*RecordMessageChangeResponse, error)
+	// StartHold delays the commits at all PostgreSQL resources, so the caller can write a restore
+	// point at each server. It returns when no transaction is committed at only some of these
+	// resources. The hold lasts until ConfirmHold, and at most one second. Nothing is durable.
+	StartHold(context.Context, *StartHoldRequest) (*StartHoldResponse, error)
+	// ConfirmHold ends a hold. Success proves that the restore points written since StartHold are
+	// consistent, provided that their prepared branches are rolled back after a restore. After any
+	// error, start again with new names for the restore points. A token can be confirmed only once.
+	ConfirmHold(context.Context, *ConfirmHoldRequest) (*ConfirmHoldResponse, error)
 	// ListAuditEntries returns the operators' actions, newest first. The coordinator keeps the last
 	// 1,000 entries, including entries from earlier coordinators of its log.
 	ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error)
@@ -273,6 +311,12 @@ func (UnimplementedAdminServiceServer) AcknowledgeLoss(context.Context, *Acknowl
 }
 func (UnimplementedAdminServiceServer) RecordMessageChange(context.Context, *RecordMessageChangeRequest) (*RecordMessageChangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordMessageChange not implemented")
+}
+func (UnimplementedAdminServiceServer) StartHold(context.Context, *StartHoldRequest) (*StartHoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartHold not implemented")
+}
+func (UnimplementedAdminServiceServer) ConfirmHold(context.Context, *ConfirmHoldRequest) (*ConfirmHoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmHold not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEntries not implemented")
@@ -460,6 +504,42 @@ func _AdminService_RecordMessageChange_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_StartHold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).StartHold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_StartHold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).StartHold(ctx, req.(*StartHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ConfirmHold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ConfirmHold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ConfirmHold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ConfirmHold(ctx, req.(*ConfirmHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEntries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEntriesRequest)
 	if err := dec(in); err != nil {
@@ -520,6 +600,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecordMessageChange",
 			Handler:    _AdminService_RecordMessageChange_Handler,
+		},
+		{
+			MethodName: "StartHold",
+			Handler:    _AdminService_StartHold_Handler,
+		},
+		{
+			MethodName: "ConfirmHold",
+			Handler:    _AdminService_ConfirmHold_Handler,
 		},
 		{
 			MethodName: "ListAuditEntries",

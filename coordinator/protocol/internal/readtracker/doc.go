@@ -10,6 +10,7 @@
 //	                                               Source: how far is this transaction?
 //
 // Read committed across databases needs the same information, and uses a [Barrier].
+// Restore points use [Tracker.StartFull] and [Tracker.Confirm].
 //
 // The events establish the order of transactions. The tracker does not copy the branches of running
 // transactions. It queries its [Source], which describes them uniformly for all plans.

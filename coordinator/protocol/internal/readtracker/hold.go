@@ -31,7 +31,14 @@ type hold struct {
 	cutoff  moment
 	readers []holdReader
 	// tokens holds the tokens of readers that have not called Check yet.
-	tokens []moment
+	tokens []holdToken
+	// isFull: a reader has a fullHold. isBypassed: a branch was finished despite the hold.
+	isFull, isBypassed bool
+}
+
+type holdToken struct {
+	at   moment
+	full *fullHold
 }
 
 const (
@@ -46,6 +53,8 @@ const (
 type holdReader struct {
 	req       ReqID
 	resources []RM
+	// full is nil for a consistent read.
+	full *fullHold
 }
 
 // HoldsCommit reports whether a transaction's COMMIT messages must wait for the end of the hold.
@@ -99,6 +108,7 @@ func (h *hold) begin(now Instant) {
 	*h = hold{isActive: true, started: now, cutoff: draining, readers: h.queue,
 		resources: map[RM]bool{}}
 	for _, reader := range h.readers {
+		h.isFull = h.isFull || reader.full != nil
 		for _, rm := range reader.resources {
 			h.resources[rm] = true
 		}
@@ -114,12 +124,26 @@ func (r *Tracker) issueHoldTokens(env Env) {
 	if len(h.readers) == 0 || h.cutoff == draining || !r.findUnapplied(env).IsZero() {
 		return
 	}
-	for _, reader := range h.readers {
-		at := r.nextMoment()
-		h.tokens = append(h.tokens, at)
-		r.reply(Reply{Req: reader.req, Token: formatToken(env, at, h.cutoff)})
+	h.readers = slices.DeleteFunc(h.readers, func(reader holdReader) bool {
+		return r.tryAnswerReader(env, reader)
+	})
+}
+
+// tryAnswerReader reports false if a full hold must keep waiting.
+func (r *Tracker) tryAnswerReader(env Env, reader holdReader) bool {
+	if reader.full != nil {
+		if _, err := r.checkDatabases(env, reader.full); err != nil {
+			r.reply(Reply{Req: reader.req, Err: err})
+			return true
+		}
+		if !r.findUnfinished(env, reader, r.lastMoment+1).IsZero() {
+			return false
+		}
 	}
-	h.readers = nil
+	at := r.nextMoment()
+	r.hold.tokens = append(r.hold.tokens, holdToken{at, reader.full})
+	r.reply(Reply{Req: reader.req, Token: formatToken(env, at, r.hold.cutoff)})
+	return true
 }
 
 func (r *Tracker) isDrained(env Env) bool {
@@ -145,15 +169,20 @@ func (r *Tracker) findUnapplied(env Env) txn.ID {
 
 func (r *Tracker) endHold(env Env) {
 	h := &r.hold
-	if len(h.readers) > 0 {
-		err := txn.Refusef(txn.ReasonNotReady, "resources",
-			"transaction %s has not been finished at one of them in time", r.findUnapplied(env))
-		for _, reader := range h.readers {
-			r.reply(Reply{Req: reader.req, Err: err})
+	for _, reader := range h.readers {
+		id := r.findUnapplied(env)
+		if id.IsZero() && reader.full != nil {
+			id = r.findUnfinished(env, reader, r.lastMoment+1)
 		}
+		r.reply(Reply{Req: reader.req, Err: unfinishedError(id)})
 	}
 	// Cap the gap at MaxHold, because the process may have been paused during the hold.
 	*h = hold{queue: h.queue, notBefore: env.Now + min(env.Now-h.started, MaxHold)}
+}
+
+func unfinishedError(id txn.ID) error {
+	return txn.Refusef(txn.ReasonNotReady, "resources",
+		"transaction %s has not been finished at one of them in time", id)
 }
 
 // hasPreparedBranch reports whether t has a prepared branch at a resource of the hold.
@@ -164,15 +193,23 @@ func (h *hold) hasPreparedBranch(t Transaction) bool {
 }
 
 // hasUndecidedDelegate reports whether a delegate has yet to decide t, and t has a branch at a
-// resource of the hold.
+// resource of the hold. For a full hold, it is enough that t can still enlist such a branch.
 func (h *hold) hasUndecidedDelegate(t Transaction) bool {
+	isHeld := func(b Branch) bool { return h.resources[b.RM] }
 	return (t.State == txn.StateActive || t.State == txn.StatePreparing) &&
 		slices.ContainsFunc(t.Branches, func(b Branch) bool { return b.Decides }) &&
-		slices.ContainsFunc(t.Branches, func(b Branch) bool { return h.resources[b.RM] })
+		(h.isFull && t.State == txn.StateActive || slices.ContainsFunc(t.Branches, isHeld))
 }
 
-func (h *hold) returnToken(token moment) {
-	h.tokens = slices.DeleteFunc(h.tokens, func(at moment) bool { return at == token })
+// returnToken removes a token. The result is nil unless the token was that of a running full hold.
+func (h *hold) returnToken(token moment) *fullHold {
+	for i, t := range h.tokens {
+		if t.at == token {
+			h.tokens = slices.Delete(h.tokens, i, i+1)
+			return t.full
+		}
+	}
+	return nil
 }
 
 func (h *hold) removeReader(req ReqID) {

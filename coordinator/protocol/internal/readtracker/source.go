@@ -32,6 +32,9 @@ type Source interface {
 	// Resource describes a resource whose snapshots can be compared. For any other resource it
 	// returns a refusal about the given field of the request.
 	Resource(field, name string) (Resource, error)
+	// CheckFullHold returns a refusal if the names omit a PostgreSQL resource, or if the state of
+	// such a resource rules out a consistent restore point.
+	CheckFullHold(names []string) error
 }
 
 // Resource is a database, with the newest timeline on which it was seen.
@@ -49,7 +52,9 @@ type Transaction struct {
 	HasUnlistedCommit bool
 	// IsResumed: an earlier epoch began the transaction.
 	IsResumed bool
-	Branches  []Branch
+	// InPhaseTwo: the COMMIT messages were sent.
+	InPhaseTwo bool
+	Branches   []Branch
 }
 
 // Phase is how much of a transaction a snapshot may show.

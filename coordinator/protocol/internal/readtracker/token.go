@@ -14,6 +14,8 @@ type pendingStart struct {
 
 	req      ReqID
 	deadline Instant
+	// full is set instead of ReadStart for a full hold.
+	full *fullHold
 }
 
 // Start requests a token. It waits for resources that have not responded or been listed yet,
@@ -24,7 +26,8 @@ func (r *Tracker) Start(env Env, req ReqID, s txn.ReadStart, deadline Instant) e
 		return txn.Refusef(txn.ReasonOverloaded, "", "%d reads wait for resources, and that is "+
 			"the limit", n)
 	}
-	r.starts = append(r.starts, pendingStart{s, req, replyDeadline(env.Now, deadline)})
+	r.starts = append(r.starts,
+		pendingStart{ReadStart: s, req: req, deadline: replyDeadline(env.Now, deadline)})
 	r.isDirty = true
 	return nil
 }
@@ -32,6 +35,9 @@ func (r *Tracker) Start(env Env, req ReqID, s txn.ReadStart, deadline Instant) e
 // tryAnswerStart replies to s or queues it until commits are paused (see hold). It reports false if
 // s must keep waiting.
 func (r *Tracker) tryAnswerStart(env Env, s pendingStart) bool {
+	if s.full != nil {
+		return r.tryQueueFull(env, s)
+	}
 	resources, err := r.resolveResources(env, s.Resources)
 	reason := txn.ReasonOf(err)
 	if env.Now < s.deadline && (reason == txn.ReasonNotReady || reason == txn.ReasonNoResource) {
@@ -44,7 +50,7 @@ func (r *Tracker) tryAnswerStart(env Env, s pendingStart) bool {
 	}
 	r.startRecording(env)
 	if s.Hold {
-		r.queueForHold(holdReader{s.req, resources})
+		r.queueForHold(holdReader{req: s.req, resources: resources})
 		return true
 	}
 	at := r.nextMoment()

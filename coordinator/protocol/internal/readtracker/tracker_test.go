@@ -43,6 +43,8 @@ func (d *driver) TransactionIDs() []txn.ID { return slices.Collect(maps.Keys(d.t
 
 func (d *driver) Resource(_, name string) (Resource, error) { return resourceOf(name), nil }
 
+func (d *driver) CheckFullHold([]string) error { return nil }
+
 func (d *driver) Transaction(id txn.ID, buf []Branch) (t Transaction) {
 	if found := d.transactions[id]; found != nil {
 		t = *found

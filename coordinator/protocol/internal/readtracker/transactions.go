@@ -71,7 +71,7 @@ func (r *Tracker) BranchCommitted(id txn.ID, no txn.BranchNo) {
 
 // Progressed records that a transaction has advanced, so Advance rechecks the waiting calls.
 func (r *Tracker) Progressed() {
-	if len(r.checks) > 0 || r.hold.isActive || len(r.barriers.waiting) > 0 {
+	if len(r.starts)+len(r.checks) > 0 || r.hold.isActive || len(r.barriers.waiting) > 0 {
 		r.isDirty = true
 	}
 }

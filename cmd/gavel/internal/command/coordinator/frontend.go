@@ -148,6 +148,18 @@ func (f *frontend) CheckRead(ctx context.Context, r txn.ReadCheck) ([]string, er
 	})
 }
 
+// StartHold lets a server delay commits for a restore point.
+func (f *frontend) StartHold(ctx context.Context, databases []txn.Snapshot) (string, error) {
+	return callActive(f, func(c *node.Owner) (string, error) { return c.StartHold(ctx, databases) })
+}
+
+// ConfirmHold lets a server confirm a restore point.
+func (f *frontend) ConfirmHold(ctx context.Context, token string) (txn.LogID, error) {
+	return callActive(f, func(c *node.Owner) (txn.LogID, error) {
+		return c.ConfirmHold(ctx, token)
+	})
+}
+
 // OpenSnapshots lets a server export snapshots.
 func (f *frontend) OpenSnapshots(
 	ctx context.Context, r txn.SnapshotRequest,
