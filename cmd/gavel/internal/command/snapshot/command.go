@@ -1,5 +1,6 @@
 // Package snapshot is `gavel snapshot`: it exports snapshots of several PostgreSQL databases
-// that belong together, and holds them while other programs read, such as pg_dump.
+// that belong together, and holds them while other programs read, such as pg_dump. It also writes
+// consistent restore points for physical backups.
 package snapshot
 
 import (
@@ -41,8 +42,11 @@ COMMAND receives the name of each snapshot in a variable, such as GAVEL_SNAPSHOT
 bank_a. Pass the name to pg_dump --snapshot or SET TRANSACTION SNAPSHOT. VACUUM cannot remove old
 row versions while the snapshots are open.
 
-Exit codes: the exit code of COMMAND; 1 after --timeout; 2 to 4 if the snapshots could not be
-opened.`
+--restore-point instead writes a consistent restore point at every PostgreSQL server of the
+coordinator. It retries until --timeout, which then defaults to 1m.
+
+Exit codes: the exit code of COMMAND; 1 if the snapshots time out; 2 to 4 without snapshots or a
+restore point.`
 
 // envPrefix begins the names of the variables.
 const envPrefix = "GAVEL_SNAPSHOT_"
@@ -57,6 +61,10 @@ type options struct {
 	strict      bool
 	timeout     time.Duration
 	format      ui.Format
+
+	// restorePoint is the prefix of the name. isRestorePoint is also set if the flag is empty.
+	restorePoint   string
+	isRestorePoint bool
 }
 
 // Snapshot is one of the answer.
@@ -81,12 +89,18 @@ func Command(io ui.IO) *cobra.Command {
 				return exit.Usagef("Write -- before the command.", "%s takes no arguments but a "+
 					"command after --", cmd.CommandPath())
 			}
+			o.isRestorePoint = cmd.Flags().Changed(restorePointFlag)
+			if o.isRestorePoint && !cmd.Flags().Changed("timeout") {
+				o.timeout = restorePointTimeout
+			}
 			return o.run(cmd.Context(), io, args)
 		},
 	}
 	fs := cmd.Flags()
 	settings.AddResources(fs, o.refs)
 	o.coordinator.AddFlags(fs, io.Getenv)
+	fs.StringVar(&o.restorePoint, restorePointFlag, "", "write a restore point whose name starts "+
+		"with `NAME`")
 	fs.BoolVar(&o.strict, "strict", false, "include every transaction acknowledged so far, "+
 		"including single-database transactions")
 	input.DurationVar(fs, &o.timeout, "timeout", 24*time.Hour, "time after which the snapshots "+
@@ -109,6 +123,9 @@ func (o *options) run(ctx context.Context, io ui.IO, command []string) (err erro
 	}
 	if err := settings.CheckResources(o.refs); err != nil {
 		return err
+	}
+	if o.isRestorePoint {
+		return o.runRestorePoint(ctx, io, command)
 	}
 	names := slices.Sorted(maps.Keys(o.refs))
 	if err := checkDistinctEnvNames(names); err != nil {
@@ -158,15 +175,20 @@ func checkDistinctEnvNames(names []string) error {
 	return nil
 }
 
-func openPool(ctx context.Context, src dsn.Source, name, ref string) (*pgxpool.Pool, error) {
+func resolvePostgres(src dsn.Source, name, ref string) (resource.Target, error) {
 	target, err := resource.ResolveTarget(src, name, ref)
-	if err != nil {
-		return nil, err
-	}
-	if target.Kind != resource.KindPostgres {
-		return nil, exit.Usagef("Give the URL of the PostgreSQL database itself, even if the "+
+	if err == nil && target.Kind != resource.KindPostgres {
+		err = exit.Usagef("Give the URL of the PostgreSQL database itself, even if the "+
 			"coordinator reaches it through a sidecar.",
 			"resource %s is not a PostgreSQL database, and has no snapshots: %s", name, target)
+	}
+	return target, err
+}
+
+func openPool(ctx context.Context, src dsn.Source, name, ref string) (*pgxpool.Pool, error) {
+	target, err := resolvePostgres(src, name, ref)
+	if err != nil {
+		return nil, err
 	}
 	config, err := pglogin.ParseDSN(target.DSN)
 	if err != nil {

@@ -195,3 +195,9 @@ func (s *Session) suggestPrivileges(ctx context.Context, t Table, finisher strin
 	return "Give the URL of a role that may create schemas in the database, and --role " +
 		finisher + otherwise
 }
+
+// RestorePointGrant returns the statement that lets a role run gavel snapshot --restore-point.
+func RestorePointGrant(role string) string {
+	return "GRANT EXECUTE ON FUNCTION pg_create_restore_point, pg_switch_wal TO " +
+		pgbranch.QuoteIdentifier(role) + ";"
+}

@@ -30,6 +30,10 @@ func TestSnapshotCommandLine(t *testing.T) {
 		"--resource a.b=env:A --resource a-b=kv": "the same variable, GAVEL_SNAPSHOT_A_B",
 		"--resource a=env:A pg_dump":             "Write -- before the command",
 		"--resource a=postgres://h/d?sslmode=x":  "a parameter of",
+
+		"--resource a=env:A --restore-point=":           "must have 1 to 36 letters",
+		"--resource a=env:A --restore-point=a'b":        "must have 1 to 36 letters",
+		"--resource a=env:A --restore-point=a --strict": "must not be given with",
 	} {
 		r := clitest.Run(t, append([]string{"snapshot"}, strings.Fields(line)...)...)
 		if r.Want(t, exit.Usage, want); r.Out != "" || strings.Contains(r.Err, "hush") {

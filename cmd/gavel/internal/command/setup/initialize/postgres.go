@@ -270,6 +270,10 @@ func (s *setup) planPostgres(ctx context.Context, sec *section, d *database) err
 	s.planSlots(sec, d)
 	s.planEffects(sec, d)
 	s.planReserve(sec, d)
+	if !d.isSetUp() && s.isFirst("restore points", d.role) {
+		sec.note("to allow gavel snapshot --restore-point, run in each PostgreSQL database:\n" +
+			dbsetup.RestorePointGrant(d.role))
+	}
 	return nil
 }
 

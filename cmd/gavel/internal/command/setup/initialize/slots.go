@@ -61,6 +61,7 @@ func (s *setup) planSlots(sec *section, d *database) {
 		task += "\nFirst give its standby servers the same value and restart them, " +
 			"or they stop replaying."
 	}
+	task += "\nAfterwards take a new base backup: recovery from an older one stops at this change."
 	s.plan.tasks = append(s.plan.tasks, task)
 }
 

@@ -1,0 +1,63 @@
+//go:build soak
+
+package operations_test
+
+import (
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/snapshot"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/releases"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
+)
+
+// TestRestorePointAcrossATakeover: a slow delegate blocks the command until the owner is killed.
+func TestRestorePointAcrossATakeover(t *testing.T) {
+	t.Parallel()
+	r := newRestoreRig(t, rig.LogInPostgres, 2)
+	load := r.startLoad()
+	finishDelegate := r.startSlowDelegate()
+	owner, err := r.AwaitOwner(t.Context())
+	rig.Must(t, err)
+	var result clitest.Result
+	var command sync.WaitGroup
+	command.Go(func() { result = clitest.Run(t, r.pointArgs()...) })
+	defer command.Wait()
+	rig.Must(t, r.Ledger.AwaitCommits(t.Context(), 50))
+	owner.Kill()
+	command.Wait()
+	point := r.awaitArchived(result)
+	if err := finishDelegate(); err == nil {
+		t.Error("the delegate has committed, although the new owner has aborted it")
+	}
+	load.Stop()
+	r.restore(point, r.Log+"&gavel_log=restored")
+}
+
+func TestEveryRestorePointIsConsistent(t *testing.T) {
+	t.Parallel()
+	r := newRestoreRig(t, rig.LogInDirectory, 1)
+	loads := []*rig.Load{r.startLoad(), r.startLoad(), r.startLoad()}
+	var points []snapshot.RestorePoint
+	for range 6 {
+		points = append(points, r.awaitArchived(clitest.Run(t, r.pointArgs()...)))
+	}
+	for _, load := range loads {
+		load.Stop()
+	}
+	for _, point := range points {
+		r.restore(point, filepath.Join(t.TempDir(), "log"))
+	}
+}
+
+func TestRestorePointRefusesAnOlderCoordinator(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, rig.Config{Coordinators: 1, Databases: []rig.DatabaseConfig{{Private: true}},
+		Gavel: releases.Find(t, "0.6.0").Build(t, "./cmd/gavel")})
+	grantRestorePoints(t, r)
+	clitest.Run(t, withResources(r, "snapshot", "--restore-point", "nightly", "--coordinator",
+		r.GRPC())...).Want(t, exit.Refused, "too old", "Upgrade all coordinators")
+}
