@@ -33,6 +33,8 @@ var needsXA = map[string]string{
 		mysql-killed-after-decision failover in-doubt`,
 	"a row of markerBehaviours replaces it": `mysql-hidden-commit mysql-alone native-alone
 		native-no-coordinator`,
+	"the row imitates a read-only resource, which cannot be a delegate": "mysql-reader",
+
 	"the row needs Java without nativeMysql":             "mysql-savepoints",
 	"one database has no name, and does not ask for one": `native-names native-draining`,
 }

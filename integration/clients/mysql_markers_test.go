@@ -84,7 +84,7 @@ func markerMutants() []mutant {
 	}
 	return []mutant{
 		m("commits", commit, "can_grant and branch.may_delegate()", "False", "has a marker"),
-		m("hidden-commit", "_mysql/ordinary", "!= self.counts", "is None", "in a procedure"),
+		m("hidden-commit", "_mysql/ordinary", "!= self.counts[1]", "is None", "in a procedure"),
 		m("no-privilege", "_mysql/driver", "sql.IDENTIFY_WITHOUT_OPT_IN", "sql.IDENTIFY", half),
 		m("hidden-rollback", branch, "self.run_internal(delegate.try_end)", "True", half),
 		m("no-grant", commit, "self._service.xa_resources.add(resource)", "", half),
@@ -300,7 +300,7 @@ func markersHiddenCommit(c *trial, bank string) {
 	c.expectRollback(c.attempt(c.transferThen(harmless, fail)), application)
 	c.expectCommit(c.attempt(c.transferThen(harmless)))
 	for _, body := range []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent",
-		"SET autocommit = 1; SET autocommit = 0"} {
+		"SET autocommit = 1; SET autocommit = 0", "SET autocommit = 1, autocommit = 0"} {
 		call := c.createProcedure(bank, body)
 		for _, end := range []step{fail, sql(bank, "DO 1"), refuseWith(bank, "40001")} {
 			c.openAccount()
@@ -333,12 +333,12 @@ func markersHiddenCommit(c *trial, bank string) {
 func markersConflictAfterCall(c *trial, bank string) {
 	harmless := c.createProcedure(bank, `SET @unused = 1; CREATE TEMPORARY TABLE scratch (n INT);
 		DROP TEMPORARY TABLE scratch`)
-	const victim = "ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213"
+	const victim = "SET @unused = 4; ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213"
 	deadlock := c.createProcedure(bank, victim)
 	o := c.attempt(c.transferThen(harmless, sql(bank, "SET @unused = 2"), deadlock))
 	c.expectRollback(o)
 	c.expectState(o, "40001", true)
-	// Within the victim, a SET could have been SET autocommit.
+	// Within the victim, two SET statements could have turned autocommit on and off.
 	o = c.attempt(c.transferThen(c.createProcedure(bank, "SET @unused = 3; "+victim)))
 	c.expectRollback(o, heuristic, inDoubt)
 	// The check of a procedure keeps the program's savepoints, and the procedure's FOUND_ROWS().

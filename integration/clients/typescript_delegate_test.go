@@ -50,7 +50,7 @@ func nodeDelegateMutants() []mutant {
 		m("keeps its state", delegate, "await session.run(text.CHECK_IDLE)", "", commits),
 		m("is refused before", branch, "this.#delegate && statements", "false && statements",
 			"did not match"),
-		m("cannot commit work", delegate, "readsResult.test(statement)", "false", "FOUND_ROWS"),
+		m("cannot commit work", delegate, "readsResult.test(statement)))", "false))", "FOUND_ROWS"),
 		m("another database", "mysql/server", "current.#database === this.#database", "true",
 			"did not match"),
 		m("is reported", attempt, "delegate?.checkGuard()", "Promise.resolve()", commits),

@@ -10,7 +10,7 @@ import (
 
 // WatchCall precedes statements that can hide a commit, such as CALL. Call the returned function
 // once after them. It reports whether they may have committed, which is also true after an error.
-// It drops the savepoints that those statements have set. A SET between the two calls prevents
+// It drops the savepoints that those statements have set. A SET between the two calls can prevent
 // the proof that a deadlock has only rolled back.
 func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, error), error) {
 	before, err := d.countCommits(ctx)
@@ -25,20 +25,31 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 			return err != nil, err
 		}
 		now, err := d.countCommits(ctx)
-		return err != nil || now != before, err
+		var autocommit int
+		if err == nil {
+			err = d.conn.QueryRowContext(ctx, "SELECT @@autocommit").Scan(&autocommit)
+		}
+		return err != nil || now.others != before.others || now.sets+autocommit > before.sets+1, err
 	}, nil
 }
 
-func (d *Delegate) countCommits(ctx context.Context) (string, error) {
+// commitCounts has a session's numbers of SET statements, and of other statements that may commit.
+type commitCounts struct{ sets, others int }
+
+func (d *Delegate) countCommits(ctx context.Context) (counts commitCounts, err error) {
 	rows, err := d.conn.QueryContext(ctx, branchsql.CountCommits)
 	if err != nil {
-		return "", fmt.Errorf("xabranch: read the session's counters: %w", err)
+		return counts, fmt.Errorf("xabranch: read the session's counters: %w", err)
 	}
 	defer rows.Close()
-	var counters, name, count string
 	for err == nil && rows.Next() {
-		err = rows.Scan(&name, &count)
-		counters += name + count
+		var name string
+		var n int
+		if err = rows.Scan(&name, &n); name == "Com_set_option" {
+			counts.sets = n
+		} else {
+			counts.others += n
+		}
 	}
-	return counters, errors.Join(err, rows.Err())
+	return counts, errors.Join(err, rows.Err())
 }

@@ -39,7 +39,7 @@ final class MarkerChecks {
   @BeforeAll
   static void createProcedures() throws SQLException {
     for (String procedure : List.of("keeps() DO 1", "commits() COMMIT",
-        "switches() SET autocommit = 1")) {
+        "sleeps() SELECT SLEEP(600)", "switches() SET autocommit = 1")) {
       BANK.observe("CREATE PROCEDURE IF NOT EXISTS " + procedure);
     }
   }
@@ -213,7 +213,8 @@ final class MarkerChecks {
     assertTrue(Gavel.isRetryable(conflict), conflict.toString());
     assertThrows(AbortedException.class, () -> GAVEL.transaction(
         Options.over().withTimeout(Duration.ofSeconds(2)), tx -> {
-          runAll(transfer.credit(tx, DELEGATE, pool), "CALL keeps()", "SELECT SLEEP(600)");
+          runAll(transfer.credit(tx, DELEGATE, pool), "DO 1; SAVEPOINT s", "ROLLBACK TO s",
+              "CALL sleeps()");
           return null;
         }));
     transfer.run(GAVEL, pool, connection -> Banks.run(connection, "CALL keeps()"));

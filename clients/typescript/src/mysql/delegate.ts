@@ -19,7 +19,7 @@ import type { Session } from "./session.js";
 import { mayHideCommit, mayHideStatement } from "./text.js";
 import { NamedBranch, OrdinaryTransaction } from "./transactions.js";
 
-const lostGuard = "the server has ended the transaction, probably for a deadlock whose error a procedure's handler has caught";
+const lostGuard = "the server has ended the transaction, for a ROLLBACK or a caught deadlock in a stored procedure";
 // The client's own statements would replace the results that these statements read.
 const readsResult = /^(?:SHOW|GET)\b|\b(?:ROW_COUNT|FOUND_ROWS)\s*\(/i;
 
@@ -29,7 +29,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   #markedAt = Infinity;
   #restoresAutocommit = false;
   // The count of possible commits before statements that may hide one, until it is compared with the count after them.
-  #countBefore: number | undefined;
+  #countBefore: { sets: number; others: number } | undefined;
   #mayHaveCommitted = false;
 
   /** `left` returns the milliseconds until the timeout. */
@@ -136,7 +136,12 @@ export class DelegateTransaction extends OrdinaryTransaction {
   /** Reports whether the call's guard was intact. It drops the savepoints that the procedures have set. */
   async #checkCalls(): Promise<boolean> {
     const isIntact = await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT);
-    this.#mayHaveCommitted ||= !isIntact && (await this.session.countCommits()) !== this.#countBefore;
+    if (!isIntact) {
+      const { sets, others } = await this.session.countCommits();
+      // It takes two SET statements to turn autocommit on and off again.
+      const harmlessSets = serverStatus.autocommit & await this.session.readStatus() ? 0 : 1;
+      this.#mayHaveCommitted ||= others !== this.#countBefore?.others || sets > this.#countBefore.sets + harmlessSets;
+    }
     this.#countBefore = undefined;
     return isIntact;
   }

@@ -162,14 +162,15 @@ export class Session {
   }
 
   /** Counts the session's BEGIN, COMMIT, ROLLBACK and DDL statements, including those that have failed in a procedure. */
-  async countBoundaries(query = text.COUNT_ENDS): Promise<number> {
-    const rows = await this.run(query);
-    return (rows as string[][]).reduce((sum, [, count]) => sum + Number(count), 0);
+  async countBoundaries(): Promise<number> {
+    return sumCounts((await this.run(text.COUNT_ENDS)) as string[][]);
   }
 
-  /** Counts the program's statements that may have committed. That includes each SET, which may have turned autocommit on. */
-  async countCommits(): Promise<number> {
-    return (await this.countBoundaries(text.COUNT_COMMITS)) - this.#ownSets;
+  /** Counts the program's SET statements, which may have turned autocommit on, and its other statements that may have committed. */
+  async countCommits(): Promise<{ sets: number; others: number }> {
+    const rows = (await this.run(text.COUNT_COMMITS)) as string[][];
+    const sets = sumCounts(rows.filter(([name]) => name === "Com_set_option"));
+    return { sets: sets - this.#ownSets, others: sumCounts(rows) - sets };
   }
 
   /** Throws the error of a statement on gavel's tables, with the cure if the set-up is incomplete. */
@@ -270,6 +271,8 @@ export function runQuery(connection: Connection, sql: string, send = (command: C
     send(type.createQuery({ sql, ...asStrings }, undefined, (error, result) => (error ? reject(error) : resolve(result)), connection.config));
   });
 }
+
+const sumCounts = (rows: string[][]): number => rows.reduce((sum, [, count]) => sum + Number(count), 0);
 
 function ignoreNoAccess(error: unknown): undefined {
   if (!text.NO_ACCESS.includes(errorNumber(error))) throw error;

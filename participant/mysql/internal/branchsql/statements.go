@@ -24,6 +24,8 @@
 // A deadlock removes the guard, as a commit does. So the client checks a procedure before the next
 // statement can deadlock. An intact call guard or equal counts prove that it has not committed.
 // The guard comes first, because the count would replace the procedure's FOUND_ROWS().
+// The counts may differ by one SET, as for dynamic SQL, if autocommit is still off: a procedure
+// needs two SET statements to turn it on and off again.
 package branchsql
 
 import "strings"

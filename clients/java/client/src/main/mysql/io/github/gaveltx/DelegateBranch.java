@@ -6,6 +6,7 @@ import java.util.Base64;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 
@@ -155,11 +156,19 @@ final class DelegateBranch extends OrdinaryBranch {
 
   /** Must precede each SET, which the counters cannot tell from a procedure's SET autocommit. */
   private void checkCalls() throws SQLException {
-    if (countsBeforeCall != null && !mayHaveCommitted) {
-      mayHaveCommitted = !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)
-          && !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall);
+    if (countsBeforeCall != null && !mayHaveCommitted
+        && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)) {
+      Map<String, String> now = session.readCounters(MysqlSql.COUNT_COMMITS);
+      // It takes two SET statements to turn autocommit on and off again.
+      int harmlessSets = session.query("SELECT @@autocommit").get(0).equals("0") ? 1 : 0;
+      long sets = removeSets(now) - removeSets(countsBeforeCall);
+      mayHaveCommitted = sets < 0 || sets > harmlessSets || !now.equals(countsBeforeCall);
     }
     countsBeforeCall = null;
+  }
+
+  private static long removeSets(Map<String, String> counts) {
+    return Long.parseLong(Objects.requireNonNullElse(counts.remove("Com_set_option"), "0"));
   }
 
   /**
