@@ -178,7 +178,7 @@ test("work after a hidden commit rolls back", async (t) => {
 
 test("after a CALL, a lost session is a rollback only if the counts prove it", async (t) => {
   const { addB, transfer, after, createProcedure, expect } = await openBank(t);
-  const [harmless, commits] = [await createProcedure("SET @unused = 1"), await createProcedure("START TRANSACTION")];
+  const [harmless, commits] = [await createProcedure("SET @unused = 1, @other = 2"), await createProcedure("START TRANSACTION")];
   after(/^CALL/, /^UPDATE/, faults.reply);
   await assert.rejects(transfer(() => harmless().then(addB)), (error) => !isHazard(error));
   after(/^CALL/, /^UPDATE/, faults.reply);
