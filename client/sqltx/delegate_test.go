@@ -36,7 +36,7 @@ func startDelegateShop(t *testing.T) *delegateShop {
 	setup := xabranch.MarkerSchema("stock", "app@localhost")
 	for name, body := range map[string]string{"plain": takeOne, "commits": "COMMIT",
 		"autocommits": "SET autocommit = 1", "resets": "ROLLBACK; DO RELEASE_ALL_LOCKS()",
-		"switches": "SET autocommit = 1; SET autocommit = 0", "assigns": "SET @n = 1",
+		"switches": "SET autocommit = 1; SET autocommit = 0", "assigns": "SET @n = 1, @m = 2",
 		"hides_deadlock": "DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; " +
 			"DELETE FROM goods WHERE id = 'pears'"} {
 		setup = append(setup, "CREATE PROCEDURE stock."+name+"() BEGIN "+body+"; END")
@@ -281,7 +281,8 @@ func (s *delegateShop) testHiddenCommit() {
 
 func (s *delegateShop) testHiddenDeadlock() {
 	finishRival := s.beginRival()
-	s.wantConflict(s.inTx(inOrder(s.run("CALL assigns()", takeOne), func(ctx context.Context) error {
+	first := s.run("CALL assigns()", takeOne)
+	s.wantConflict(s.inTx(inOrder(first, func(ctx context.Context) error {
 		done := make(chan struct{})
 		go func() { defer close(done); finishRival() }()
 		defer func() { <-done }()

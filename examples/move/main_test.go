@@ -121,7 +121,7 @@ func TestTableMovesUnderLoadAndKills(t *testing.T) {
 	rig.Must(t, m.oldDB.Exec(ctx, `INSERT INTO stock VALUES (1000, 10)`))
 	obstacle, err := m.newDB.Admin.Begin(ctx)
 	rig.Must(t, err)
-	defer obstacle.Rollback(ctx)
+	defer func() { _ = obstacle.Rollback(ctx) }()
 	_, err = obstacle.Exec(ctx, upsertSQL, 1000, 0)
 	rig.Must(t, err)
 	copier := m.startStep("copy")
@@ -202,7 +202,7 @@ func TestDeleteWaitsForCopiedRow(t *testing.T) {
 	m, ctx := newMigration(t), t.Context()
 	batch, err := m.newDB.Admin.Begin(ctx)
 	rig.Must(t, err)
-	defer batch.Rollback(ctx)
+	defer func() { _ = batch.Rollback(ctx) }()
 	_, err = batch.Exec(ctx, `INSERT INTO stock SELECT generate_series(0, 999), 10`)
 	rig.Must(t, err)
 	deleted := m.startBlocked(func(ctx context.Context) error {

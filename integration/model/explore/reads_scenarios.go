@@ -84,7 +84,8 @@ func restorePoints() []Scenario {
 	return []Scenario{
 		{Name: "restore point, classic", Resources: resources("ab", proves),
 			Transactions: ofClient("a", "b"), Reads: point, Bounds: Bounds{Ticks: 1},
-			MustSee: []string{"hold delays a commit", "refuse READ_EXPIRED", "read shows a commit"}},
+			MustSee: []string{"hold delays a commit", "refuse READ_EXPIRED",
+				"read shows a commit"}},
 		{Name: "restore point, delegate", Resources: withDelegate(),
 			Transactions: delegated("a", "b"), Reads: point,
 			MustSee: []string{"hold delays a Begin", "read shows a commit"}},

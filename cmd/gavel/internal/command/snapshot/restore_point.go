@@ -186,7 +186,8 @@ func (o *options) printRestorePoint(io ui.IO, point RestorePoint) error {
 	}
 	ui.WriteTable(io.Out, []string{"resources", "timeline", "position", "WAL file"}, rows)
 	_, err := fmt.Fprintln(io.Out, "\nThe point is usable once each server has archived its WAL "+
-		"up to this file.\nAfter a restore, never start a coordinator on this log. Replace it with "+
+		"up to this file.\n"+
+		"After a restore, never start a coordinator on this log. Replace it with "+
 		"gavel recover --rebuild.")
 	return err
 }

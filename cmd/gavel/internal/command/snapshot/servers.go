@@ -93,8 +93,9 @@ func identifyDatabase(
 	switch {
 	case err != nil:
 	case sight.Standby:
-		err = &exit.Error{Code: exit.Refused, What: "resource " + name + ": the server is a standby",
-			Do: "Give the URL of the primary."}
+		err = &exit.Error{Code: exit.Refused,
+			What: "resource " + name + ": the server is a standby",
+			Do:   "Give the URL of the primary."}
 	case sight.Snapshot.Timeline == 0:
 		err = &exit.Error{Code: exit.Refused, What: "resource " + name + ": gavel cannot check " +
 			"the timeline of a server that has the role " + pgbranch.LosslessRole,
