@@ -39,6 +39,11 @@ var needsXA = map[string]string{
 	"one database has no name, and does not ask for one": `native-names native-draining`,
 }
 
+// needsChecksWhileAlone has the rows that use only bankA at first. If that bank is the delegate, a
+// transaction of Spring behaves as it does without gavel: see MarkerChecks.
+var needsChecksWhileAlone = []string{"stray-commit", "unproven-rollback", "paused-process",
+	"starter-reports"}
+
 // TestMarkersContract runs the rows of TestMySQLContract that apply, and the rows about markers.
 func TestMarkersContract(t *testing.T) {
 	t.Parallel()
@@ -66,10 +71,13 @@ func TestMarkersContract(t *testing.T) {
 		for i, layout := range markerLayouts {
 			t.Run(r.language.name+"/"+layout, func(t *testing.T) {
 				chosen := r.language.withOnly(r.libraries[i])
-				newMixedWorld(t, layout+"+markers").runRows(t, append(rows, markerBehaviours()...),
-					func(l *library, b behaviour) bool {
-						return slices.Contains(chosen.libraries, l) && l.can(b)
-					})
+				w := newMixedWorld(t, layout+"+markers")
+				all := append(rows, markerBehaviours()...)
+				w.runRows(t, all, func(l *library, b behaviour) bool {
+					isUnchecked := w.delegateBank() == bankA && l.isIn("template-boot4 jpa-boot3")
+					return slices.Contains(chosen.libraries, l) && l.can(b) &&
+						(!isUnchecked || !slices.Contains(needsChecksWhileAlone, b.name))
+				})
 			})
 		}
 	}

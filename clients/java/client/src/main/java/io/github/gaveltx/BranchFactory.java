@@ -155,6 +155,11 @@ final class BranchFactory {
 
   private Branch newMysqlBranch(String resource, Object source, MysqlSession session)
       throws SQLException {
+    // The server reports no open transaction before the delegate has used a table.
+    if (delegate != null && delegate.wrapped.driver() == session.wrapped.driver()) {
+      throw new RefusedException("the connection for " + resource + " has already joined: use one "
+          + "connection for each resource");
+    }
     Slot slot = assignSlot(resource);
     if (canAvoidXa(slot, session)) {
       delegate = new DelegateBranch(gavel, transaction, slot, source, session, isPlain);

@@ -99,6 +99,11 @@ final class DelegateBranch extends OrdinaryBranch {
       session.query("SET autocommit = 0");
       startTransaction(MysqlSql.SET_GUARD);
     }
+    // After a savepoint alone, the server would still accept another isolation level.
+    if (transaction.isIsolated) {
+      startTransaction("START TRANSACTION");
+      session.query(MysqlSql.SET_GUARD);
+    }
   }
 
   private boolean needsLock() {
