@@ -100,6 +100,7 @@ func (w *goWorker) connect(ctx context.Context, args string) (string, error) {
 	if _, err := fmt.Sscan(args, &urls[0], &urls[1], &grpc, &http, &size, &second); err != nil {
 		return "", err
 	}
+	w.pools = nil // A second call has the addresses of another route.
 	for i, name := range []string{"bank_a", second} {
 		open := openMySQL
 		if strings.HasPrefix(urls[i], "postgresql:") {

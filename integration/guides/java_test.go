@@ -86,7 +86,7 @@ func TestMySQL(t *testing.T) {
 	// The constraint is refused unless bob has received exactly two transfers.
 	r.must(stock.Exec(t.Context(), "ALTER TABLE stock.acct ADD CHECK (bal = 60)"))
 
-	r.env["STOCK_ADMIN"] = "mysql://admin:secret@127.0.0.1:" + port + "/stock"
+	r.env["STOCK_ADMIN"] = "mysql://admin@127.0.0.1:" + port + "/stock"
 	r.run("{{mysql.md: gavel init markers --resource}}", "stock: markers are set up")
 	const forbidOptIn = "ALTER TABLE gavel.branch ADD CHECK (name NOT LIKE 'delegate.%')"
 	if stock.Exec(t.Context(), forbidOptIn) == nil {
