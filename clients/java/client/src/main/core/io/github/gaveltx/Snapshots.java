@@ -1,8 +1,10 @@
 package io.github.gaveltx;
 
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeSet;
 
 /**
  * The global isolation level of one transaction, and the snapshots that its branches import above
@@ -35,7 +37,7 @@ final class Snapshots {
     this.gavel = gavel;
     this.options = options.base();
     this.enlistment = enlistment;
-    this.names = options.base().resources().stream().distinct().sorted().toList();
+    this.names = new ArrayList<>(new TreeSet<>(options.base().resources()));
   }
 
   /** Test mode has the same levels and refusals, but no coordinator that could export. */

@@ -233,7 +233,12 @@ public final class Transaction implements AutoCloseable {
   }
 
   private Branch findBranch(String resource) {
-    return branches.stream().filter(b -> b.slot.resource().equals(resource)).findAny().orElse(null);
+    for (Branch branch : branches) {
+      if (branch.slot.resource().equals(resource)) {
+        return branch;
+      }
+    }
+    return null;
   }
 
   /**

@@ -14,13 +14,23 @@ record PoolLimit(Object pool, int size) {
 
   private static final SourceType HIKARI = new SourceType("com.zaxxer.hikari.HikariDataSource");
 
+  private static final ClassValue<Method> GET_SIZE = new ClassValue<>() {
+    @Override
+    protected Method computeValue(Class<?> source) {
+      try {
+        return HIKARI.get(source).orElseThrow().getMethod("getMaximumPoolSize");
+      } catch (NoSuchMethodException e) {
+        throw new IllegalStateException(e);
+      }
+    }
+  };
+
   /** Finds the current pool, because a routing DataSource may choose another one each time. */
   static PoolLimit of(DataSource source) {
     Object pool = HIKARI.find(source);
     try {
       if (pool != null) {
-        int size = (Integer) HIKARI.get(source.getClass()).orElseThrow()
-            .getMethod("getMaximumPoolSize").invoke(pool);
+        int size = (Integer) GET_SIZE.get(source.getClass()).invoke(pool);
         return new PoolLimit(pool, size > 0 ? size : DEFAULT_SIZE);
       }
     } catch (ReflectiveOperationException | RuntimeException e) {

@@ -64,15 +64,15 @@ final class JpaFactories
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
     var factory = HAS_HIBERNATE ? DialectInterceptor.findFactory(bean) : null;
-    if (factory != null && !isIndependent(name, factory)) {
+    if (factory != null && !isIndependent(name, findDataSource(factory))) {
       new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)), tracker)
           .addTo(factory);
     }
     return bean;
   }
 
-  private boolean isIndependent(String name, Object factory) {
-    return settings.isIndependent(name) || wraps(factory, DataSources.Independent.class);
+  private boolean isIndependent(String name, DataSource source) {
+    return settings.isIndependent(name) || DataSources.wraps(source, DataSources.Independent.class);
   }
 
   /** A transaction that is begun through JTA does not ask for the factories. */
@@ -95,8 +95,10 @@ final class JpaFactories
       }
     });
     SessionTracker hibernate = HAS_HIBERNATE ? tracker.obtain() : null;
-    if (factories.stream().anyMatch(factory -> factory.mode() != Mode.JTA)) {
-      return new ResourceLocalSessions(factories, hibernate, settings.prefix);
+    for (Factory factory : factories) {
+      if (factory.mode() != Mode.JTA) {
+        return new ResourceLocalSessions(factories, hibernate, settings.prefix);
+      }
     }
     return factories.isEmpty() ? Sessions.NONE : new JpaSessions(factories, hibernate);
   }
@@ -117,14 +119,15 @@ final class JpaFactories
   }
 
   private Mode trackFactory(String name, EntityManagerFactory factory) {
-    if (isIndependent(name, factory)) {
+    DataSource source = findDataSource(factory);
+    if (isIndependent(name, source)) {
       if (HAS_HIBERNATE) {
         tracker.obtain().trackIndependent(name, factory);
       }
       return Mode.INDEPENDENT;
     }
     Mode mode = HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
-    if (mode == Mode.JTA && DataSources.isHidden(findDataSource(factory))) {
+    if (mode == Mode.JTA && DataSources.isHidden(source)) {
       throw new IllegalStateException("EntityManagerFactory " + name + " would commit alone: "
           + "declare its DataSource as a bean, or name the factory in gavel.independent");
     }
