@@ -109,14 +109,15 @@ func TestDoctorNamesTheCause(t *testing.T) {
 	gavel := newLogin(t, bank, "IN ROLE gavel")
 	token := "&gavel_password_command=echo " + planted
 	bare, nowhere := gavel.url("", bank), testmain.RefusingAddr(t)
+	missing := t.TempDir() + "/missing"
 	cleartext := "mysql://gavel@" + nowhere + "/m?allowCleartextPasswords=true"
 	for url, says := range map[string]string{
 		bare + "&gavel_password_command=false " + planted: "false has failed",
-		bare + "&gavel_password_file=/nonexistent":        "read the password file",
-		bare + token:                         "password authentication",
-		cleartext + token:                    "without encryption",
-		cleartext + "&tls=preferred" + token: "without encryption",
-		cleartext + "&tls=true" + token:      "mysql: connect: dial tcp",
+		bare + "&gavel_password_file=" + missing:          "read the password file",
+		bare + token:                                      "password authentication",
+		cleartext + token:                                 "without encryption",
+		cleartext + "&tls=preferred" + token:              "without encryption",
+		cleartext + "&tls=true" + token:                   "mysql: connect: dial tcp",
 	} {
 		r := runGavel(t, "doctor", "--coordinator", nowhere, "--http", nowhere,
 			"--resource", "a="+url)
