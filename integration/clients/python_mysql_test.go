@@ -157,7 +157,7 @@ func pythonMarkerMutants() []mutant {
 	}
 	reconnect := m(ordinary, "driver.get_thread_id() != session.identified_thread", "False",
 		"test_reconnect_before_the_block")
-	silent := m(ordinary, "if self._driver.is_autocommit():", "if False:", "test_silent_reconnect")
+	silent := m(ordinary, "|= self._driver.is_autocommit()", "|= False", "test_silent_reconnect")
 	reconnect.library, silent.library = "mysqldb", "mysqldb"
 	return []mutant{
 		reconnect, silent,
@@ -170,6 +170,7 @@ func pythonMarkerMutants() []mutant {
 		m(ordinary, "!= self.counts[1]", "is None", "test_hidden_commit"),
 		m(guard, "self.continue_text(delegate.check_calls)", "pass", "test_deadlock_after"),
 		m(ordinary, "self.check_calls()\n        self._", "self._", "test_deadlock_after"),
+		m(guard, "self.driver.is_autocommit()", "False", "test_autocommit_of_a_procedure"),
 		m(guard, "READS_DIAGNOSTICS.search", "XA.match", "test_check_of_a_call"),
 		m("_scope", "claim.may_keep_changes()", "False", "test_lone_failure"),
 		m(guard, "COMMITS.match(statement)", "False", "test_text_that_commits"),

@@ -130,6 +130,9 @@ class Guard(Branch):
                 self.continue_text(delegate.watch_calls)
         elif delegate.counts and not (statements and READS_DIAGNOSTICS.search(statements[0])):
             self.continue_text(delegate.check_calls)
+        if delegate and delegate.may_have_committed and self.driver.is_autocommit():  # Each statement would commit.
+            self.scope.note_hazard(self.resource, "a switch to autocommit, as by a procedure,")
+            self.scope.check()
 
     def continue_text(self, send: Callable[[], T]) -> T:
         """Makes a call that reads results. It also runs after the transaction has failed."""
@@ -175,10 +178,9 @@ class Guard(Branch):
 
     def _end_stream(self) -> None:
         """All sessions of a block share the connection, so one session's statement can end another's stream."""
-        scope, resource = self.scope, self.resource
 
         def fail() -> Error:
-            return scope.fail(_DROPPED_STREAM, resource=resource) if scope.open else scope.late_error()
+            return self.fail(_DROPPED_STREAM) if self.scope.open else self.scope.late_error()
 
         if self.driver.session.is_streaming:
             self.driver.session.is_streaming = False

@@ -63,12 +63,11 @@ class DelegateTransaction(UnnamedTransaction):
         driver.run_command(sql.SET_GUARD)
 
     def record_text(self, text: str, statements: list[str]) -> None:
-        """Must come before the program's text is sent."""
+        """Must come before the program's text is sent. Without backslash escapes, its statements may be others."""
         for statement in statements:
             if not (CANNOT_COMMIT.match(statement) or (self.counts and PROGRAM.match(statement))):
                 self.may_have_committed = True
-        if ";" in text and "\\" in text and not self._driver.has_backslash_escapes():  # The statements may be others.
-            self.may_have_committed = True
+        self.may_have_committed |= ";" in text and "\\" in text and not self._driver.has_backslash_escapes()
 
     def watch_calls(self) -> None:
         """Precedes a stored program. Without it, a later deadlock could not be told from the program's commit."""
@@ -96,9 +95,8 @@ class DelegateTransaction(UnnamedTransaction):
         return self.has_ended or not self.may_have_committed
 
     def record_success(self) -> None:
-        """The library's automatic reconnect can turn autocommit on."""
-        if self._driver.is_autocommit():
-            self.may_have_committed = True
+        """A procedure, or the library's automatic reconnect, can turn autocommit on."""
+        self.may_have_committed |= self._driver.is_autocommit()
 
     def lock(self, scope: Scope, enlistment: Enlistment) -> BranchName:
         """Takes the user lock within the open transaction. It may be repeated."""

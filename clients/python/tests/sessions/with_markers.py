@@ -170,6 +170,17 @@ class Markers(Shop):
                 self.assertIn((7,), observer.execute("SELECT id FROM session_order").fetchall())
                 clear_tables()
 
+    def test_autocommit_of_a_procedure_commits_no_later_statement(self) -> None:
+        for name, observer in zip(NAMES, OBSERVERS):
+            for later in ADD(8), "CALL add_within()":
+                connection = self.connect_bare(name)
+                with self.assertRaises(gavel.Heuristic), self.client.transaction() as tx:
+                    add_row(tx.join(name, connection), 7)
+                    connection.cursor().execute("CALL try_statement('SET autocommit = 1')")
+                    connection.cursor().execute(later)
+                self.assertEqual([*observer.execute("SELECT id FROM session_order").fetchall()], [(7,)])
+                clear_tables()
+
     def test_text_that_commits_is_refused(self) -> None:
         statements = [
             "COMMIT", "BEGIN", "TRUNCATE session_order", "/* a */ DROP TABLE IF EXISTS scratch", "SET autocommit = 1",
