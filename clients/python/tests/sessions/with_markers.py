@@ -181,6 +181,16 @@ class Markers(Shop):
                 self.assertEqual([*observer.execute("SELECT id FROM session_order").fetchall()], [(7,)])
                 clear_tables()
 
+    def test_autocommit_left_in_the_pool_is_explained(self) -> None:
+        with self.Session.begin() as session:
+            run(session, "CALL try_statement('SET autocommit = 1')")
+        with self.assertRaisesRegex(ValueError, "procedure"), self.Session.begin() as session:
+            run(session, ADD(1))
+        self.engines[0].dispose()
+        with self.Session.begin() as session:
+            run(session, ADD(1))
+        self.expect_rows(1, 0)
+
     def test_text_that_commits_is_refused(self) -> None:
         statements = [
             "COMMIT", "BEGIN", "TRUNCATE session_order", "/* a */ DROP TABLE IF EXISTS scratch", "SET autocommit = 1",

@@ -529,8 +529,8 @@ def is_autocommit(pooled: Any) -> bool:
 def check_not_autocommit(pooled: Any) -> None:
     if pooled.dbapi_connection.autocommit and is_autocommit(pooled):
         raise ValueError(
-            "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or "
-            'engine.execution_options(isolation_level="READ COMMITTED")'
+            "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or engine."
+            'execution_options(isolation_level="READ COMMITTED"); if a procedure left autocommit on, dispose the engine'
         )
 
 
