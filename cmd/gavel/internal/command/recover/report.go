@@ -117,7 +117,7 @@ func (r report) hasActions() bool {
 
 // hasWorkLeft reports whether there is something to do, for recovery or for an operator.
 func (r report) hasWorkLeft() bool {
-	if len(r.Heuristic)+len(r.Unlisted)+len(r.Lost) > 0 {
+	if len(r.Heuristic)+len(r.Unlisted)+len(r.Lost)+len(r.Waits) > 0 {
 		return true
 	}
 	for _, row := range r.Rows {

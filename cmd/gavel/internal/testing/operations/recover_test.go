@@ -237,6 +237,19 @@ func TestAPersonIsNeeded(t *testing.T) {
 		"waits for  bank_b: its address leads to ", "The time limit ended")
 }
 
+// TestApplyFailsIfAnotherLogBlocksIt: a script must not continue after it has named the wrong log.
+func TestApplyFailsIfAnotherLogBlocksIt(t *testing.T) {
+	t.Parallel()
+	var applied clitest.Result
+	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
+		c := clitest.MakeCrash(t)
+		c.Log = clitest.Log(t)
+		applied = clitest.Run(t, recoverArgs(c, "--apply", "--timeout", limit.String())...)
+		return strings.Contains(applied.Out, "--accept-foreign")
+	})
+	applied.Want(t, exit.Failure, "0 finished", "The time limit ended")
+}
+
 // TestWhatIsMissing: the command line is checked before anything is opened.
 func TestWhatIsMissing(t *testing.T) {
 	t.Parallel()
