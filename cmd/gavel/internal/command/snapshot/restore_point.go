@@ -49,6 +49,8 @@ type ServerPoint struct {
 	LSN       string   `json:"lsn"`
 	// WALFile is the last file that a restore needs.
 	WALFile string `json:"wal_file"`
+
+	isArchivingOff bool
 }
 
 // runRestorePoint retries until a restore point is confirmed, or until the timeout.
@@ -70,6 +72,7 @@ func (o *options) runRestorePoint(ctx context.Context, io ui.IO, command []strin
 	for {
 		point, err := o.tryRestorePoint(ctx, targets)
 		if err == nil {
+			warnIfArchivingIsOff(io, point.Servers)
 			return o.printRestorePoint(io, point)
 		}
 		// An attempt that the timeout has cut off says less than the attempt before it.
@@ -172,6 +175,17 @@ func explainNoPoint(ctx context.Context, err error) error {
 		e.Do = "Upgrade all coordinators of the log."
 	}
 	return &e
+}
+
+// warnIfArchivingIsOff does not fail the command, because pg_receivewal needs no archive_mode.
+func warnIfArchivingIsOff(io ui.IO, servers []ServerPoint) {
+	for _, s := range servers {
+		if s.isArchivingOff {
+			fmt.Fprintf(io.Err, "warning: archive_mode is off at the server of %s; the point is "+
+				"usable only if a program such as pg_receivewal stores that server's WAL\n",
+				strings.Join(s.Resources, ", "))
+		}
+	}
 }
 
 func (o *options) printRestorePoint(io ui.IO, point RestorePoint) error {

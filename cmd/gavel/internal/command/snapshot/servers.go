@@ -23,7 +23,8 @@ const (
 	serverSQL = `SELECT (pg_catalog.pg_control_system()).system_identifier || ' ' ||
 			extract(epoch FROM pg_catalog.pg_postmaster_start_time()), current_user,
 		pg_catalog.has_function_privilege('pg_catalog.pg_create_restore_point(text)', 'EXECUTE') AND
-		pg_catalog.has_function_privilege('pg_catalog.pg_switch_wal()', 'EXECUTE')`
+		pg_catalog.has_function_privilege('pg_catalog.pg_switch_wal()', 'EXECUTE'),
+		pg_catalog.current_setting('archive_mode') = 'off'`
 	// pointSQL subtracts 1, because the function returns the position after the record.
 	pointSQL = `SELECT lsn, pg_catalog.pg_walfile_name(lsn - 1)
 		FROM pg_catalog.pg_create_restore_point($1) AS lsn`
@@ -74,7 +75,8 @@ func (set *serverSet) addDatabase(ctx context.Context, name string, target resou
 			What: "resource " + name + ": role " + role + " may not write restore points",
 			Do:   "As a superuser, run in that database: " + dbsetup.RestorePointGrant(role)}
 	}
-	s.key, s.point = row[0], ServerPoint{Resources: []string{name}, Timeline: database.Timeline}
+	s.key, s.point = row[0], ServerPoint{Resources: []string{name}, Timeline: database.Timeline,
+		isArchivingOff: row[3] == "t"}
 	set.servers = append(set.servers, s)
 	return nil
 }

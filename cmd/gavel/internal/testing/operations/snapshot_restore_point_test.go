@@ -129,6 +129,9 @@ func (r *restoreRig) pointArgs() []string {
 func (r *restoreRig) awaitArchived(result clitest.Result) (point snapshot.RestorePoint) {
 	r.t.Helper()
 	rig.Must(r.t, json.Unmarshal([]byte(result.Want(r.t, exit.OK).Out), &point))
+	if strings.Contains(result.Err, "archive_mode") {
+		r.t.Errorf("a warning about servers that archive: %s", result.Err)
+	}
 	for i, b := range r.servers {
 		clitest.Eventually(r.t, "the archived WAL file", func() bool {
 			info, err := os.Stat(filepath.Join(b.archive(), point.Servers[i].WALFile))
@@ -243,6 +246,7 @@ func TestRestorePointRefusals(t *testing.T) {
 	run(exit.Refused, dbsetup.RestorePointGrant(rig.CoordinatorRole), "bank_b="+b)
 	grantRestorePoints(t, r)
 	run(exit.OK, "bank_a bank_b", "bank_b="+b, "replica="+b+"&gavel_read_only=true")
+	run(exit.OK, "archive_mode is off at the server of bank_a, bank_b", "bank_b="+b)
 	run(exit.Usage, `"bank_b" is missing`)
 	run(exit.Usage, "is registered under this name", "bank_b="+a)
 
