@@ -71,12 +71,16 @@ const dependentsSQL = ownObjectsSQL + `SELECT string_agg(DISTINCT
 	EXCEPT TABLE own) AS dependents`
 
 // roleUsesSQL also takes a role. It counts the role's rows in pg_shdepend for gavel's objects, the
-// schema, the privileges on this database, and all objects in this database.
+// schema, the privileges on this database, the grant for restore points, and all objects in this
+// database. The grant counts only if the current user can revoke it.
 const roleUsesSQL = ownObjectsSQL + `SELECT
 		count(*) FILTER (WHERE dbid = db.oid AND (classid, objid) IN (TABLE own)),
 		count(*) FILTER (WHERE dbid = db.oid AND classid = 'pg_namespace'::regclass
 			AND objid = to_regnamespace('gavel')),
 		count(*) FILTER (WHERE (classid, objid) = (db.tableoid, db.oid) AND deptype = 'a'),
+		count(*) FILTER (WHERE dbid = db.oid AND deptype = 'a' AND (classid, objid) IN (
+			SELECT tableoid, oid FROM pg_proc WHERE pg_has_role(proowner, 'USAGE') AND oid IN (
+				'pg_create_restore_point(text)'::regprocedure, 'pg_switch_wal()'::regprocedure))),
 		count(*) FILTER (WHERE dbid = db.oid)
 	FROM pg_shdepend, pg_database db
 	WHERE datname = current_database() AND refobjid = to_regrole(quote_ident($2))`
@@ -232,8 +236,9 @@ func (r *removal) listRevocations(
 	if err != nil {
 		return nil, err
 	}
-	var own, schema, connect, all int
-	if _, err := fmt.Sscan(strings.Join(row, " "), &own, &schema, &connect, &all); err != nil {
+	var own, schema, connect, points, all int
+	_, err = fmt.Sscan(strings.Join(row, " "), &own, &schema, &connect, &points, &all)
+	if err != nil {
 		return nil, err
 	}
 	r.droppedGrants[d.accountKey()] += own
@@ -241,7 +246,11 @@ func (r *removal) listRevocations(
 	if err != nil {
 		return nil, err
 	}
-	isFromInit, isInUse := isGenerated || d.pg.isRoleMarked, all > own+schema
+	isFromInit := isGenerated || d.pg.isRoleMarked
+	if !isFromInit {
+		points = 0 // A role that existed before may have the grant for another purpose.
+	}
+	isInUse := all > own+schema+points
 	statements = r.listUndoing(sec, d, func(a addition) bool {
 		return a.database != "" && (a.grantee != d.role || !isFromInit && !isInUse)
 	})
@@ -257,6 +266,11 @@ func (r *removal) listRevocations(
 	from := " FROM " + pgbranch.QuoteIdentifier(d.role)
 	if schema > 0 {
 		statements = append(statements, "REVOKE ALL ON SCHEMA gavel"+from)
+	}
+	if points > 0 {
+		r.droppedGrants[d.accountKey()] += points
+		statements = append(statements,
+			"REVOKE ALL ON FUNCTION pg_create_restore_point(text), pg_switch_wal()"+from)
 	}
 	if connect > 0 {
 		statements = append(statements,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
@@ -64,6 +65,16 @@ func TestRemovalRestoresTheServer(t *testing.T) {
 	s.removeGavel(s.resource("billing")).Want(t, exit.OK, "There is nothing to remove")
 	s.initBoth().Want(t, exit.OK, "keep     log")
 	s.initBoth("--apply").Want(t, exit.OK, trialPassed)
+}
+
+func TestRemovalRevokesTheGrantForRestorePoints(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply", "--grpc", testmain.ReservedAddr(t), "--http", testmain.ReservedAddr(t)).
+		Want(t, exit.OK)
+	s.exec("orders", dbsetup.RestorePointGrant("gavel"))
+	s.exec("billing", dbsetup.RestorePointGrant("gavel"))
+	s.removeGavel(s.resource("orders"), s.resource("billing"), "--apply").
+		Want(t, exit.OK, "drop     role gavel and")
 }
 
 func TestRemovalRefusesToLoseData(t *testing.T) {
