@@ -26,9 +26,9 @@ const (
 	etcdName = "etcd"
 )
 
-// cluster is the set-up without a single point of failure: three coordinators, of which one owns
-// the log, and the log in a cluster of etcd. Each process is killed by a key, and comes back. Small
-// transfers show all the time whether the others go on.
+// cluster runs three coordinators that share a log in an etcd cluster, so it has no single point of
+// failure. The user can press a key to kill a process, which is then restarted. Continuous small
+// transfers show whether the remaining processes still commit.
 type cluster struct {
 	base
 	etcd         *etcdhost.Cluster
