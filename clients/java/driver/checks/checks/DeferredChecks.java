@@ -3,6 +3,7 @@ package checks;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -22,6 +23,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
+import org.postgresql.copy.CopyOut;
 import org.postgresql.core.BaseConnection;
 
 /** The rules of a deferred timeout. All checks of the guard apply to it too. */
@@ -118,6 +120,21 @@ final class DeferredChecks extends GuardChecks {
       });
       assertEquals("ab", where(entry));
     }
+  }
+
+  /** The driver's wait for the end of a COPY ignores a closed connection, but not an interrupt. */
+  @Test
+  void secondDatabaseJoinsDuringACopy() throws SQLException {
+    assertTimeoutPreemptively(Duration.ofSeconds(60), () -> gavel.transaction(options(), tx -> {
+      write(tx.join("bank_a", a), entry);
+      CopyOut rows = tx.join("bank_a", a).unwrap(BaseConnection.class).getCopyAPI()
+          .copyOut("COPY (SELECT 1) TO STDOUT");
+      while (rows.readFromCopy() != null) {
+        write(tx.join("bank_b", b), entry);
+      }
+      return null;
+    }));
+    assertEquals("ab", where(entry));
   }
 
   /** The write reports no changed rows, so the replacement would pass as a reader. */

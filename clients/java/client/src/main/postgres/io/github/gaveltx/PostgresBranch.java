@@ -237,7 +237,7 @@ final class PostgresBranch extends Branch {
   /** Sends the marker, the time limits and the tag, once the timeout has started. */
   private void sendLateMarker() throws SQLException {
     if (!lacksMarker || !transaction.deadline.isStarted() || state != State.OPEN
-        || session.isIdle() || session.hasFailed()) {
+        || session.isIdle() || session.hasFailed() || session.isCopying()) {
       return;
     }
     String id = transaction.id();

@@ -1,5 +1,6 @@
 package io.github.gaveltx;
 
+import java.lang.reflect.Field;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
@@ -24,7 +25,7 @@ import org.postgresql.util.ServerErrorMessage;
  *
  * <p>JDBC has no transaction status, so it uses names that pgjdbc calls internal: BaseConnection,
  * getTransactionState, and TransactionState with IDLE and FAILED. {@link #of} tries each of them.
- * The method hintReadOnly is optional.
+ * The method hintReadOnly and the field lockedFor are optional.
  */
 final class Session {
   /** The result of {@link BranchSql#CALLS_OUT} for each physical connection. */
@@ -75,6 +76,17 @@ final class Session {
 
   boolean hasFailed() {
     return driver.getTransactionState() == TransactionState.FAILED;
+  }
+
+  /** Reports whether a COPY is open. The driver blocks each statement until that COPY ends. */
+  boolean isCopying() {
+    Object executor = driver.getQueryExecutor();
+    try {
+      Field owner = executor.getClass().getDeclaredField("lockedFor");
+      return owner.trySetAccessible() && owner.get(executor) != null;
+    } catch (ReflectiveOperationException otherDriver) {
+      return false;
+    }
   }
 
   /** Returns when the server has received the request. */
