@@ -9,6 +9,7 @@ import io.github.gaveltx.Gavel;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelAutoConfiguration;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -16,6 +17,7 @@ import org.junit.jupiter.api.Test;
 import org.springframework.boot.env.YamlPropertySourceLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.core.io.ByteArrayResource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -103,6 +105,26 @@ final class SettingsChecks extends Checks {
             });
             assertEquals("a", where(entry));
           });
+    }
+  }
+
+  @Test
+  void variableOverridesTheSamePool() {
+    for (String prefix : PREFIXES) {
+      for (String name : List.of("BANKA", "BANK_A")) {
+        String variable = prefix.toUpperCase(Locale.ROOT).replace('.', '_') + "_" + name;
+        var variables = new SystemEnvironmentPropertySource("systemEnvironment",
+            Map.of(variable + "_PASSWORD", "secret", variable + "_HIKARI_SCHEMA", "shop"));
+        configure(prefix, ".bank_a.primary=true", ".bank_a.password=old")
+            .withInitializer(
+                context -> context.getEnvironment().getPropertySources().addFirst(variables))
+            .run(context -> {
+              assertEquals(
+                  List.of("bank_a"), List.of(context.getBeanNamesForType(DataSource.class)));
+              var pool = context.getBean(HikariDataSource.class);
+              assertEquals("secret shop", pool.getPassword() + " " + pool.getSchema());
+            });
+      }
     }
   }
 

@@ -1,6 +1,8 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.spring.GavelProperties.Resource;
+import java.util.LinkedHashMap;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Stream;
@@ -49,7 +51,7 @@ final class Settings {
     Assert.state(!named.isBound() || properties.resources().isEmpty(),
         "gavel.databases and gavel.resources are both set: move all entries to gavel.databases");
 
-    databases = named.orElse(properties.resources());
+    databases = removeAliases(named.orElse(properties.resources()));
     hasCurrentDefaults = named.isBound();
     prefix = hasCurrentDefaults ? DATABASES : "gavel.resources";
     policy = new Policy(binder.bind("gavel.jta", Boolean.class).orElse(hasCurrentDefaults));
@@ -72,6 +74,18 @@ final class Settings {
     return "".equals(environment.getProperty(DATABASES))
         && StreamSupport.stream(ConfigurationPropertySources.get(environment).spliterator(), false)
             .noneMatch(at -> at.containsDescendantOf(name) == ConfigurationPropertyState.PRESENT);
+  }
+
+  /** With a variable such as GAVEL_DATABASES_BANKA_URL, Spring also binds bank_a as banka. */
+  private static Map<String, Resource> removeAliases(Map<String, Resource> bound) {
+    Map<String, Resource> databases = new LinkedHashMap<>(bound);
+    bound.forEach((name, database) -> {
+      String alias = name.replaceAll("[-_]", "").toLowerCase(Locale.ROOT);
+      if (!alias.equals(name)) {
+        databases.remove(alias, database);
+      }
+    });
+    return databases;
   }
 
   private static void checkDatabase(String key, Resource database) {
