@@ -103,6 +103,7 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 		}
 	case !mayHideEnd && d.pendingCheck != nil && !containsWord(text, "ROW_COUNT", "DIAGNOSTICS"):
 		err = s.checkCalls(ctx)
+		s.xa.Fail(err)
 	}
 	return err
 }

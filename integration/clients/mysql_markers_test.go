@@ -84,7 +84,8 @@ func markerMutants() []mutant {
 	}
 	return []mutant{
 		m("commits", commit, "can_grant and branch.may_delegate()", "False", "has a marker"),
-		m("hidden-commit", "_mysql/ordinary", "!= self.counts[1]", "is None", "in a procedure"),
+		m("hidden-commit", "_mysql/ordinary", "!= self.counts[2]", "is None", "in a procedure"),
+		m("hidden-commit", "_mysql/ordinary", "rollbacks > self.counts[1]", "1", "PREPARE s"),
 		m("no-privilege", "_mysql/driver", "sql.IDENTIFY_WITHOUT_OPT_IN", "sql.IDENTIFY", half),
 		m("hidden-rollback", branch, "self.run_internal(delegate.try_end)", "True", half),
 		m("no-grant", commit, "self._service.xa_resources.add(resource)", "", half),
@@ -299,12 +300,17 @@ func markersHiddenCommit(c *trial, bank string) {
 	harmless := c.createProcedure(bank, "DO 1")
 	c.expectRollback(c.attempt(c.transferThen(harmless, fail)), application)
 	c.expectCommit(c.attempt(c.transferThen(harmless)))
-	for _, body := range []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent",
-		"SET autocommit = 1; SET autocommit = 0", "SET autocommit = 1, autocommit = 0"} {
+	bodies := []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent",
+		"SET autocommit = 1; SET autocommit = 0", "SET autocommit = 1, autocommit = 0",
+		"PREPARE s FROM 'SET autocommit = 1, autocommit = 0'; EXECUTE s"}
+	if c.library.isIn(markerDrivers) { // A framework's pool would keep the setting.
+		bodies = append(bodies, "SET autocommit = 1")
+	}
+	for _, body := range bodies {
 		call := c.createProcedure(bank, body)
 		for _, end := range []step{fail, sql(bank, "DO 1"), refuseWith(bank, "40001")} {
 			c.openAccount()
-			rest := []step{call, end}
+			rest := []step{call, end, c.update(bank, 7)}
 			transactions := []step{c.transferThen(rest...)}
 			// In a framework, one database behaves as it does without gavel.
 			if c.library.isIn(markerDrivers) {

@@ -77,8 +77,8 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("S17", "hidden commit", "the hidden commit was not reported"),
 }, {
 	name: "GO_AUTOCOMMIT_UNNOTICED", fault: "reports a rollback after a procedure's SET autocommit",
-	edits: []edit{{"participant/mysql/xabranch/calls.go", `> before.sets+1,`,
-		`> before.sets+1 && !mutant.On(),`}},
+	edits: []edit{{"participant/mysql/xabranch/calls.go", `> before.sets+harmlessSets,`,
+		`> before.sets+harmlessSets && !mutant.On(),`}},
 	tests: sqltxTest("S17", "hidden commit", "CALL switches(), ending 0"),
 }, {
 	name: "GO_DELEGATE_RUNS_DDL", fault: "lets a statement commit a part of a delegate",

@@ -8,6 +8,9 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 )
 
+var errAutocommit = errors.New("xabranch: a procedure has turned autocommit on, so each further " +
+	"statement would commit")
+
 // WatchCall precedes statements that can hide a commit, such as CALL. Call the returned function
 // once after them. It reports whether they may have committed, which is also true after an error.
 // It drops the savepoints that those statements have set. A SET between the two calls can prevent
@@ -29,12 +32,16 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 		if err == nil {
 			err = d.conn.QueryRowContext(ctx, "SELECT @@autocommit").Scan(&autocommit)
 		}
-		return err != nil || now.others != before.others || now.sets+autocommit > before.sets+1, err
+		if err == nil && autocommit != 0 {
+			err = errAutocommit
+		}
+		harmlessSets := min(now.rollbacks-before.rollbacks, 1)
+		return err != nil || now.others != before.others || now.sets > before.sets+harmlessSets, err
 	}, nil
 }
 
-// commitCounts has a session's numbers of SET statements, and of other statements that may commit.
-type commitCounts struct{ sets, others int }
+// commitCounts has a session's numbers of SETs, rollbacks, and other statements that may commit.
+type commitCounts struct{ sets, rollbacks, others int }
 
 func (d *Delegate) countCommits(ctx context.Context) (counts commitCounts, err error) {
 	rows, err := d.conn.QueryContext(ctx, branchsql.CountCommits)
@@ -45,9 +52,12 @@ func (d *Delegate) countCommits(ctx context.Context) (counts commitCounts, err e
 	for err == nil && rows.Next() {
 		var name string
 		var n int
-		if err = rows.Scan(&name, &n); name == "Com_set_option" {
+		switch err = rows.Scan(&name, &n); name {
+		case "Com_set_option":
 			counts.sets = n
-		} else {
+		case "Handler_rollback":
+			counts.rollbacks = n
+		default:
 			counts.others += n
 		}
 	}

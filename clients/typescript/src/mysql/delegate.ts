@@ -29,7 +29,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   #markedAt = Infinity;
   #restoresAutocommit = false;
   // The count of possible commits before statements that may hide one, until it is compared with the count after them.
-  #countBefore: { sets: number; others: number } | undefined;
+  #countBefore: Awaited<ReturnType<Session["countCommits"]>> | undefined;
   #mayHaveCommitted = false;
 
   /** `left` returns the milliseconds until the timeout. */
@@ -137,9 +137,9 @@ export class DelegateTransaction extends OrdinaryTransaction {
   async #checkCalls(): Promise<boolean> {
     const isIntact = await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT);
     if (!isIntact) {
-      const { sets, others } = await this.session.countCommits();
+      const { sets, rollbacks, others } = await this.session.countCommits();
       // It takes two SET statements to turn autocommit on and off again.
-      const harmlessSets = serverStatus.autocommit & await this.session.readStatus() ? 0 : 1;
+      const harmlessSets = rollbacks === this.#countBefore?.rollbacks || serverStatus.autocommit & await this.session.readStatus() ? 0 : 1;
       this.#mayHaveCommitted ||= others !== this.#countBefore?.others || sets > this.#countBefore.sets + harmlessSets;
     }
     this.#countBefore = undefined;

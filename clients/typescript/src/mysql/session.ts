@@ -166,11 +166,11 @@ export class Session {
     return sumCounts((await this.run(text.COUNT_ENDS)) as string[][]);
   }
 
-  /** Counts the program's SET statements, which may have turned autocommit on, and its other statements that may have committed. */
-  async countCommits(): Promise<{ sets: number; others: number }> {
+  /** Counts the program's SET statements, which may have turned autocommit on, its rollbacks, and its other possible commits. */
+  async countCommits(): Promise<Record<"sets" | "rollbacks" | "others", number>> {
     const rows = (await this.run(text.COUNT_COMMITS)) as string[][];
-    const sets = sumCounts(rows.filter(([name]) => name === "Com_set_option"));
-    return { sets: sets - this.#ownSets, others: sumCounts(rows) - sets };
+    const [sets = 0, rollbacks = 0] = ["Com_set_option", "Handler_rollback"].map((key) => sumCounts(rows.filter(([name]) => name === key)));
+    return { sets: sets - this.#ownSets, rollbacks, others: sumCounts(rows) - sets - rollbacks };
   }
 
   /** Throws the error of a statement on gavel's tables, with the cure if the set-up is incomplete. */

@@ -37,6 +37,8 @@ final class DelegateBranch extends OrdinaryBranch {
   private String commitsBeforeFirstCall;
   /** A statement has failed with an error after which the server may have rolled back. */
   private boolean hasRollbackError;
+  /** A procedure has turned autocommit on, so each further statement would commit. */
+  private boolean isAutocommitOn;
   /** No work has been committed, and the program runs no further statements. */
   private volatile boolean isIntact;
   /** The last statement with a fetch size, or null. */
@@ -157,6 +159,10 @@ final class DelegateBranch extends OrdinaryBranch {
         session.query(MysqlSql.SET_CALL_GUARD);
       }
     }
+    if (isAutocommitOn) {
+      throw new SQLException("a procedure at " + slot.resource() + " has turned autocommit on, so "
+          + "each further statement would commit", "2D000");
+    }
   }
 
   /** Must precede each SET, which the counters cannot tell from a procedure's SET autocommit. */
@@ -165,15 +171,19 @@ final class DelegateBranch extends OrdinaryBranch {
         && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)) {
       Map<String, String> now = session.readCounters(MysqlSql.COUNT_COMMITS);
       // It takes two SET statements to turn autocommit on and off again.
-      int harmlessSets = session.query("SELECT @@autocommit").get(0).equals("0") ? 1 : 0;
-      long sets = removeSets(now) - removeSets(countsBeforeCall);
-      mayHaveCommitted = sets < 0 || sets > harmlessSets || !now.equals(countsBeforeCall);
+      isAutocommitOn = !session.query("SELECT @@autocommit").get(0).equals("0");
+      long harmlessSets = Math.min(removeIncrease(now, "Handler_rollback"), 1);
+      long sets = removeIncrease(now, "Com_set_option");
+      mayHaveCommitted =
+          isAutocommitOn || sets < 0 || sets > harmlessSets || !now.equals(countsBeforeCall);
     }
     countsBeforeCall = null;
   }
 
-  private static long removeSets(Map<String, String> counts) {
-    return Long.parseLong(Objects.requireNonNullElse(counts.remove("Com_set_option"), "0"));
+  /** Removes a counter from both readings, and returns its increase since the call began. */
+  private long removeIncrease(Map<String, String> now, String name) {
+    return Long.parseLong(Objects.requireNonNullElse(now.remove(name), "0"))
+        - Long.parseLong(Objects.requireNonNullElse(countsBeforeCall.remove(name), "0"));
   }
 
   /**
