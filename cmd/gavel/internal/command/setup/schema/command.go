@@ -65,8 +65,8 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		return err
 	}
 	if o.user == "" || len(o.applications) == 0 {
-		fmt.Fprintln(io.Err, "give both --role (the coordinator's account) and --application: "+
-			"other accounts get no grants")
+		fmt.Fprintln(io.Err, "only the accounts of --role (the coordinator) and --application "+
+			"get grants")
 	}
 	for _, s := range all {
 		if !o.Apply {
