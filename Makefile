@@ -81,10 +81,10 @@ MODULES := integration/libraries integration/deploy benchmarks/plot
 QUICK   := ./... ./integration/deploy/compose ./benchmarks/plot
 TAGGED   = $(call packages_with,^//go:build integration)
 SOAKED   = $(call packages_with,^//go:build soak)
-# test-race runs these packages under the race detector. % matches the packages below a folder.
-RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./internal/relay \
+# The packages for the race detector. % matches the packages below a folder.
+RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./proto/wire/transport ./internal/relay \
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
-	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
+	$(addprefix ./participant/,kv mysql postgres remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
@@ -96,7 +96,7 @@ GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 mariadb-10.5 mariadb-10.11 \
 	gh-ost kafka kubernetes $(addprefix postgresql-,14 15 16 17 18)
 
-.PHONY: test tools test-gate test-race test-release
+.PHONY: test tools test-gate test-gate-race test-race test-release
 test: ## the quick tests, on real PostgreSQL; needs no root
 	@$(call run_tests,,$(QUICK))
 
@@ -107,9 +107,14 @@ test-gate: FIRST_TIER := integration
 test-gate: tools ## the tests with the tag integration, of all areas, without those of make test
 	@$(call run_tests,-tags=integration,$(call slow_first,$(TAGGED)))
 
-test-race: ## the SDK, replicas and their log, the servers and the relay under the race detector
+# The two skipped tests enumerate crashes, which takes minutes under the detector. MySQL's adapter has no quick tests.
+test-gate-race: tools ## the gate's part of test-race: the quick tests, and the contract of MySQL's adapter
+	@CGO_ENABLED=1 $(call run_tests,-race -skip='^TestEvery(Crash|Kill)$$',$(RACED))
+	@CGO_ENABLED=1 $(call run_tests,-race -tags=integration -run='^Test(Conformance|Delegate)$$',./participant/mysql)
+
+test-race: ## the coordinator, logs, the SDK, adapters, replicas and the relay under the race detector
 	@scripts/install-tools etcd mariadb-11.8
-	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,./txlog/pglog $(RACED))
+	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,$(call slow_first,$(RACED)))
 
 test-release: FIRST_TIER := soak
 test-release: ## what a release needs in addition to the gate: cross builds, test-race and the soak tier
