@@ -112,6 +112,11 @@ func (t resolverLock) terminateHolders(ctx context.Context, lock uint64) error {
 			return err
 		}
 		for _, h := range holders {
+			// The server reads its locks and its sessions at different moments. A holder without a
+			// role has ended or started in between, so acquire must try again.
+			if lock == uint64(t.Log) && readHolder(h).role == "" {
+				return nil
+			}
 			if err := t.checkCanTerminate(lock, readHolder(h)); err != nil {
 				return err
 			}

@@ -177,6 +177,36 @@ func TestAHolderThatIsNotOursIsLeftAlone(t *testing.T) {
 	standing(t, r.Commit, newFence(), b, txn.StandingCommitted)
 }
 
+// racingConn makes the list of a lock's holders read the schema r. The text keeps its length.
+type racingConn struct{ net.Conn }
+
+func (c racingConn) Write(b []byte) (int, error) {
+	return c.Conn.Write(bytes.ReplaceAll(b, []byte("pg_locks l LEFT JOIN pg_stat_activity"),
+		[]byte("r.list() l LEFT JOIN r.other_sessions")))
+}
+
+// The holder ends after the server has read pg_locks, and before it reads pg_stat_activity.
+func TestEndingHolderIsNotTakenForAStranger(t *testing.T) {
+	observer, holder := connect(t, srv, "postgres"), connect(t, srv, "gavel")
+	pid := holder.run(fmt.Sprintf("SELECT pg_advisory_lock(%d); SELECT pg_backend_pid()", testLog))
+	observer.run(fmt.Sprintf(`CREATE SCHEMA r;
+		CREATE FUNCTION r.list() RETURNS SETOF pg_locks LANGUAGE plpgsql AS $$ BEGIN
+			RETURN QUERY SELECT * FROM pg_locks;
+			PERFORM pg_terminate_backend(%[1]s, 60000);
+		END $$;
+		CREATE VIEW r.other_sessions AS SELECT * FROM pg_stat_activity WHERE pid <> %[1]s;
+		GRANT USAGE ON SCHEMA r TO gavel; GRANT SELECT ON r.other_sessions TO gavel`, pid))
+	defer observer.run("DROP SCHEMA r CASCADE")
+	r := openResource(t, config(srv))
+	r.Dial(func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return racingConn{conn}, err
+	})
+	if err := r.Hello(t.Context(), newFence()); err != nil {
+		t.Errorf("the lock of an ended holder was not taken: %v", err)
+	}
+}
+
 func TestRightsArePerLog(t *testing.T) {
 	first, second := openResource(t, config(srv)), openResource(t, config(srv))
 	app := connect(t, srv, "app")
