@@ -223,6 +223,6 @@ func (t *transaction) checkHiddenCommit(err error) error {
 	}
 	t.setResult(txn.Result{Outcome: txn.OutcomeUnknown, Label: t.settings.label})
 	return &InDoubtError{Resource: e.resource, Err: fmt.Errorf("a statement such as CALL may have "+
-		"committed the earlier work at this database, and all other work was rolled back: %w",
+		"committed work at this database, and any other database was rolled back: %w",
 		cmp.Or(a.Err, errors.New(a.Reason)))}
 }

@@ -273,6 +273,15 @@ func (s *delegateShop) testHiddenCommit() {
 			s.refill()
 		}
 	}
+	err := s.inTx(inOrder(s.run(takeOne, "CALL autocommits()", takeOne), func(context.Context) error {
+		s.t.Error("a statement has run with autocommit on")
+		return nil
+	}))
+	if !errors.Is(err, client.ErrInDoubt) {
+		s.t.Errorf("a statement after SET autocommit = 1: %v", err)
+	}
+	s.want(100, 99)
+	s.refill()
 	for _, next := range []func(context.Context) error{fail, lose} {
 		_ = wantAborted(s.t, s.inTx(inOrder(s.run("CALL plain()", "CALL assigns()"), next)))
 	}

@@ -69,6 +69,8 @@ func listJavaMarkerMutants() []javaMarkerMutant {
 			reconnect + "replayCommitsALoneFrameworkOnlyOnce"},
 		{"mariadb", delegate, "() && !slot.readOnly()", "() && !enlisted.readOnly()",
 			checks + "readOnlyResourceLosesNoWrite"},
+		{"mariadb", delegate, "if (isAutocommitOn)", "if (false)",
+			checks + "hiddenCommitIsReported"},
 		{"mariadb", delegate, "markedAt != null && ", "false && ",
 			reconnect + "sessionIsClosedAfterALateCommit"},
 		{"mysql", delegate, "isCommitProven ? evidence : null", "evidence",

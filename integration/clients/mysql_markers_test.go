@@ -84,8 +84,8 @@ func markerMutants() []mutant {
 	}
 	return []mutant{
 		m("commits", commit, "can_grant and branch.may_delegate()", "False", "has a marker"),
-		m("hidden-commit", "_mysql/ordinary", "!= self.counts[2]", "is None", "in a procedure"),
-		m("hidden-commit", "_mysql/ordinary", "rollbacks > self.counts[1]", "1", "PREPARE s"),
+		m("hidden-commit", "_mysql/ordinary", "!= self.counts", "is None", "in a procedure"),
+		m("hidden-commit", sql, "'temporary|savepoint", "'set_|temporary|savepoint", "autocommit"),
 		m("no-privilege", "_mysql/driver", "sql.IDENTIFY_WITHOUT_OPT_IN", "sql.IDENTIFY", half),
 		m("hidden-rollback", branch, "self.run_internal(delegate.try_end)", "True", half),
 		m("no-grant", commit, "self._service.xa_resources.add(resource)", "", half),
@@ -295,14 +295,18 @@ func markersKey(c *trial, bank string) {
 	c.expectSum(1)
 }
 
+// deadlockVictim is the part of a procedure that imitates a deadlock.
+const deadlockVictim = "ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213"
+
 // markersHiddenCommit: a procedure commits the delegate's update. The client can only report that.
 func markersHiddenCommit(c *trial, bank string) {
 	harmless := c.createProcedure(bank, "DO 1")
 	c.expectRollback(c.attempt(c.transferThen(harmless, fail)), application)
 	c.expectCommit(c.attempt(c.transferThen(harmless)))
+	const dynamic = "PREPARE s FROM 'SET autocommit = 1, autocommit = 0'; EXECUTE s"
 	bodies := []string{"COMMIT", "START TRANSACTION", "DROP TABLE IF EXISTS absent",
 		"SET autocommit = 1; SET autocommit = 0", "SET autocommit = 1, autocommit = 0",
-		"PREPARE s FROM 'SET autocommit = 1, autocommit = 0'; EXECUTE s"}
+		dynamic, dynamic + "; DO (SELECT count(*) FROM acct); " + deadlockVictim}
 	if c.library.isIn(markerDrivers) { // A framework's pool would keep the setting.
 		bodies = append(bodies, "SET autocommit = 1")
 	}
@@ -335,17 +339,16 @@ func markersHiddenCommit(c *trial, bank string) {
 }
 
 // markersConflictAfterCall: a procedure's SET and temporary table do not commit, so a later
-// deadlock is a retryable rollback. A procedure imitates that deadlock.
+// deadlock is a retryable rollback.
 func markersConflictAfterCall(c *trial, bank string) {
 	harmless := c.createProcedure(bank, `SET @unused = 1; CREATE TEMPORARY TABLE scratch (n INT);
 		DROP TEMPORARY TABLE scratch`)
-	const victim = "SET @unused = 4; ROLLBACK; SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213"
-	deadlock := c.createProcedure(bank, victim)
+	deadlock := c.createProcedure(bank, deadlockVictim)
 	o := c.attempt(c.transferThen(harmless, sql(bank, "SET @unused = 2"), deadlock))
 	c.expectRollback(o)
 	c.expectState(o, "40001", true)
-	// Within the victim, two SET statements could have turned autocommit on and off.
-	o = c.attempt(c.transferThen(c.createProcedure(bank, "SET @unused = 3; "+victim)))
+	// Within the victim, one SET could have turned autocommit on and off.
+	o = c.attempt(c.transferThen(c.createProcedure(bank, "SET @unused = 3; "+deadlockVictim)))
 	c.expectRollback(o, heuristic, inDoubt)
 	// The check of a procedure keeps the program's savepoints, and the procedure's FOUND_ROWS().
 	count := c.createProcedure(bank, `SELECT SQL_CALC_FOUND_ROWS 1 INTO @unused

@@ -167,7 +167,7 @@ func pythonMarkerMutants() []mutant {
 		m(commit, "self._try_delegate(branch, enlistment)", "pass", "test_only_the_second"),
 		m(branch, "not self.run_internal(delegate.try_end)", "False", "test_deadlock_before"),
 		m(ordinary, "CANNOT_COMMIT.match(statement)", "True", "test_hidden_commit"),
-		m(ordinary, "!= self.counts[2]", "is None", "test_hidden_commit"),
+		m(ordinary, "!= self.counts", "is None", "test_hidden_commit"),
 		m(guard, "self.continue_text(delegate.check_calls)", "pass", "test_deadlock_after"),
 		m(ordinary, "self.check_calls()\n        self._", "self._", "test_deadlock_after"),
 		m(guard, "self.driver.is_autocommit()", "False", "test_autocommit_of_a_procedure"),

@@ -25,6 +25,8 @@ func exemptTests() map[string][]string {
 			"test_mode_before_the_first_join_is_refused",
 			// Only XA keeps a procedure from committing. See the row markers-hidden-commit.
 			"test_procedure_with_its_own_transaction_rolls_back", "test_swallowed_ddl_rolls_back",
+			// The procedure's SET could have committed, so its deadlock is an unknown outcome.
+			"test_swallowed_deadlock_is_retryable",
 		},
 		"0.6.0/NativeChecks+markers": {"procedureCannotHideItsOwnTransaction"},
 		"0.4.0/python": {

@@ -77,9 +77,16 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("S17", "hidden commit", "the hidden commit was not reported"),
 }, {
 	name: "GO_AUTOCOMMIT_UNNOTICED", fault: "reports a rollback after a procedure's SET autocommit",
-	edits: []edit{{"participant/mysql/xabranch/calls.go", `> before.sets+harmlessSets,`,
-		`> before.sets+harmlessSets && !mutant.On(),`}},
+	edits: []edit{{"participant/mysql/xabranch/calls.go", `counters += name + count`,
+		`if name != "Com_set_option" || !mutant.On() {
+			counters += name + count
+		}`}},
 	tests: sqltxTest("S17", "hidden commit", "CALL switches(), ending 0"),
+}, {
+	name: "GO_RUNS_WITH_AUTOCOMMIT", fault: "runs statements after a procedure's SET autocommit = 1",
+	edits: []edit{{"participant/mysql/xabranch/calls.go", `autocommit != 0 {`,
+		`autocommit != 0 && !mutant.On() {`}},
+	tests: sqltxTest("S17", "hidden commit", "has run with autocommit on"),
 }, {
 	name: "GO_DELEGATE_RUNS_DDL", fault: "lets a statement commit a part of a delegate",
 	edits: []edit{{delegateSession, `case ends:`, `case ends && !mutant.On():`}},

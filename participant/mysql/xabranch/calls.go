@@ -35,31 +35,21 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 		if err == nil && autocommit != 0 {
 			err = errAutocommit
 		}
-		harmlessSets := min(now.rollbacks-before.rollbacks, 1)
-		return err != nil || now.others != before.others || now.sets > before.sets+harmlessSets, err
+		return err != nil || now != before, err
 	}, nil
 }
 
-// commitCounts has a session's numbers of SETs, rollbacks, and other statements that may commit.
-type commitCounts struct{ sets, rollbacks, others int }
-
-func (d *Delegate) countCommits(ctx context.Context) (counts commitCounts, err error) {
+// countCommits returns the session's counters of the statements that may commit, as one text.
+func (d *Delegate) countCommits(ctx context.Context) (string, error) {
 	rows, err := d.conn.QueryContext(ctx, branchsql.CountCommits)
 	if err != nil {
-		return counts, fmt.Errorf("xabranch: read the session's counters: %w", err)
+		return "", fmt.Errorf("xabranch: read the session's counters: %w", err)
 	}
 	defer rows.Close()
+	var counters, name, count string
 	for err == nil && rows.Next() {
-		var name string
-		var n int
-		switch err = rows.Scan(&name, &n); name {
-		case "Com_set_option":
-			counts.sets = n
-		case "Handler_rollback":
-			counts.rollbacks = n
-		default:
-			counts.others += n
-		}
+		err = rows.Scan(&name, &count)
+		counters += name + count
 	}
-	return counts, errors.Join(err, rows.Err())
+	return counters, errors.Join(err, rows.Err())
 }

@@ -185,6 +185,10 @@ final class MarkerChecks {
       }), context);
       transfer.expect(0, 3, context);
     }
+    assertThrows(HeuristicException.class, () -> new Transfer().run(GAVEL, pool, connection -> {
+      Banks.run(connection, "CALL switches()");
+      assertThrows(SQLException.class, () -> Banks.run(connection, "DO 1"), "autocommit is on");
+    }));
   }
 
   private static Class<? extends Connection> findDriverType() {

@@ -33,8 +33,8 @@ class DelegateTransaction(UnnamedTransaction):
     name: BranchName | None = None
     #: A statement has run that may commit. A watched stored program counts only after `check_calls`.
     may_have_committed = False
-    #: The numbers of SETs, rollbacks and other possible commits, from `watch_calls` until `check_calls` succeeds.
-    counts: tuple[int, int, int] | None = None
+    #: The result of COUNT_COMMITS, from `watch_calls` until `check_calls` succeeds.
+    counts: Sequence[str] | None = None
     _restores_autocommit = False
     # A step has failed that relies on the cached facts about the server.
     _doubts_server = False
@@ -63,7 +63,7 @@ class DelegateTransaction(UnnamedTransaction):
         driver.run_command(sql.SET_GUARD)
 
     def record_text(self, text: str, statements: list[str]) -> None:
-        """Must come before the program's text is sent. Without backslash escapes, its statements may be others."""
+        """Must precede the text. If backslash escapes are off, the server may split it into other statements."""
         for statement in statements:
             if not (CANNOT_COMMIT.match(statement) or (self.counts and PROGRAM.match(statement))):
                 self.may_have_committed = True
@@ -71,22 +71,15 @@ class DelegateTransaction(UnnamedTransaction):
 
     def watch_calls(self) -> None:
         """Precedes a stored program. Without it, a later deadlock could not be told from the program's commit."""
-        counts = self._count_commits()
+        counts = self._driver.run(sql.COUNT_COMMITS)
         self._driver.run_command(sql.SET_CALL_GUARD)
         self.counts = counts
 
     def check_calls(self) -> None:
         """Must precede each SET, which would count. It drops the savepoints that the stored programs have set."""
         if self.counts and not self.has_ended and not self._driver.try_run(sql.CHECK_CALL_GUARD, sql.UNKNOWN_SAVEPOINT):
-            sets, rollbacks, others = self._count_commits()
-            sets += int(self._driver.run("SELECT @@autocommit")[0])  # It takes two SETs to turn it on and off.
-            self.may_have_committed |= others != self.counts[2] or sets > self.counts[0] + (rollbacks > self.counts[1])
+            self.may_have_committed |= self._driver.run(sql.COUNT_COMMITS) != self.counts
         self.counts = None
-
-    def _count_commits(self) -> tuple[int, int, int]:
-        values = self._driver.run(sql.COUNT_COMMITS)
-        counts = dict(zip(values[::2], map(int, values[1::2])))
-        return counts.pop("Com_set_option", 0), counts.pop("Handler_rollback", 0), sum(counts.values())
 
     def is_uncommitted(self) -> bool:
         """Reports whether none of the work can have committed. Only ROLLBACK may follow."""

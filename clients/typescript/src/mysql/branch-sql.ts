@@ -135,12 +135,12 @@ export const SET_CALL_GUARD =
 export const CHECK_CALL_GUARD =
   "RELEASE SAVEPOINT gavel_call";
 
-/** Counts rollbacks, SETs and statements that may commit. */
+/** Counts statements that may commit, including each SET. */
 export const COUNT_COMMITS =
-  "SHOW SESSION STATUS WHERE Variable_name IN ('Com_commit', 'Handler_rollback') OR Value " +
-  "<> '0' AND Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|" +
-  "signal|^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|" +
-  "compound|stmt|prepare|execute|dealloc|empty|admin|change_db)'";
+  "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND " +
+  "Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal|" +
+  "^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt|" +
+  "prepare|execute|dealloc|empty|admin|change_db)'";
 
 /**
  * Takes server_id, session and the mark of the server's run. It fails with

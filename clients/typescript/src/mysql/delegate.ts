@@ -29,7 +29,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   #markedAt = Infinity;
   #restoresAutocommit = false;
   // The count of possible commits before statements that may hide one, until it is compared with the count after them.
-  #countBefore: Awaited<ReturnType<Session["countCommits"]>> | undefined;
+  #countBefore: number | undefined;
   #mayHaveCommitted = false;
 
   /** `left` returns the milliseconds until the timeout. */
@@ -136,12 +136,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   /** Reports whether the call's guard was intact. It drops the savepoints that the procedures have set. */
   async #checkCalls(): Promise<boolean> {
     const isIntact = await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT);
-    if (!isIntact) {
-      const { sets, rollbacks, others } = await this.session.countCommits();
-      // It takes two SET statements to turn autocommit on and off again.
-      const harmlessSets = rollbacks === this.#countBefore?.rollbacks || serverStatus.autocommit & await this.session.readStatus() ? 0 : 1;
-      this.#mayHaveCommitted ||= others !== this.#countBefore?.others || sets > this.#countBefore.sets + harmlessSets;
-    }
+    this.#mayHaveCommitted ||= !isIntact && (await this.session.countCommits()) !== this.#countBefore;
     this.#countBefore = undefined;
     return isIntact;
   }

@@ -162,15 +162,14 @@ export class Session {
   }
 
   /** Counts the session's BEGIN, COMMIT, ROLLBACK and DDL statements, including those that have failed in a procedure. */
-  async countBoundaries(): Promise<number> {
-    return sumCounts((await this.run(text.COUNT_ENDS)) as string[][]);
+  async countBoundaries(query = text.COUNT_ENDS): Promise<number> {
+    const rows = await this.run(query);
+    return (rows as string[][]).reduce((sum, [, count]) => sum + Number(count), 0);
   }
 
-  /** Counts the program's SET statements, which may have turned autocommit on, its rollbacks, and its other possible commits. */
-  async countCommits(): Promise<Record<"sets" | "rollbacks" | "others", number>> {
-    const rows = (await this.run(text.COUNT_COMMITS)) as string[][];
-    const [sets = 0, rollbacks = 0] = ["Com_set_option", "Handler_rollback"].map((key) => sumCounts(rows.filter(([name]) => name === key)));
-    return { sets: sets - this.#ownSets, rollbacks, others: sumCounts(rows) - sets - rollbacks };
+  /** Counts the program's statements that may have committed. That includes each SET, which may have turned autocommit on. */
+  async countCommits(): Promise<number> {
+    return (await this.countBoundaries(text.COUNT_COMMITS)) - this.#ownSets;
   }
 
   /** Throws the error of a statement on gavel's tables, with the cure if the set-up is incomplete. */
@@ -271,8 +270,6 @@ export function runQuery(connection: Connection, sql: string, send = (command: C
     send(type.createQuery({ sql, ...asStrings }, undefined, (error, result) => (error ? reject(error) : resolve(result)), connection.config));
   });
 }
-
-const sumCounts = (rows: string[][]): number => rows.reduce((sum, [, count]) => sum + Number(count), 0);
 
 function ignoreNoAccess(error: unknown): undefined {
   if (!text.NO_ACCESS.includes(errorNumber(error))) throw error;

@@ -24,8 +24,7 @@
 // A deadlock removes the guard, as a commit does. So the client checks a procedure before the next
 // statement can deadlock. An intact call guard or equal counts prove that it has not committed.
 // The guard comes first, because the count would replace the procedure's FOUND_ROWS().
-// The counts may differ by one SET, as for dynamic SQL, if autocommit is still off and the server
-// has counted a rollback. Turning autocommit on and off takes two SETs, except in dynamic SQL.
+// Even one SET prevents that proof, because dynamic SQL can turn autocommit on and off with it.
 package branchsql
 
 import "strings"
@@ -118,8 +117,7 @@ const (
 
 	// The server cannot tell SET autocommit from another SET, nor MySQL a temporary table from a
 	// permanent table. So only statements that never commit are left out.
-	CountCommits = `SHOW SESSION STATUS WHERE Variable_name IN ('Com_commit', ` +
-		`'Handler_rollback') OR Value <> '0' ` +
+	CountCommits = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
 		`AND Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal` +
 		`|^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt` +
 		`|prepare|execute|dealloc|empty|admin|change_db)'`
@@ -203,7 +201,7 @@ func Texts() []Constant[string] {
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
 		{"SET_CALL_GUARD", SetCallGuard, "Precedes a statement that can hide a commit."},
 		{"CHECK_CALL_GUARD", CheckCallGuard, "Fails if the transaction has ended since then."},
-		{"COUNT_COMMITS", CountCommits, "Counts rollbacks, SETs and statements that may commit."},
+		{"COUNT_COMMITS", CountCommits, "Counts statements that may commit, including each SET."},
 		{"KILL_SESSION", KillSession, "Takes server_id, session and the mark of the server's " +
 			"run. It fails with UNKNOWN_SESSION at another server, and after a restart."},
 		{"COUNT_ENDS", CountEnds, "Counts statements that XA refuses, even within a procedure."},

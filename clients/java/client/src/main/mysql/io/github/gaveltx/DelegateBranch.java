@@ -6,7 +6,6 @@ import java.util.Base64;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 
@@ -169,21 +168,10 @@ final class DelegateBranch extends OrdinaryBranch {
   private void checkCalls() throws SQLException {
     if (countsBeforeCall != null && !mayHaveCommitted
         && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)) {
-      Map<String, String> now = session.readCounters(MysqlSql.COUNT_COMMITS);
-      // It takes two SET statements to turn autocommit on and off again.
       isAutocommitOn = !session.query("SELECT @@autocommit").get(0).equals("0");
-      long harmlessSets = Math.min(removeIncrease(now, "Handler_rollback"), 1);
-      long sets = removeIncrease(now, "Com_set_option");
-      mayHaveCommitted =
-          isAutocommitOn || sets < 0 || sets > harmlessSets || !now.equals(countsBeforeCall);
+      mayHaveCommitted = !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall);
     }
     countsBeforeCall = null;
-  }
-
-  /** Removes a counter from both readings, and returns its increase since the call began. */
-  private long removeIncrease(Map<String, String> now, String name) {
-    return Long.parseLong(Objects.requireNonNullElse(now.remove(name), "0"))
-        - Long.parseLong(Objects.requireNonNullElse(countsBeforeCall.remove(name), "0"));
   }
 
   /**
@@ -416,8 +404,8 @@ final class DelegateBranch extends OrdinaryBranch {
 
   @Override
   HeuristicException heuristic() {
-    return new HeuristicException("earlier work at " + slot.resource() + " may have been "
-        + "committed, for example by a stored procedure, and changes may remain there; the rest "
+    return new HeuristicException("work at " + slot.resource() + " may have been committed, "
+        + "for example by a stored procedure, and changes may remain there; any other database "
         + "was rolled back", transaction.id());
   }
 

@@ -141,12 +141,12 @@ final class MysqlSql {
   static final String CHECK_CALL_GUARD =
       "RELEASE SAVEPOINT gavel_call";
 
-  /** Counts rollbacks, SETs and statements that may commit. */
+  /** Counts statements that may commit, including each SET. */
   static final String COUNT_COMMITS =
-      "SHOW SESSION STATUS WHERE Variable_name IN ('Com_commit', 'Handler_rollback') OR Value "
-      + "<> '0' AND Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|"
-      + "signal|^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|"
-      + "compound|stmt|prepare|execute|dealloc|empty|admin|change_db)'";
+      "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND "
+      + "Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal|"
+      + "^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt|"
+      + "prepare|execute|dealloc|empty|admin|change_db)'";
 
   /** Counts statements that XA refuses, even within a procedure. */
   static final String COUNT_ENDS =
