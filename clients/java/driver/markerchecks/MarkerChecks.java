@@ -185,10 +185,12 @@ final class MarkerChecks {
       }), context);
       transfer.expect(0, 3, context);
     }
-    assertThrows(HeuristicException.class, () -> new Transfer().run(GAVEL, pool, connection -> {
+    Transfer transfer = new Transfer();
+    assertThrows(HeuristicException.class, () -> transfer.run(GAVEL, pool, connection -> {
       Banks.run(connection, "CALL switches()");
-      assertThrows(SQLException.class, () -> Banks.run(connection, "DO 1"), "autocommit is on");
+      transfer.credit(connection);
     }));
+    transfer.expect(0, 1, "a statement after SET autocommit = 1");
   }
 
   private static Class<? extends Connection> findDriverType() {
