@@ -195,6 +195,7 @@ type lateGreeter struct {
 
 func (g *lateGreeter) Hello(ctx context.Context, f txn.Fence) error {
 	if !g.asked.Swap(true) {
+		<-time.After(time.Millisecond) // The test's Begin must come before the failure.
 		return errDown
 	}
 	return g.remembering.Hello(ctx, f)

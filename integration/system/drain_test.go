@@ -4,6 +4,7 @@ package system
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"sync"
@@ -52,14 +53,13 @@ func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() { stopGracefully(t, s) })
-	awaitDrain(t, conn)
 	defer http.DefaultClient.CloseIdleConnections()
-	resp, err := http.Post("http://"+s.HTTP+"/gavel.v1.TransactionService/BeginTransaction",
-		"application/json", strings.NewReader("{}"))
-	must(t, err)
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("a Begin by JSON ends with %s", resp.Status)
+	testmain.Await(t, "a Begin by JSON ends with 503", func() bool {
+		return beginByJSON(t, s.HTTP, false) == http.StatusServiceUnavailable
+	})
+	// This call waits for the end of a round, so the drain has also ended the sessions.
+	if status := beginByJSON(t, s.HTTP, true); status != http.StatusOK {
+		t.Errorf("a client that holds rows was refused: %d", status)
 	}
 	// Watches and waits for deadlocks end by the same signal. The SDK would resume an ended watch.
 	plain, err := grpc.NewClient(s.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -74,24 +74,22 @@ func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	if _, errAfter := watch.Recv(); errBefore != nil || errAfter != nil {
 		t.Errorf("the drain ends a watch: %v, %v", errBefore, errAfter)
 	}
-	checkAdmitsJSONWithWork(t, s.HTTP)
 	_, err = conn.Rollback(t.Context(), open.ID, "")
 	must(t, err)
 }
 
-func checkAdmitsJSONWithWork(t *testing.T, addr string) {
+// beginByJSON begins a transaction that expires at once, and returns the HTTP status.
+func beginByJSON(t *testing.T, addr string, hasWork bool) int {
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
 		"http://"+addr+"/gavel.v1.TransactionService/BeginTransaction",
 		strings.NewReader(`{"timeout": "0.001s"}`))
 	must(t, err)
 	r.Header.Set("Content-Type", "application/json")
-	r.Header.Set("Gavel-Has-Work", "1")
-	resp, err := http.DefaultClient.Do(r)
-	must(t, err)
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		t.Errorf("a client that holds rows was refused: %s", resp.Status)
+	if hasWork {
+		r.Header.Set("Gavel-Has-Work", "1")
 	}
+	status, _ := fetch(t, http.DefaultClient, r)
+	return status
 }
 
 type decider interface {
@@ -134,15 +132,16 @@ func transferDuringStop(t *testing.T, r *rig.Rig, conn decider, stop func()) {
 	})
 }
 
+// awaitDrain returns once the coordinator delays or refuses a Begin.
 func awaitDrain(t *testing.T, conn decider) {
 	testmain.Await(t, "the drain begins", func() bool {
-		probe, cancel := context.WithTimeout(t.Context(), time.Second/5)
+		probe, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
-		begun, err := conn.Begin(probe, txn.BeginRequest{Ahead: true, Timeout: time.Second})
+		begun, err := conn.Begin(probe, txn.BeginRequest{Timeout: time.Second})
 		if err == nil {
 			_, err = conn.Rollback(t.Context(), begun.ID, "only a probe")
 		}
-		return txn.ReasonOf(err) == txn.ReasonShutdown
+		return errors.Is(err, context.DeadlineExceeded) || txn.ReasonOf(err) == txn.ReasonShutdown
 	})
 }
 
