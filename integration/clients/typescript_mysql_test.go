@@ -102,7 +102,8 @@ func nodeMySQLProgramMutants() []mutant {
 	const reused = "the sessions are reused"
 	m := nodeMutant
 	return []mutant{
-		m("pg: each inner", variables, "await this.#switchTo(borrowers);", "", differs),
+		m("pg: each inner", variables, "await this.#switchTo(borrowers);", "",
+			"would return the result of another statement"),
 		m("typeorm: each inner", borrowers, "loan.run(async () => await callback())", "callback()",
 			differs),
 		m("each way to assign", variables, "isTarget ||= ", "void ", "INTO @zero"),
