@@ -52,12 +52,13 @@ final class DeferredChecks extends GuardChecks {
 
   @Test
   void secondDatabaseStartsTheTimer() throws SQLException {
-    try (Transaction tx = gavel.begin(options().withDeferredTimeout(Duration.ofMillis(300)))) {
+    // The timeout must outlast the join, which would otherwise fail without a timer.
+    try (Transaction tx = gavel.begin(options().withDeferredTimeout(Duration.ofSeconds(3)))) {
       Connection first = tx.join("bank_a", a);
       write(first, entry);
       AbortedException error = assertThrows(AbortedException.class, () -> {
         tx.join("bank_b", b);
-        query(first, "SELECT pg_sleep(5)");
+        query(first, "SELECT pg_sleep(10)");
       });
       assertTrue(error.isTimeout());
     }
