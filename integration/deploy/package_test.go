@@ -46,7 +46,7 @@ func TestPackage(t *testing.T) {
 		r := newBanks(t, rig.Config{Gavel: m.path("/usr/bin/gavel")})
 		flags := []string{"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"}
 		for _, d := range r.Databases {
-			t.Setenv(strings.Replace(strings.ToUpper(d.Name), "BANK", "COORD", 1), d.ResourceURL())
+			t.Setenv(strings.ToUpper(d.Name), d.ResourceURL())
 			flags = append(flags, "--execute", d.Name+"="+d.FlagURL(rig.AppRole))
 		}
 		address := serve(t, m.coordinator(flags...))

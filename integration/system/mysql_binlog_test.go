@@ -4,6 +4,7 @@ package system
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,6 +45,10 @@ func TestBinaryLogShowsBranches(t *testing.T) {
 // prepared branch again after a crash. Recovery would roll that branch back, so the clients use two
 // phases at such a server.
 func TestMariaDBLogUndoesOnePhaseCommit(t *testing.T) {
+	// With its files in /dev/shm, the server loses no commit in a kill.
+	if strings.HasPrefix(os.TempDir(), "/dev/shm") {
+		t.Setenv("TMPDIR", "/tmp")
+	}
 	s := startMySQLPrimary(t, "mariadb-11.8", true)
 	root := connectMySQL(t, s, "root")
 	// A background write of InnoDB's log can save the commit before the kill.
