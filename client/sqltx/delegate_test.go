@@ -273,7 +273,8 @@ func (s *delegateShop) testHiddenCommit() {
 			s.refill()
 		}
 	}
-	err := s.inTx(inOrder(s.run(takeOne, "CALL autocommits()", takeOne), func(context.Context) error {
+	switchThenWrite := s.run(takeOne, "CALL autocommits()", takeOne)
+	err := s.inTx(inOrder(switchThenWrite, func(context.Context) error {
 		s.t.Error("a statement has run with autocommit on")
 		return nil
 	}))

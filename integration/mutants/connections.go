@@ -66,7 +66,7 @@ var connectionMutants = []mutant{{
 		`|| !old.Control.hasEnded.Load() || mutant.On()`}},
 	tests: []test{{"L1", "TestListingReplacesTerminatedControlSession", "a new control session"}},
 }, {
-	name: "ENDED_HOLDER_IS_STRANGER", fault: "gives up if the resolver lock's holder has just ended",
+	name: "ENDED_HOLDER_IS_STRANGER", fault: "gives up if the lock's holder has just ended",
 	edits: []edit{{"participant/postgres/resolver_lock.go", `.role == "" {`,
 		`.role == "" && !mutant.On() {`}},
 	tests: []test{{"L1", "TestEndingHolderIsNotTakenForAStranger", "was not taken"}},

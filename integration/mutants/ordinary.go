@@ -83,7 +83,7 @@ var ordinaryMutants = []mutant{{
 		}`}},
 	tests: sqltxTest("S17", "hidden commit", "CALL switches(), ending 0"),
 }, {
-	name: "GO_RUNS_WITH_AUTOCOMMIT", fault: "runs statements after a procedure's SET autocommit = 1",
+	name: "GO_RUNS_WITH_AUTOCOMMIT", fault: "runs statements after a procedure's autocommit",
 	edits: []edit{{"participant/mysql/xabranch/calls.go", `autocommit != 0 {`,
 		`autocommit != 0 && !mutant.On() {`}},
 	tests: sqltxTest("S17", "hidden commit", "has run with autocommit on"),

@@ -22,8 +22,8 @@ func searchFor(b txn.BranchStatus, f txn.BranchFacts) (query string, notes []str
 				"only the database, user, session and time of a committed branch, until gavel " +
 				"removes that record. The transaction number is that of this record.",
 			"If the server keeps a binary log, mariadb-binlog -v or mysqlbinlog -v prints the " +
-				"changed rows. A delegate's rows are in the transaction that inserts this record. " +
-				"Those of an XA branch come after: XA START " + b.Name.XID()}
+				"changed rows. A delegate's rows are in the transaction that inserts this " +
+				"record. Those of an XA branch come after: XA START " + b.Name.XID()}
 	case f.Kind == "kv":
 		return "", []string{"The store cannot list the keys that a transaction has changed. Use " +
 			"the application's own records."}
