@@ -24,7 +24,7 @@ var groupMutants = []mutant{{
 	edits: []edit{{"client/pgxtx/group_branch.go", `	if !b.needsUndo {`,
 		`	if !b.needsUndo || mutant.On() &&
 		b.pgConn().TxStatus() == 'T' {`}},
-	tests: []test{{"S1", "TestAnswersAreThoseOfOneOrder", "with balances"}},
+	tests: []test{{"S1", "TestFailingMemberFailsNoOther", "alice has"}},
 }, {
 	name: "MEMBER_UNCHECKED", fault: "leaves the constraints of a member deferred",
 	edits: []edit{{"client/pgxtx/group_bind.go", `if b.catalog.HasDeferrable {`,
