@@ -402,3 +402,86 @@ ONCE_MODE_PATTERN = (
 END_PATTERN = (
     "(?:COMMIT|END|PREPARE\\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\\s+\\w+)?\\s+TO\\b))\\b"
 )
+
+#: Finds a sign that a whole text may change a setting.
+MAY_SET_PATTERN = (
+    "set_config|(?:^|[;/\\n\\r])[^\\S\\n\\r]*(?:SET|RESET|ROLLBACK)\\b"
+)
+
+#: Matches SET or RESET. The groups are LOCAL and the name.
+SET_PATTERN = (
+    "(?:RE)?SET\\b\\s*(?:(LOCAL)\\b\\s*)?(?:SESSION\\b\\s*){0,2}(TIME\\s+ZONE|XML\\s+OPTION|"
+    "(?:\"[^\"]+\"|[^\\x00-#%-/:-@\\[-^\\x60{-\\x7f]+)(?:\\s*\\.\\s*(?:\"[^\"]+\"|"
+    "[^\\x00-#%-/:-@\\[-^\\x60{-\\x7f]+)){0,15})"
+)
+
+#: Matches a rollback to a savepoint.
+ROLLBACK_TO_PATTERN = (
+    "ROLLBACK(?:\\s+\\w+)?\\s+TO\\b"
+)
+
+#: Finds set_config at the end of the text before a "(".
+SET_CONFIG_PATTERN = (
+    "\\bset_config\"?\\s*$"
+)
+
+#: Matches a simple argument. The groups are a string, a word and the n of $n.
+ARGUMENT_PATTERN = (
+    "[\\s(]*(?:CAST[\\s(]+)?(?:(?:E?'|\\$\\w*\\$)([^'$\\\\]*)(?:'|\\$\\w*\\$)|(TRUE|FALSE|NULL|[01])|"
+    "\\$(\\d{1,5}))[\\s)]*(?:(?:::|AS\\b)[\\w\\s.\":()]*)?$"
+)
+
+#: Matches a value of is_local that is false or null.
+FALSE_PATTERN = (
+    "\\s*(?:[fn0]|of)"
+)
+
+#: Matches a name that the clients leave alone.
+IGNORED_SETTING_PATTERN = (
+    "gavel\\.|(?:transaction(?:_\\w+)?|characteristics|constraints|seed|temp_buffers)$"
+)
+
+#: Matches a setting that the guard limits.
+TIMEOUT_SETTING_PATTERN = (
+    "(?:statement|idle_in_transaction_session)_timeout$"
+)
+
+#: Matches a setting for which SET quotes each literal.
+LIST_SETTING_PATTERN = (
+    "(?:search_path|temp_tablespaces|(?:local|session)_preload_libraries)$"
+)
+
+#: Finds an item of such a list. The group is in quotes.
+LIST_ITEM_PATTERN = (
+    "\"((?:[^\"]|\"\")*)\"|[^\\s,]+"
+)
+
+#: Keeps a failed SHOW_SETTING from failing the transaction.
+BEGIN_READ = (
+    "SAVEPOINT gavel_setting"
+)
+
+#: Lets SHOW_SETTING read a custom setting without a value.
+DEFINE_SETTING = (
+    "SET LOCAL $1 TO DEFAULT"
+)
+
+#: Follows DEFINE_SETTING, and an error after BEGIN_READ.
+UNDO_READ = (
+    "ROLLBACK TO SAVEPOINT gavel_setting"
+)
+
+#: Returns the value of a setting.
+SHOW_SETTING = (
+    "SHOW $1"
+)
+
+#: Ends BEGIN_READ.
+END_READ = (
+    "RELEASE SAVEPOINT gavel_setting"
+)
+
+#: Takes a name, and a literal or a list of literals.
+WRITE_SETTING = (
+    "SET LOCAL $1 = $2"
+)

@@ -6,7 +6,7 @@ import { splitStatements } from "../base/scanner.js";
 import type { Token } from "../base/scanner.js";
 import * as patterns from "./branch-sql.js";
 
-const atStart = (pattern: string) => new RegExp(`^(?:${pattern})`, "i");
+export const atStart = (pattern: string) => new RegExp(`^(?:${pattern})`, "i");
 
 const delimiter = new RegExp(`${patterns.DELIMITER_PATTERN}|$`, "g");
 const escaped = new RegExp(patterns.ESCAPED_PATTERN, "y");

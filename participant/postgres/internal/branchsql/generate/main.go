@@ -52,7 +52,8 @@ var (
 )
 
 func listConstants(omitted []string) []branchsql.Constant {
-	return slices.DeleteFunc(append(branchsql.Statements(), branchsql.Patterns()...),
+	return slices.DeleteFunc(
+		slices.Concat(branchsql.Statements(), branchsql.Patterns(), branchsql.Settings()),
 		func(c branchsql.Constant) bool { return slices.Contains(omitted, c.Name) })
 }
 
