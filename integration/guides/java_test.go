@@ -92,5 +92,6 @@ func TestMySQL(t *testing.T) {
 	if stock.Exec(t.Context(), forbidOptIn) == nil {
 		t.Error("the database has not opted in")
 	}
+	r.replace("'shop'", "'stock'")
 	r.must(stock.Exec(t.Context(), r.expand("{{mysql.md: DELETE FROM gavel.branch}}"), forbidOptIn))
 }
