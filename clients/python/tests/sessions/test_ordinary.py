@@ -14,13 +14,14 @@ from unittest import mock
 
 import psycopg
 import psycopg2
-from banks import A
+from banks import A, url
 from shop import MODELS, Invoice, Order, Shop, clear_tables, run_in_greenlet
-from sqlalchemy import event, exc, insert, text, util
+from sqlalchemy import create_engine, event, exc, insert, inspect, text, util
 from wire import Wire, trace_psycopg
 
 import gavel
 import gavel.psycopg2
+import gavel.sqlalchemy
 from gavel._branch.watchdog import watchdog
 
 IDLE_LIMIT = "idle_in_transaction_session_timeout"
@@ -193,6 +194,28 @@ class Ordinary(Drivers):
         raw = psycopg.connect(A)
         self.connect(creator=lambda: raw)
         self.expect_guard(raw.pgconn)
+
+    def test_earlier_connection_is_guarded_only_while_its_handle_is_shared(self) -> None:
+        wire = self.enterContext(Wire(A))
+        for options in {}, {"creator": lambda: psycopg.connect(wire.dsn)}:
+            engine = create_engine(url(wire.dsn, "psycopg"), **options)
+            self.addCleanup(engine.dispose)
+            self.assertTrue(inspect(engine).has_table(Order.__tablename__))
+            self.enterContext(gavel.connect({"bank_a": engine}))
+
+            def is_guarded(engine: Any = engine) -> bool:
+                gc.collect()
+                wire.take_words()
+                with gavel.sqlalchemy.Session(engine) as session:
+                    send(session, "SELECT 1")
+                return "DECLARE" in wire.take_words()
+
+            self.assertFalse(is_guarded())
+            with engine.connect() as connection:
+                handles = [take_handle(connection.connection)]
+            self.assertTrue(is_guarded())
+            handles.clear()
+            self.assertFalse(is_guarded())
 
     def test_handle_of_a_proxy_cannot_commit(self) -> None:
         self.connect()

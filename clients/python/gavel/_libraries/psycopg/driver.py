@@ -65,7 +65,8 @@ class PsycopgDriver(PostgresDriver):
             _require_private_names(connection)
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
-        self._connection, self._pgconn = connection, connection.pgconn
+        # `needs_guard_from_begin` may count the references to pgconn, so no driver keeps one.
+        self._connection, self._fields = connection, vars(connection)
         self.asynchronous = isinstance(connection, AsyncConnection)
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
@@ -78,7 +79,7 @@ class PsycopgDriver(PostgresDriver):
         self._plans: PsycopgPlans = connection.wait.plans
 
     def status(self) -> Status:
-        pgconn = self._pgconn
+        pgconn = self._fields["pgconn"]
         status = _STATUSES[pgconn.transaction_status]
         return Status.ACTIVE if pgconn.pipeline_status and status not in ENDED else status
 
@@ -93,7 +94,14 @@ class PsycopgDriver(PostgresDriver):
         self._connection._autocommit = is_on  # The public setter runs a whole operation to check the status.
 
     def needs_guard_from_begin(self) -> bool:
-        return getattr(self._connection, "_gavel_has_lent_pgconn", True)
+        """A connection that was not watched from its creation may have lent pgconn, so it counts the references."""
+        fields = self._fields
+        if "_gavel_has_lent_pgconn" not in fields:
+            watch_pgconn(self._connection)
+            fields["_gavel_has_lent_pgconn"] = fields["_gavel_counts_references"] = True
+        if fields["_gavel_has_lent_pgconn"] and fields.get("_gavel_counts_references"):
+            fields["_gavel_has_lent_pgconn"] = _is_pgconn_shared(fields)
+        return bool(fields["_gavel_has_lent_pgconn"])
 
     def guard_before_lending(self, branch: UnguardedBranch) -> None:
         """Guards an ordinary transaction, because the program is about to get pgconn."""
@@ -107,7 +115,8 @@ class PsycopgDriver(PostgresDriver):
             # An attribute cannot await. This blocks the event loop once in the life of the connection.
             begin = [] if branch.has_begun else [self._build_begin()]
             branch.has_begun = branch.has_early_guard = True
-            self._pgconn.exec_("; ".join([*begin, DECLARE_GUARD]).encode())  # The adoption checks it.
+            self._fields["_gavel_counts_references"] = False  # All later transactions have their guard from BEGIN.
+            self._fields["pgconn"].exec_("; ".join([*begin, DECLARE_GUARD]).encode())  # The adoption checks it.
 
     async def begin(self) -> list[str]:
         if self.asynchronous:
@@ -144,7 +153,7 @@ class PsycopgDriver(PostgresDriver):
         return not (await self._send_query(statements))[-1].get_value(0, 0).startswith(b"read ")
 
     def get_announced_pid(self) -> int:
-        return int(self._pgconn.backend_pid)
+        return int(self._fields["pgconn"].backend_pid)
 
     async def submit(self, statement: str) -> None:
         cursor = self._connection.execute(statement, prepare=False)
@@ -229,7 +238,7 @@ class PsycopgDriver(PostgresDriver):
 
     def close(self) -> None:
         # A pool may have made close() return the connection to it.
-        self._pgconn.finish()
+        self._fields["pgconn"].finish()
 
     def _build_begin(self) -> str:
         connection, words = self._connection, ["BEGIN"]
@@ -246,7 +255,7 @@ class PsycopgDriver(PostgresDriver):
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
-        pgconn, text = self._pgconn, "; ".join(statements)
+        pgconn, text = self._fields["pgconn"], "; ".join(statements)
         pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
         if should_pause:
             await pause()
@@ -267,8 +276,14 @@ def _require_private_names(connection: Any) -> None:
     _BLOCK.require(block(connection))
 
 
+def _is_pgconn_shared(fields: dict[str, Any]) -> bool:
+    """Reports whether anything except its connection may refer to a pgconn. A cursor counts too."""
+    count, unshared = getattr(sys, "getrefcount", None), {"pgconn": object()}
+    return count is None or count(fields["pgconn"]) > count(unshared["pgconn"])
+
+
 def watch_pgconn(connection: Any) -> None:
-    """Must come before the program gets a new connection. Other connections always have their guard from BEGIN."""
+    """Records from now on whether the program takes pgconn."""
     if not hasattr(connection, "_gavel_has_lent_pgconn"):
         connection.__class__, connection._gavel_has_lent_pgconn = _derive_watched_class(connection.__class__), False
 
