@@ -17,6 +17,9 @@ type Caller struct {
 	// May reports whether the client may perform an operation on a transaction owned by principal.
 	// The coordinator's loop calls May, so it must not block. Defaults to denying all operations.
 	May func(principal string, to Act) bool
+	// MayUse reports whether the client may use a resource. The refusal of an unknown resource
+	// suggests only these resources. It does not authorize a request. Defaults to all resources.
+	MayUse func(resource string) bool
 }
 
 // Act is an operation that a client performs on a transaction.

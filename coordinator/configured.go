@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -14,20 +15,22 @@ const maxNamesInError = 10
 // checkConfigured rejects resources that are not configured, even if the log knows them: no process
 // could finish their branches. It runs in the caller's goroutine because the search for a spelling
 // suggestion is too slow for the loop.
-func (c *Coordinator) checkConfigured(resources []string) error {
+func (c *Coordinator) checkConfigured(ctx context.Context, resources []string) error {
 	for _, name := range resources {
 		if c.registry.poolOf(name) == nil {
-			return c.notConfiguredError(name)
+			return c.notConfiguredError(CallerOf(ctx), name)
 		}
 	}
 	return nil
 }
 
-func (c *Coordinator) notConfiguredError(name string) error {
-	resources := c.registry.resources()
-	names := make([]string, len(resources))
-	for i, r := range resources {
-		names[i] = r.Name
+// notConfiguredError names only the resources that the caller may use or read.
+func (c *Coordinator) notConfiguredError(caller Caller, name string) error {
+	var names []string
+	for _, r := range c.registry.resources() {
+		if caller.MayUse == nil || caller.MayUse(r.Name) || caller.ReadsAll() {
+			names = append(names, r.Name)
+		}
 	}
 	text := fmt.Sprintf("resource %.80q is not configured", name)
 	if len(name) <= txn.MaxResourceNameLen {

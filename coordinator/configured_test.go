@@ -80,7 +80,7 @@ func TestNotConfigured(t *testing.T) {
 			`the coordinator has bank_a, bank_b`,
 		"orders": `resource "orders" is not configured; the coordinator has bank_a, bank_b`,
 	} {
-		err := c.checkConfigured([]string{name})
+		err := c.checkConfigured(t.Context(), []string{name})
 		if txn.ReasonOf(err) != txn.ReasonNoResource || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
@@ -88,11 +88,22 @@ func TestNotConfigured(t *testing.T) {
 	for range maxNamesInError {
 		c.registry.list = append(c.registry.list, Resource{Name: "more"})
 	}
-	err := c.checkConfigured([]string{"orders"})
+	err := c.checkConfigured(t.Context(), []string{"orders"})
 	if !strings.Contains(err.Error(), "more, and 2 more;") {
 		t.Errorf("error %v", err)
 	}
-	if c.registry.list = nil; c.checkConfigured([]string{"orders"}) == nil {
+	if c.registry.list = nil; c.checkConfigured(t.Context(), []string{"orders"}) == nil {
 		t.Error("it takes a resource without having any")
+	}
+}
+
+func TestNotConfiguredNamesOnlyPermittedResources(t *testing.T) {
+	c := &Coordinator{}
+	c.registry.list = []Resource{{Name: "bank_a"}, {Name: "vault"}}
+	ctx := WithCaller(t.Context(), Caller{Name: "shop",
+		MayUse: func(resource string) bool { return resource == "bank_a" }})
+	const want = `resource "vaul" is not configured; the coordinator has bank_a;`
+	if err := c.checkConfigured(ctx, []string{"vaul"}); !strings.Contains(err.Error(), want) {
+		t.Errorf("%v, want %s", err, want)
 	}
 }

@@ -348,7 +348,7 @@ func (c *Coordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun,
 }
 
 func (c *Coordinator) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-	if err := c.checkConfigured(r.Resources); err != nil {
+	if err := c.checkConfigured(ctx, r.Resources); err != nil {
 		return txn.Begun{}, err
 	}
 	if r.ID.IsZero() && !c.Reachable() {

@@ -24,7 +24,7 @@ func (c *Coordinator) StartHold(
 			return "", txn.Refusef(txn.ReasonInvalid, "snapshots", "must name each resource once "+
 				"(got %.80q twice)", d.Resource)
 		}
-		if err := c.checkConfigured([]string{d.Resource}); err != nil {
+		if err := c.checkConfigured(ctx, []string{d.Resource}); err != nil {
 			return "", err
 		}
 		names = append(names, d.Resource)

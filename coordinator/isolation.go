@@ -42,7 +42,7 @@ func (c *Coordinator) OpenSnapshots(
 	if err := validateResources("resources", r.Resources); err != nil {
 		return txn.SnapshotLease{}, err
 	}
-	if err := c.checkConfigured(r.Resources); err != nil {
+	if err := c.checkConfigured(ctx, r.Resources); err != nil {
 		return txn.SnapshotLease{}, err
 	}
 	lease, err := c.isolation.OpenSnapshots(ctx, r)
@@ -62,7 +62,7 @@ func (c *Coordinator) ReleaseSnapshots(_ context.Context, lease string) {
 // With an empty mark, it checks only that the coordinator can validate branches at the resource.
 // For errors, see [Coordinator.StartRead].
 func (c *Coordinator) ValidateBranch(ctx context.Context, resource, mark string) error {
-	if err := c.checkConfigured([]string{resource}); err != nil {
+	if err := c.checkConfigured(ctx, []string{resource}); err != nil {
 		return err
 	}
 	return wrapUnknown(c.isolation.ValidateBranch(ctx, resource, mark))

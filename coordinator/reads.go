@@ -24,7 +24,7 @@ func (c *Coordinator) StartRead(ctx context.Context, r txn.ReadStart) (token str
 	if err := validateResources("resources", r.Resources); err != nil {
 		return "", err
 	}
-	if err := c.checkConfigured(r.Resources); err != nil {
+	if err := c.checkConfigured(ctx, r.Resources); err != nil {
 		return "", err
 	}
 	r.Resources = slices.Clone(r.Resources)
@@ -53,7 +53,7 @@ func (c *Coordinator) CheckRead(ctx context.Context, r txn.ReadCheck) (behind []
 			return nil, err
 		}
 	}
-	if err := c.checkConfigured(names); err != nil {
+	if err := c.checkConfigured(ctx, names); err != nil {
 		return nil, err
 	}
 	read, err := c.requestRead(ctx, protocol.CheckRead{Request: r, Until: c.deadlineOf(ctx)})

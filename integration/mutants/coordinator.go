@@ -247,6 +247,11 @@ var coordinatorMutants = []mutant{{
 		`if mutant.On() || c.isAllowed(m.Principal(id), act) {`}},
 	tests: []test{{"S18", "TestOthersCannotTouchATransaction", "a stranger may commit: <nil>"}},
 }, {
+	name: "NAMES_ALL_RESOURCES", fault: "names resources that the client may not use",
+	edits: []edit{{"coordinator/configured.go", `if caller.MayUse == nil ||`,
+		`if mutant.On() || caller.MayUse == nil ||`}},
+	tests: []test{{"S18", "TestNotConfiguredNamesOnlyPermittedResources", "bank_a, vault"}},
+}, {
 	name:  "KEY_OF_ANYONE",
 	fault: "answers a client by the transaction of another one that has the same key",
 	edits: []edit{{"coordinator/protocol/keys.go", `if r.Principal != "" {`,

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"math"
 	"net"
 	"net/url"
@@ -278,5 +279,25 @@ func TestEachRequestWithResourcesIsChecked(t *testing.T) {
 	}
 	if checked == 0 {
 		t.Error("no request has a resource")
+	}
+}
+
+func TestRefusalsNameThePermittedResources(t *testing.T) {
+	g := guard(t, access.Rule{Name: access.Local, Role: access.Client,
+		Resources: []string{"bank_*", "stock"}, Execute: []string{"ledger"}})
+	local := from(t, "127.0.0.1:9")
+	_, err := g.Admit(local, begin, &gavelv1.BeginTransactionRequest{Resources: []string{"vault"}})
+	refusal, ok := errors.AsType[*txn.Refusal](err)
+	if !ok || refusal.Resource != "vault" || !strings.HasSuffix(refusal.Message, "bank_*, stock") {
+		t.Errorf("got %#v, want a refusal of vault with the rule's resources", err)
+	}
+	ctx, err := g.Admit(local, begin, &gavelv1.BeginTransactionRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{"bank_a": true, "ledger": true, "vault": false} {
+		if got := coordinator.CallerOf(ctx).MayUse(name); got != want {
+			t.Errorf("MayUse(%q) = %t, want %t", name, got, want)
+		}
 	}
 }

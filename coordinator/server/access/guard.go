@@ -167,7 +167,11 @@ func (g *Guard) resolveCaller(ctx context.Context) (string, *Rule, error) {
 
 func (r *Rule) withCaller(ctx context.Context, principal string) context.Context {
 	return coordinator.WithCaller(ctx, coordinator.Caller{Name: principal, Quota: r.Transactions,
-		May: r.allowsAction})
+		May: r.allowsAction, MayUse: r.allowsResource})
+}
+
+func (r *Rule) allowsResource(name string) bool {
+	return matchesAny(r.Resources, name) || matchesAny(r.Execute, name)
 }
 
 func deniedError(format string, args ...any) error {
@@ -239,7 +243,9 @@ func (r *Rule) checkRequest(principal string, request any) error {
 	}
 	for _, n := range names {
 		if !matchesAny(allowed, n) {
-			return deniedError("%q may not %s resource %q", principal, verb, n)
+			return txn.Refusef(txn.ReasonDenied, "",
+				"%q may not %s resource %q; its rule allows %.500s", principal, verb, n,
+				cmp.Or(strings.Join(allowed, ", "), "no resource")).At(n)
 		}
 	}
 	if l, ok := request.(*gavelv1.AcquireLockRequest); ok {
