@@ -49,6 +49,10 @@ class CallError(Exception):
     def is_outage_of(self, resources: Collection[str]) -> bool:
         return self.is_outage and self.metadata.get("resource") in resources
 
+    def get_rejected_name(self) -> str:
+        """Returns the resource that the coordinator lacks or that the client may not use, or ""."""
+        return self.metadata.get("resource", "") if self.reason in ("RESOURCE_UNKNOWN", "PERMISSION_DENIED") else ""
+
 
 def seconds(duration: float) -> str:
     """Returns a duration as the API writes it."""

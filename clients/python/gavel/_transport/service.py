@@ -46,6 +46,8 @@ class TransactionService:
         #: The resources whose last branch was a delegate, and those for which the coordinator cannot grant a commit.
         self.delegate_resources: set[str] = set()
         self.xa_resources: set[str] = set()
+        #: For each resource whose name comes from a library's settings: how to correct that name.
+        self.naming_advice: dict[str, str] = {}
         self._patience = patience
         self._last_commit_duration = 0.0
 
@@ -68,7 +70,8 @@ class TransactionService:
                 resources = tuple(name for name in request.resources if not failure.is_outage_of([name]))
                 return self.begin(request._replace(resources=resources), has_work, used)
             _raise_if_outcome(failure)
-            raise _create_refused(failure, _EARLIER_CALL if request.key else "") from failure.__cause__
+            more = self._find_advice(failure) + (_EARLIER_CALL if request.key else "")
+            raise _create_refused(failure, more) from failure.__cause__
         if request.key and "existing" in begun:
             self._await_existing(begun["transactionId"], begun["existing"])
             raise request.key.describe_repeat(begun["transactionId"])
@@ -85,9 +88,18 @@ class TransactionService:
     def find_outage(self, resource: str, enlistment: Mapping[str, str] | None) -> Refused | None:
         """Returns the refusal if a database has an outage.
 
-        It repeats the enlistment, which changes nothing. Without an enlistment, it prefetches a transaction, which
-        expires without a record.
+        It repeats the enlistment, which changes nothing.
         """
+        failure = self._probe_resource(resource, enlistment)
+        return _create_refused(failure, "") if failure and failure.is_outage else None
+
+    def find_wrong_name(self, resource: str) -> str | None:
+        """Returns the coordinator's message if it lacks a resource, or if this client may not use the resource."""
+        failure = self._probe_resource(resource, None)
+        return str(failure) if failure and failure.get_rejected_name() == resource else None
+
+    def _probe_resource(self, resource: str, enlistment: Mapping[str, str] | None) -> CallError | None:
+        """Without an enlistment, it prefetches a transaction, which expires without a record."""
         notify, request = self.coordinators.notify, {"resources": [resource]}
         try:
             if enlistment:
@@ -95,10 +107,13 @@ class TransactionService:
             else:
                 notify("BeginTransaction", {**request, "ahead": True, "timeout": seconds(TTL)}, _MARGIN)
         except CallError as failure:
-            if failure.is_outage:
-                return _create_refused(failure, "")
-            log.debug("no answer about an outage of %s: %s", resource, failure)
+            log.debug("the probe of %s has failed: %s", resource, failure)
+            return failure
         return None
+
+    def _find_advice(self, failure: CallError) -> str:
+        advice = self.naming_advice.get(failure.get_rejected_name())
+        return f". {advice}" if advice else ""
 
     def announce_calls(self, id: str) -> None:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""
@@ -185,7 +200,7 @@ class TransactionService:
         try:
             return self.reservations.reserve(request)
         except CallError as failure:
-            raise _create_refused(failure, "") from failure.__cause__
+            raise _create_refused(failure, self._find_advice(failure)) from failure.__cause__
 
     def end_reservation(self, begun: Mapping[str, Any], prefetch: BeginRequest | None, committed: bool) -> None:
         """A rollback also removes a branch that a crash during its commit has left prepared."""
@@ -287,7 +302,7 @@ class TransactionService:
                 id = request["transactionId"]
                 raise Aborted(str(failure), id=id, reason=failure.reason, retryable=self._can_retry(id)) from None
             _raise_if_outcome(failure)
-            raise _create_refused(failure, "") from failure.__cause__
+            raise _create_refused(failure, self._find_advice(failure)) from failure.__cause__
 
     def _can_retry(self, id: str) -> bool:
         """Reports whether the cause of a rollback is transient. The refusal ROLLED_BACK does not have the cause."""

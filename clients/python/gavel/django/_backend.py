@@ -20,7 +20,7 @@ from .._libraries.django_engine import BACKEND, BACKEND_CLASS, EngineAdapter, co
 from .._scope import current_scope, detached
 from ..testing import local_commits
 from ._blocks import can_manage, find_view_exemptions, open_block, patch_atomic
-from ._checks import check_engines
+from ._checks import check_copies, check_engines, check_resources
 from ._middleware import patch_handler
 from ._ordinary import OrdinaryBlock
 from ._registration import get_client
@@ -30,6 +30,8 @@ BACKEND_CLASS.require(BaseDatabaseWrapper)
 patch_atomic()
 patch_handler()
 checks.register(check_engines)
+checks.register(check_copies)
+checks.register(check_resources, checks.Tags.database)
 
 _BLOCK_METHODS = frozenset({"commit", "_commit", "set_autocommit", "_set_autocommit"})
 

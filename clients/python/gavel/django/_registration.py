@@ -44,13 +44,33 @@ def _add_databases(client: Client, *aliases: str) -> None:
         database = connections[alias]
         check_supported(database, Policy())
         if alias not in list_aliases(client._registry):  # Tests that change INSTALLED_APPS call ready() again.
-            client.register(get_resource(database), DatabaseSource(alias))
+            _register_alias(client, alias, get_resource(database))
         watch_statements(database)
     connection_created.connect(watch_if_registered)
     if apps.apps_ready and apps.is_installed("cachalot"):
         from .._libraries.cachalot import watch_late_commits
 
         watch_late_commits()
+
+
+def _register_alias(client: Client, alias: str, resource: str) -> None:
+    if isinstance(first := client._registry.sources.get(resource), DatabaseSource):
+        raise ImproperlyConfigured(f"{describe_copy(alias, first.alias, resource)} {advise_on_copy(alias)}")
+    client.register(resource, DatabaseSource(alias))
+    client._service.naming_advice[resource] = (
+        f"Set DATABASES[{alias!r}]['GAVEL_RESOURCE'] to the coordinator's name for that database."
+    )
+
+
+def describe_copy(alias: str, first: str, resource: str) -> str:
+    return f"The databases {first!r} and {alias!r} are both gavel's resource {resource!r}."
+
+
+def advise_on_copy(alias: str) -> str:
+    return (
+        f"If {alias!r} must commit separately, give it Django's own ENGINE, and do not pass it to "
+        "gavel.django.register. If it is another database, give it its own GAVEL_RESOURCE."
+    )
 
 
 def _find_client(aliases: list[str]) -> Client | None:

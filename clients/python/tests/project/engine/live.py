@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import socket
 import subprocess
 import sys
 import threading
@@ -16,6 +17,8 @@ import django
 import requests
 from cachalot.api import cachalot_disabled
 from cachalot.settings import cachalot_settings
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.wsgi import WSGIHandler
 from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
 from django.db import DataError, OperationalError, connection, connections, transaction
@@ -155,6 +158,40 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
                     Invoice.objects.using("tenant").create()
                     raise KeyError
         self.assertEqual(count_both(), (0, 0))
+
+    @contextlib.contextmanager
+    def rename_billing(self, resource: str) -> Iterator[None]:
+        with mock.patch.multiple("gavel.django._registration", _client=None, _last_checked=(None, [])):
+            with reconfigure("billing", GAVEL_RESOURCE=resource):
+                yield
+
+    def check_databases(self) -> list[str]:
+        return [str(found) for found in checks.run_checks(databases=self.databases) if "gavel." in found.id]
+
+    def test_unknown_resource_names_its_setting(self) -> None:
+        cure = r"(?s)has .*bank_b.*DATABASES\['billing'\]\['GAVEL_RESOURCE'\]"
+        self.assertEqual(self.check_databases(), [])
+        with self.rename_billing("billing"):
+            for block in transaction.atomic(), gavel.django.atomic("default", "billing"):
+                self.assertRaisesRegex(gavel.Error, cure, block(create_both))
+            (warning,) = self.check_databases()
+            self.assertRegex(warning, cure)
+            self.assertNotIn("gavel.W002", [found.id for found in checks.run_checks()])
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_check_is_silent_without_a_coordinator(self) -> None:
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+            with mock.patch.dict(os.environ, GAVEL_URL=url), self.rename_billing("billing"):
+                self.assertEqual(self.check_databases(), [])
+
+    def test_copied_alias_is_named(self) -> None:
+        cure = r"(?s)'default' and 'billing' are both .*Django's own ENGINE"
+        with self.rename_billing("bank_a"):
+            self.assertRaisesRegex(ImproperlyConfigured, cure, transaction.atomic(create_both))
+            (error,) = self.check_databases()
+            self.assertRegex(error, cure)
 
     def test_block_that_loads_the_backend_is_atomic(self) -> None:
         for ending in "raise", "dangle", "close", "commit":
