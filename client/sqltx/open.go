@@ -40,7 +40,8 @@ import (
 //
 // Close the result after use; db's pool stays open. The result has no database connections of its
 // own. Call its SetMaxOpenConns before concurrent use: the next statement moves that limit to db's
-// pool, unless the pool has a lower limit. Use the pool for Stats and the other settings.
+// pool, unless the pool has a lower limit. Close restores the pool's own limit, or the lowest limit
+// of its other open results. Use the pool for Stats and the other settings.
 func Open(db *DB) *sql.DB {
 	limit := &limitMover{pool: db.pool}
 	limit.opened = sql.OpenDB(txConnector{db, limit})
@@ -58,6 +59,12 @@ type txConnector struct {
 func (d txConnector) Connect(context.Context) (driver.Conn, error) {
 	d.limit.move()
 	return &conn{db: d.db}, nil
+}
+
+// Close implements io.Closer. database/sql calls it when the result of Open is closed.
+func (d txConnector) Close() error {
+	d.limit.withdraw()
+	return nil
 }
 
 // Driver implements driver.Connector. It returns the underlying pool's driver, because libraries

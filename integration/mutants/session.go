@@ -48,6 +48,15 @@ var sessionMutants = []mutant{{
 	tests: []test{
 		{"S4", "TestLimitOfOpenedDBOnlyQueuesCallers/PostgreSQL", "the pool has the limit 0"}},
 }, {
+	name: "GO_KEEPS_LIMIT_AFTER_CLOSE", fault: "leaves the limit of a closed handle on the pool",
+	edits: []edit{{"client/sqltx/open.go", `d.limit.withdraw()`, `if !mutant.On() {
+		d.limit.withdraw()
+	}`}},
+	tests: []test{
+		{"S4", "TestCloseRestoresThePoolsLimit/one result", "the pool has the limit 1"},
+		{"S4", "TestCloseRestoresThePoolsIdleLimit", "keeps 1 idle connections"},
+	},
+}, {
 	name: "GO_BLAMES_HANDLED_ERROR", fault: "reports a lost connection as an earlier duplicate key",
 	edits: []edit{{"participant/mysql/xabranch/branch.go", `if Broken(probeErr) &&`,
 		`if !mutant.On() && Broken(probeErr) &&`}},
