@@ -13,10 +13,11 @@ import (
 // ErrNoTransaction is returned when a statement needs a transaction and its context has none. The
 // statement was not sent. Pass the context that [Client.InTx] gave to its function. In a called
 // service, pass the context of the call; a package such as client/grpctx must be installed on both
-// sides.
+// sides. The option AllowAutocommit of pgxtx and sqltx lets statements run outside of transactions.
 var ErrNoTransaction = errors.New("client: no transaction in this context; use the context that " +
 	"InTx gives to its function; in a called service, use that of the call, and install grpctx, " +
-	"connecttx or httptx at the service and at its caller")
+	"connecttx or httptx at the service and at its caller; to let statements outside InTx commit " +
+	"separately, pass the option AllowAutocommit to New of pgxtx or sqltx")
 
 // ErrFinished is returned when a transaction is used after its function has returned. Nothing was
 // sent to the database.

@@ -2,6 +2,7 @@ package pgxtx_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -278,6 +279,8 @@ func TestOutsideOfATransaction(t *testing.T) {
 	} {
 		if err := f(bk.A); err != client.ErrNoTransaction {
 			t.Errorf("%s: error %v, want ErrNoTransaction", name, err)
+		} else if !strings.Contains(err.Error(), "AllowAutocommit") {
+			t.Errorf("%s: the error does not name the option: %v", name, err)
 		}
 		if err := f(free); err != nil {
 			t.Errorf("%s with AllowAutocommit: %v", name, err)

@@ -177,6 +177,30 @@ func TestGormWithoutAContext(t *testing.T) {
 	w.Want(100, 100)
 }
 
+// TestGormOutsideATransaction: the error names the option with which the same calls work.
+func TestGormOutsideATransaction(t *testing.T) {
+	banktest.New(t)
+	type Memo struct{ ID int }
+	free := openGormWith(t, postgres.New(postgres.Config{Conn: openDB(t,
+		sqltx.New("bank_b", sqlPool(t, banktest.B), sqltx.PostgreSQL, sqltx.AllowAutocommit()))}))
+	t.Cleanup(func() { banktest.Exec(t, banktest.B, "DROP TABLE IF EXISTS memos") })
+	for name, call := range map[string]func(*gorm.DB) error{
+		"AutoMigrate": func(db *gorm.DB) error { return db.AutoMigrate(&Memo{}) },
+		"a read": func(db *gorm.DB) error {
+			return db.WithContext(t.Context()).Table("acct").Count(new(int64)).Error
+		},
+	} {
+		err := call(gormAt(t, banktest.B))
+		if !errors.Is(err, client.ErrNoTransaction) ||
+			!strings.Contains(err.Error(), "AllowAutocommit") {
+			t.Errorf("%s without the option: %v", name, err)
+		}
+		if err := call(free); err != nil {
+			t.Errorf("%s with the option: %v", name, err)
+		}
+	}
+}
+
 // TestGormCleanupAfterKilledStatement: gavel refuses the deferred statement, so the pool must not
 // keep the session.
 func TestGormCleanupAfterKilledStatement(t *testing.T) {
