@@ -146,7 +146,10 @@ func (e *InDoubtError) Unwrap() []error { return []error{ErrInDoubt, txn.ErrUnkn
 
 // HeuristicError reports that a transaction was decided, but a branch ended against the decision,
 // or may have: an operator or another program finished a prepared branch by hand, or a database
-// lost it. The databases may disagree, so check the data.
+// lost it. The databases may disagree, so check the data, and do not repeat the transaction.
+//
+// It also reports that a statement may have committed a part of the work at a MySQL or MariaDB with
+// markers. Result then has no id, because the coordinator does not know that outcome.
 type HeuristicError struct {
 	// Result has the state of each branch.
 	Result txn.Result
@@ -154,9 +157,12 @@ type HeuristicError struct {
 
 // Error names the outcome and advises checking the data.
 func (e *HeuristicError) Error() string {
-	return fmt.Sprintf("client: transaction %s ended as %s: %s; the databases may disagree, so "+
-		"check the data and repair it by hand",
-		e.Result.ID, e.Result.Outcome, e.Result.Reason)
+	subject := "transaction " + e.Result.ID.String()
+	if e.Result.ID.IsZero() {
+		subject = "the transaction"
+	}
+	return fmt.Sprintf("client: %s ended as %s: %s; the databases may disagree, so check the "+
+		"data and repair it by hand", subject, e.Result.Outcome, e.Result.Reason)
 }
 
 // IDOf returns the id of the transaction that an error of this package is about. It is zero if the

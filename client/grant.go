@@ -208,7 +208,8 @@ func (v *voter) commitGranted(ctx context.Context, id txn.ID, g *txn.Grant) {
 }
 
 // checkHiddenCommit replaces a rollback if a statement may have committed a part of the ordinary
-// branch. The error has no id, because the coordinator does not know the real outcome.
+// branch. The error has no id, because the coordinator would report a rollback for that id. It
+// wraps no other error, so no caller takes it for a failure that may be retried.
 func (t *transaction) checkHiddenCommit(err error) error {
 	a, isAborted := err.(*AbortedError)
 	t.mu.Lock()
@@ -221,8 +222,10 @@ func (t *transaction) checkHiddenCommit(err error) error {
 	if !ok || !b.MayHaveCommitted() {
 		return err
 	}
-	t.setResult(txn.Result{Outcome: txn.OutcomeUnknown, Label: t.settings.label})
-	return &InDoubtError{Resource: e.resource, Err: fmt.Errorf("a statement such as CALL may have "+
-		"committed work at this database, and any other database was rolled back: %w",
-		cmp.Or(a.Err, errors.New(a.Reason)))}
+	result := txn.Result{Outcome: txn.OutcomeHeuristicHazard, Label: t.settings.label,
+		Resource: e.resource, Reason: fmt.Sprintf("a statement such as CALL may have committed "+
+			"work at %s, and any other database was rolled back: %v", e.resource,
+			cmp.Or(a.Err, errors.New(a.Reason)))}
+	t.setResult(result)
+	return &HeuristicError{Result: result}
 }

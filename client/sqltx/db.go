@@ -99,7 +99,7 @@ func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
 //     further statements fail and the transaction rolls back.
 //   - Variables, user locks and temporary tables stay on the pooled connection.
 //   - After `gavel init markers`, a transaction's first such database uses no XA. Alone, it needs
-//     no coordinator. If a procedure commits there, the error is client.ErrInDoubt.
+//     no coordinator. If a procedure commits there, the error is a client.HeuristicError.
 //   - With XA, a transaction that uses only this database commits in one phase, except at a MariaDB
 //     with a binary log. It also works while the coordinator is unavailable. A second database then
 //     fails with a retryable error. So do SET, CALL and other statements that might commit.

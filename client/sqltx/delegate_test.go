@@ -37,6 +37,7 @@ func startDelegateShop(t *testing.T) *delegateShop {
 	for name, body := range map[string]string{"plain": takeOne, "commits": "COMMIT",
 		"autocommits": "SET autocommit = 1", "resets": "ROLLBACK; DO RELEASE_ALL_LOCKS()",
 		"switches": "SET autocommit = 1; SET autocommit = 0", "assigns": "SET @n = 1, @m = 2",
+		"refuses": "COMMIT; DO RELEASE_ALL_LOCKS(); SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290",
 		"hides_deadlock": "DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END; " +
 			"DELETE FROM goods WHERE id = 'pears'"} {
 		setup = append(setup, "CREATE PROCEDURE stock."+name+"() BEGIN "+body+"; END")
@@ -58,7 +59,8 @@ func testDelegate(t *testing.T) {
 		"cannot grant": s.testCoordinatorCannotGrant, "no grant": s.testRollbackWithoutGrant,
 		"no marker": s.testRollbackWithoutMarker, "unproven": s.testUnprovenCommit,
 		"late": s.testLateCommit, "other No": s.testNoOfOtherBranch,
-		"pending backup": s.testPendingBackup,
+		"pending backup": s.testPendingBackup, "disguised commit": s.testDisguisedCommit,
+		"switchover": s.testSwitchover, "refusal": s.testUnprovenRefusal, "Aria": s.testAria,
 	} {
 		t.Run(name, func(t *testing.T) { s.open(t); test() })
 	}
@@ -252,6 +254,74 @@ func (s *delegateShop) testKill() {
 	s.want(100, 100)
 }
 
+// isHazard reports whether err is a heuristic outcome that no caller would take for a reason to
+// repeat the transaction.
+func isHazard(err error) bool {
+	_, isHeuristic := errors.AsType[*client.HeuristicError](err)
+	_, isAborted := errors.AsType[*client.AbortedError](err)
+	return isHeuristic && !isAborted && !errors.Is(err, client.ErrInDoubt) &&
+		!errors.Is(err, txn.ErrUnknown) && client.IDOf(err).IsZero()
+}
+
+// testDisguisedCommit sends a statement that commits, although its text is harmless.
+func (s *delegateShop) testDisguisedCommit() {
+	const disguise = "DO 'disguised'"
+	failInDoubt := func(context.Context) error { return client.ErrInDoubt }
+	for _, before := range []string{"DO 1", "CALL assigns()"} {
+		for i, next := range []func(context.Context) error{fail, failInDoubt, s.pay} {
+			s.replaceStatement("COMMIT", disguise)
+			if err := s.inTx(inOrder(s.run(takeOne, before, disguise), next)); !isHazard(err) {
+				s.t.Errorf("after %s, ending %d: the commit was not reported: %v", before, i, err)
+			}
+			s.want(100, 99)
+			s.refill()
+		}
+	}
+}
+
+// testSwitchover makes the server read-only around the COMMIT with the marker. Only a known vote
+// lets the coordinator finish the other branch then.
+func (s *delegateShop) testSwitchover() {
+	var vote txn.Vote
+	s.decider.commit = func(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+		if r.Delegate == 0 { // The request has the vote of the delegate, which has joined first.
+			vote = r.Votes[0].Vote
+			s.execAsRoot("SET GLOBAL read_only = 0")
+		}
+		return s.Commit(ctx, r)
+	}
+	switchBefore := func(text string, want txn.Vote) error {
+		s.onPacket(func([]byte) bool { s.execAsRoot("SET GLOBAL read_only = 1"); return false },
+			sentMarker, text)
+		err := s.inTx(inOrder(s.deliver, s.pay))
+		if vote != want {
+			s.t.Errorf("after a switchover before %s, the vote is %s, want %s", text, vote, want)
+		}
+		return err
+	}
+	s.check(switchBefore(sentUnlock, txn.VoteCommitted))
+	s.wantConflict(switchBefore(sentCommit, txn.VoteNo))
+	s.want(70, 70)
+}
+
+// testUnprovenRefusal imitates a proxy that repeats a successful COMMIT at a read-only server.
+func (s *delegateShop) testUnprovenRefusal() {
+	s.replaceStatement("CALL refuses()", sentMarker, sentCommit)
+	s.mustCommit(s.buy)
+	s.want(70, 70)
+}
+
+// testAria calls procedures after MariaDB has begun to refuse savepoints.
+func (s *delegateShop) testAria() {
+	s.execAsRoot("CREATE TABLE stock.units /*M! ENGINE=Aria */ AS SELECT 1 AS n")
+	const read = "SELECT n FROM units"
+	s.mustCommit(inOrder(s.run(read, "CALL plain()", "CALL assigns()"), s.pay))
+	if err := s.inTx(inOrder(s.run(takeOne, read, "CALL commits()"), s.pay)); !isHazard(err) {
+		s.t.Errorf("the hidden commit was not reported: %v", err)
+	}
+	s.want(70, 98)
+}
+
 func (s *delegateShop) testHiddenCommit() {
 	s.decider.commit = func(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 		s.t.Error("the other branch has voted after a hidden commit")
@@ -265,7 +335,7 @@ func (s *delegateShop) testHiddenCommit() {
 		for i, next := range []func(context.Context) error{s.run("DO 1"), s.pay, fail, lose} {
 			var r txn.Result
 			err := s.inTx(inOrder(s.run(takeOne, call), next), client.Retry(1), client.Report(&r))
-			if !errors.Is(err, client.ErrInDoubt) || r.Outcome != txn.OutcomeUnknown {
+			if !isHazard(err) || r.Outcome != txn.OutcomeHeuristicHazard {
 				s.t.Errorf("%s, ending %d: the hidden commit was not reported: %v", call, i, err)
 			}
 			s.want(100, 99)
@@ -278,7 +348,7 @@ func (s *delegateShop) testHiddenCommit() {
 		s.t.Error("a statement has run with autocommit on")
 		return nil
 	}))
-	if !errors.Is(err, client.ErrInDoubt) {
+	if !isHazard(err) {
 		s.t.Errorf("a statement after SET autocommit = 1: %v", err)
 	}
 	s.want(100, 99)
@@ -372,9 +442,11 @@ func (s *delegateShop) testRollbackWithoutGrant() {
 
 func (s *delegateShop) testRollbackWithoutMarker() {
 	s.onGrant(func(r txn.Result) { r.Grant.At.Identity.System++ })
-	if err := s.inTx(s.buy); !errors.Is(err, xabranch.ErrIdentity) {
+	err := s.inTx(s.buy)
+	if !errors.Is(err, xabranch.ErrIdentity) {
 		s.t.Errorf("the grant is for another database: %v", err)
 	}
+	s.wantConflict(err)
 	s.want(100, 100)
 	s.onGrant(func(r txn.Result) { // The new coordinator writes the marker first.
 		s.Restart()

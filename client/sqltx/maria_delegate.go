@@ -16,14 +16,17 @@ import (
 // delegate is a branch without XA, at a database with markers. client/grant.go has its protocol.
 //
 // The server does not refuse a commit within an ordinary transaction. The client refuses what the
-// text shows, and a savepoint, the guard, reveals the rest. A check after each CALL shows
-// whether a lost guard is a rollback:
+// text shows, and a savepoint, the guard, reveals the rest. Every commit and every rollback checks
+// the guard. A check after each CALL shows whether a lost guard is a rollback:
 //
 //	the guard           the checks of CALL and the like   the transaction
 //	holds               any                               commits, or rolls back cleanly
-//	is lost, or unread  all rule a commit out             rolls back cleanly
-//	is lost, or unread  one does not, or has not run      may have committed in part
-//	is lost             no such statement has run         may have committed in part
+//	is lost, or unread  one does not rule a commit out    may have committed in part
+//	is unread           all rule a commit out             rolls back cleanly
+//	is lost, explained  all rule a commit out             rolls back cleanly
+//	is lost otherwise   any                               may have committed in part
+//
+// A deadlock explains a lost guard, and so does a rollback within a procedure.
 type delegate struct {
 	*xabranch.Delegate
 	// mayHaveCommitted is true from a statement that can hide a commit until its check or the guard
@@ -31,7 +34,6 @@ type delegate struct {
 	mayHaveCommitted atomic.Bool
 	// pendingCheck is the result of WatchCall, until it has run.
 	pendingCheck func(context.Context) (bool, error)
-	hasCalled    bool
 }
 
 // retryableError is an error with the SQLSTATE of a conflict.
@@ -98,14 +100,19 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 		ctx, end := s.proxy.withStop(ctx)
 		defer end()
 		if d.pendingCheck, err = d.WatchCall(ctx); err == nil {
-			d.hasCalled = true
 			d.mayHaveCommitted.Store(true)
 		}
-	case !mayHideEnd && d.pendingCheck != nil && !containsWord(text, "ROW_COUNT", "DIAGNOSTICS"):
+	case !mayHideEnd && d.pendingCheck != nil && !d.readsLastResult(text):
 		err = s.checkCalls(ctx)
 		s.xa.Fail(err)
 	}
 	return err
+}
+
+// readsLastResult reports whether text may read a value that the pending check would replace.
+func (d *delegate) readsLastResult(text string) bool {
+	return containsWord(text, "ROW_COUNT", "DIAGNOSTICS") ||
+		!d.HasCallGuard() && containsWord(text, "FOUND_ROWS")
 }
 
 // checkCalls runs a delegate's pending check, if there is one.
@@ -133,10 +140,10 @@ func (s *mariaSession) checkGuard(ctx context.Context) error {
 		d.pendingCheck = nil
 		d.mayHaveCommitted.Store(false)
 		return nil
-	case !d.hasCalled:
-		d.mayHaveCommitted.Store(true)
 	}
-	if err := s.checkCalls(ctx); d.mayHaveCommitted.Load() {
+	err = s.checkCalls(ctx)
+	if d.mayHaveCommitted.Load() || !d.ExplainsLostGuard(s.statementError()) {
+		d.mayHaveCommitted.Store(true)
 		return errors.Join(errGuardLost, err)
 	}
 	return errHiddenRollback
@@ -144,8 +151,8 @@ func (s *mariaSession) checkGuard(ctx context.Context) error {
 
 // settleHiddenCommit tries to prove that the following rollback undoes all of the work.
 func (s *mariaSession) settleHiddenCommit(ctx context.Context) {
-	if s.delegate != nil && s.delegate.mayHaveCommitted.Load() {
-		_ = s.checkGuard(ctx) // After an error mayHaveCommitted stays true.
+	if s.delegate != nil {
+		_ = s.checkGuard(ctx) // mayHaveCommitted has the result, also after an error.
 	}
 }
 

@@ -14,9 +14,42 @@ const (
 var ordinaryMutants = []mutant{{
 	name: "GO_TRUSTS_PLAIN_COMMIT", fault: "votes Committed without a proof of the session",
 	edits: []edit{{delegateBranch, `if err == nil {
-		err = exec(ctx, d.conn, d.fillSQL`, `if err == nil && !mutant.On() {
-		err = exec(ctx, d.conn, d.fillSQL`}},
-	tests: sqltxTest("S1", "unproven", "want an AbortedError"),
+		err = d.releaseLock(ctx)`, `if err == nil && !mutant.On() {
+		err = d.releaseLock(ctx)`}},
+	tests: append(sqltxTest("S1", "unproven", "want an AbortedError"),
+		sqltxTest("S1", "refusal", "none of its changes remain")...),
+}, {
+	name: "GO_REFUSED_COMMIT_IS_UNKNOWN", fault: "leaves a COMMIT in doubt that was refused",
+	edits: []edit{{delegateBranch, `== branchsql.ReadOnly {`,
+		`== branchsql.ReadOnly && !mutant.On() {`}},
+	tests: sqltxTest("L1", "switchover", "after a switchover before COMMIT"),
+}, {
+	name: "UNLOCK_NEEDS_WRITABLE", fault: "leaves a COMMIT in doubt that a switchover has awaited",
+	edits: []edit{{"participant/mysql/xabranch/session.go",
+		`func (b *Branch) releaseLock(ctx context.Context) error {`,
+		`func (b *Branch) releaseLock(ctx context.Context) error {
+	if mutant.On() {
+		if now, err := About(ctx, b.conn); err != nil || now.fingerprint != b.place.fingerprint {
+			return ErrReadOnly
+		}
+	}`}},
+	tests: sqltxTest("L1", "switchover", "after a switchover before RELEASE_LOCK"),
+}, {
+	name: "GO_ROLLBACK_UNGUARDED", fault: "reports a rollback without a check of the guard",
+	edits: []edit{{delegateSession, `if s.delegate != nil {
+		_ = s.checkGuard`, `if s.delegate != nil && !mutant.On() {
+		_ = s.checkGuard`}},
+	tests: sqltxTest("S17", "disguised commit", "after DO 1, ending 0"),
+}, {
+	name: "GO_TRUSTS_TEXT", fault: "takes a lost guard for a rollback if the texts look harmless",
+	edits: []edit{{delegateBranch, `return d.mayBeRolledBackByCall ||`,
+		`return mutant.On() || d.mayBeRolledBackByCall ||`}},
+	tests: sqltxTest("S17", "disguised commit", "the commit was not reported"),
+}, {
+	name: "GO_CALL_NEEDS_SAVEPOINT", fault: "refuses a CALL after a read of an Aria table",
+	edits: []edit{{"participant/mysql/xabranch/calls.go", `Number(err) != branchsql.NoSavepoints {`,
+		`(Number(err) != branchsql.NoSavepoints || mutant.On()) {`}},
+	tests: sqltxTest("S17", "Aria", "1178"),
 }, {
 	name: "GO_LOST_MARKER_COMMIT_IS_NO", fault: "votes No after the response to COMMIT was lost",
 	edits: []edit{{delegateBranch, `return Verdict{Err: err, SQLState: SQLState(err),`,

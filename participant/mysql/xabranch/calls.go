@@ -20,13 +20,14 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 	if err == nil {
 		err = exec(ctx, d.conn, branchsql.SetCallGuard)
 	}
-	if err != nil {
+	if d.hasCallGuard = err == nil; err != nil && Number(err) != branchsql.NoSavepoints {
 		return nil, err
 	}
 	return func(ctx context.Context) (bool, error) {
 		if err := exec(ctx, d.conn, branchsql.CheckCallGuard); Number(err) != numNoSavepoint {
 			return err != nil, err
 		}
+		d.mayBeRolledBackByCall = true
 		now, err := d.countCommits(ctx)
 		var autocommit int
 		if err == nil {
@@ -38,6 +39,11 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 		return err != nil || now != before, err
 	}, nil
 }
+
+// HasCallGuard reports whether the last WatchCall has set its savepoint. MariaDB refuses savepoints
+// once the transaction has used an Aria table. The check then reads the session's counters, which
+// replaces FOUND_ROWS().
+func (d *Delegate) HasCallGuard() bool { return d.hasCallGuard }
 
 // countCommits returns the session's counters of the statements that may commit, as one text.
 func (d *Delegate) countCommits(ctx context.Context) (string, error) {

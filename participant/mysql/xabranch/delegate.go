@@ -26,6 +26,10 @@ type Delegate struct {
 	cache *Cache
 	// evidence is set by WriteRow.
 	evidence txn.Evidence
+	// hasCallGuard is set by WatchCall.
+	hasCallGuard bool
+	// mayBeRolledBackByCall is true once the check of a call has missed its savepoint.
+	mayBeRolledBackByCall bool
 }
 
 // BeginDelegate begins a Delegate if conn can write markers and claim then returns true. Otherwise
@@ -123,6 +127,15 @@ func (d *Delegate) CheckGuard(ctx context.Context) (isOpen bool, err error) {
 	return d.hasPassedGuard, err
 }
 
+// ExplainsLostGuard reports whether a rollback by the server explains that CheckGuard has found no
+// guard. statementErr is the error of the application's last statement, or nil. Without such an
+// explanation, any statement may have committed.
+func (d *Delegate) ExplainsLostGuard(statementErr error) bool {
+	n := Number(statementErr)
+	return d.mayBeRolledBackByCall || slices.Contains(branchsql.Fatal, n) ||
+		slices.Contains(branchsql.Conflicts, n)
+}
+
 // WriteRow runs the checks of [Branch.Prepare] and writes the branch's row. After Yes the
 // transaction is still open. After No it has been rolled back.
 func (d *Delegate) WriteRow(ctx context.Context, o PrepareOptions) Verdict {
@@ -135,13 +148,15 @@ func (d *Delegate) WriteRow(ctx context.Context, o PrepareOptions) Verdict {
 
 // Decide commits the transaction with the marker of a grant, after WriteRow:
 //
-//	(elsewhere)  the grant is for another database: No
+//	(elsewhere)  the grant is for another server or database: a retryable No
 //	(unmarked)   the INSERT has not reported one row, so COMMIT is not sent: No
 //	(committed)  COMMIT has succeeded, and the session still had the user lock: Committed
+//	(refused)    a read-only server has refused COMMIT, and the session still had the user lock
+//	             after ROLLBACK: a retryable No
 //	(unproven)   anything else: Unknown
 //
-// COMMIT alone proves nothing, because it also succeeds in a new, empty session. It ignores the end
-// of ctx. Decide closes the connection unless it can be reused.
+// The response to COMMIT alone proves nothing, because a proxy may have sent it to a new session.
+// COMMIT ignores the end of ctx. Decide closes the connection unless it can be reused.
 func (d *Delegate) Decide(
 	ctx context.Context, id txn.ID, at txn.Evidence, decision []byte,
 ) Verdict {
@@ -151,14 +166,24 @@ func (d *Delegate) Decide(
 	}
 	d.ended = true
 	ctx = context.WithoutCancel(ctx)
-	err := exec(ctx, d.conn, branchsql.Commit)
+	commitErr := exec(ctx, d.conn, branchsql.Commit)
+	err := commitErr
+	if Number(commitErr) == branchsql.ReadOnly {
+		err = exec(ctx, d.conn, branchsql.Rollback)
+	}
 	if err == nil {
-		err = exec(ctx, d.conn, d.fillSQL(branchsql.Unlock))
+		err = d.releaseLock(ctx)
 	}
 	if err != nil {
 		Discard(d.conn)
 		return Verdict{Err: err, SQLState: SQLState(err),
 			Reason: "the COMMIT with the marker was not confirmed"} // (unproven)
+	}
+	if commitErr != nil {
+		d.cache.clear()
+		Discard(d.conn)
+		return Verdict{Vote: txn.VoteNo, Err: commitErr, SQLState: txn.SerializationFailure,
+			Reason: "the server became read-only before the COMMIT"} // (refused)
 	}
 	// The adapter kills a session that has kept a marker uncommitted for too long.
 	if d.restoreAutocommit(ctx) != nil || time.Since(d.preparedAt) > lateCommit {
@@ -195,6 +220,8 @@ func (d *Delegate) refuseMarker(ctx context.Context, err error) Verdict {
 	v := d.rollbackAndVoteNo(ctx, err, "the marker was not written: "+err.Error())
 	Discard(d.conn) // The adapter may be about to kill the session.
 	switch n := Number(err); {
+	case errors.Is(err, ErrIdentity):
+		v.Reason = "the coordinator has granted the commit at another server or database"
 	case n == numDuplicate:
 		v.Reason = "the coordinator had stopped waiting for the marker"
 	case n == branchsql.CheckFailed, n == numOption:

@@ -34,7 +34,7 @@ func (b *Branch) unlockSession(ctx context.Context) error {
 	if err := b.restoreAutocommit(ctx); err != nil || b.isUnnamed {
 		return err
 	}
-	err := exec(ctx, b.conn, b.fillSQL(branchsql.Unlock))
+	err := b.releaseLock(ctx)
 	if Number(err) != branchsql.CheckFailed {
 		return err
 	}
@@ -45,9 +45,15 @@ func (b *Branch) unlockSession(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Only a setting has changed, or the application has released the lock.
+	// The application has released the lock.
 	return exec(ctx, b.conn, b.fillSQL("SET SESSION wait_timeout = IF(RELEASE_LOCK($1), $3, $3), "+
 		branchsql.RestoreSession))
+}
+
+// releaseLock undoes lockSession. Its success proves that the session has held the user lock.
+func (b *Branch) releaseLock(ctx context.Context) error {
+	return exec(ctx, b.conn, branchsql.Fill(branchsql.Unlock, quoteName(b.name),
+		fmt.Sprint(databaseID(b.place.Database)), fmt.Sprint(b.place.waitTimeout)))
 }
 
 func (b *Branch) restoreAutocommit(ctx context.Context) error {

@@ -29,6 +29,8 @@ T = TypeVar("T")
 _COUNT_WRITES = "SHOW SESSION STATUS WHERE Variable_name RLIKE '^Com_(insert|update|delete|replace|load)'"
 _LOST_GUARD = "the server has rolled the transaction back, for a caught deadlock or a procedure's ROLLBACK"
 
+_READ_ONLY = "the server became read-only before the COMMIT"
+
 
 class _State(enum.Enum):
     """The state is UNKNOWN during each transition. The connection is closed unless it ends CLEAN.
@@ -190,12 +192,15 @@ class MysqlBranch(Guard):
     def _check_hidden_commit(self) -> None:
         """Records a hazard unless none of the work of an ordinary transaction can have committed."""
         delegate = self.delegate
-        if not delegate or self.is_unchecked() or not (delegate.may_have_committed or delegate.counts):
+        if not delegate or self.is_unchecked():
             return
         try:
             if self.watch_call(delegate.is_uncommitted):
                 return
         except Exception as error:
+            if not (delegate.may_have_committed or delegate.counts):  # A lost session has rolled the work back.
+                log.debug("the guard at %s could not be checked: %r", self.resource, error)
+                return
             log.warning("the transaction at %s could not be checked for a hidden commit: %r", self.resource, error)
         self.scope.note_hazard(self.resource, "a commit in the block, or a failure that gavel cannot tell from one,")
 
@@ -256,7 +261,8 @@ class MysqlBranch(Guard):
         with self.call_mutex:
             self.is_ending, self._state = True, _State.UNKNOWN
             try:
-                self.delegate.commit()
+                if not self.delegate.try_commit_marker():
+                    vote = {"branch": vote["branch"], "vote": "VOTE_NO", "reason": _READ_ONLY, "sqlstate": "40001"}
                 self.watch_call(self.delegate.name.unlock)  # After a reconnect, COMMIT succeeds without the work.
             except Exception as error:
                 log.warning("the commit at %s is unconfirmed, so its marker decides: %r", self.resource, error)

@@ -103,15 +103,14 @@ INSERT_MARKER = (
     "TRUE) = 0, 0, GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS BINARY)), 1)), HEX($4))"
 )
 
-#: Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, and restores the
-#: LAST_INSERT_ID() from before INSERT_ROW.
+#: Takes name, the database's number and the session's wait_timeout. Undoes LOCK, and
+#: restores the LAST_INSERT_ID() from before INSERT_ROW. It fails in a session without the
+#: user lock.
 UNLOCK = (
-    "SET SESSION wait_timeout = IF(~0 + ((IF(CRC32(CONCAT_WS(',', CONNECTION_ID(), "
-    "CAST(COALESCE(DATABASE(), '') AS BINARY), @@server_id, @@read_only, "
-    "@@innodb_flush_log_at_trx_commit, @@global.binlog_format, @@session.binlog_format, 0 "
-    "/*!80029 + @@xa_detach_on_prepare */)) = $2, RELEASE_LOCK($1), 0)) IS NOT TRUE) = 0, 0, "
-    "$3), last_insert_id = COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), "
-    "@gavel_insert_id = NULL /*M! , idle_transaction_timeout = IF(@gavel_idle, @gavel_idle, "
+    "SET SESSION wait_timeout = IF(~0 + ((IF(GREATEST(CRC32(CAST(COALESCE(DATABASE(), '') AS "
+    "BINARY)), 1) = $2, RELEASE_LOCK($1), 0)) IS NOT TRUE) = 0, 0, $3), last_insert_id = "
+    "COALESCE(CAST(@gavel_insert_id AS UNSIGNED), LAST_INSERT_ID()), @gavel_insert_id = NULL "
+    "/*M! , idle_transaction_timeout = IF(@gavel_idle, @gavel_idle, "
     "@@idle_transaction_timeout), idle_readonly_transaction_timeout = IF(@gavel_idle_read, "
     "@gavel_idle_read, @@idle_readonly_transaction_timeout), idle_write_transaction_timeout "
     "= IF(@gavel_idle_write, @gavel_idle_write, @@idle_write_transaction_timeout) */"
@@ -187,6 +186,13 @@ CHECK_FAILED = 1690
 
 #: INSERT_MARKER has found the coordinator's marker.
 DUPLICATE_KEY = 1062
+
+#: The server is read-only. A COMMIT with this error has not committed.
+READ_ONLY = 1290
+
+#: SET_CALL_GUARD has failed, because the transaction has used a table of an engine
+#: without savepoints, such as Aria.
+NO_SAVEPOINTS = 1178
 
 #: CHECK_GUARD has found another transaction.
 UNKNOWN_SAVEPOINT = 1305

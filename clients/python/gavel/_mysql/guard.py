@@ -128,8 +128,10 @@ class Guard(Branch):
         elif calls:
             if not (delegate.counts or delegate.may_have_committed or PASSES_COUNT.match(statements[0])):
                 self.continue_text(delegate.watch_calls)
-        elif delegate.counts and not (statements and READS_DIAGNOSTICS.search(statements[0])):
-            self.continue_text(delegate.check_calls)
+        elif delegate.counts:
+            first = statements[0] if statements else ""
+            if not (READS_DIAGNOSTICS.search(first) or delegate.needs_found_rows(first)):
+                self.continue_text(delegate.check_calls)
         if delegate and delegate.may_have_committed and self.driver.is_autocommit():  # Each statement would commit.
             self.scope.note_hazard(self.resource, "a switch to autocommit, as by a procedure,")
             self.scope.check()
@@ -198,6 +200,8 @@ class Guard(Branch):
         return self.scope.fail(why, resource=self.resource, cause=cause)
 
     def record_error(self, error: BaseException) -> None:
+        if self.delegate:
+            self.delegate.record_error(error)
         if isinstance(error, Exception) and not self.scope.has_failed():
             self.scope.database_errors.record(self.resource, sqlstate(error))
 

@@ -10,6 +10,7 @@ which lacks the guard's savepoint. A framework's transaction that stays alone se
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 
@@ -27,6 +28,8 @@ from .transactions import BranchName, UnnamedTransaction
 
 T = TypeVar("T")
 
+_FOUND_ROWS = re.compile(r"\bFOUND_ROWS\s*\(", re.I)
+
 
 class DelegateTransaction(UnnamedTransaction):
     #: It is set once the coordinator knows the branch.
@@ -35,6 +38,9 @@ class DelegateTransaction(UnnamedTransaction):
     may_have_committed = False
     #: The result of COUNT_COMMITS, from `watch_calls` until `check_calls` succeeds.
     counts: Sequence[str] | None = None
+    _has_call_guard = False
+    # An error, or the check of a stored program, explains a lost guard.
+    _may_be_rolled_back = False
     _restores_autocommit = False
     # A step has failed that relies on the cached facts about the server.
     _doubts_server = False
@@ -72,12 +78,17 @@ class DelegateTransaction(UnnamedTransaction):
     def watch_calls(self) -> None:
         """Precedes a stored program. Without it, a later deadlock could not be told from the program's commit."""
         counts = self._driver.run(sql.COUNT_COMMITS)
-        self._driver.run_command(sql.SET_CALL_GUARD)
+        self._has_call_guard = self._driver.try_run(sql.SET_CALL_GUARD, sql.NO_SAVEPOINTS)
         self.counts = counts
+
+    def needs_found_rows(self, statement: str) -> bool:
+        """Reports whether `check_calls` would replace the FOUND_ROWS() that a statement reads."""
+        return not self._has_call_guard and bool(_FOUND_ROWS.search(statement))
 
     def check_calls(self) -> None:
         """Must precede each SET, which would count. It drops the savepoints that the stored programs have set."""
         if self.counts and not self.has_ended and not self._driver.try_run(sql.CHECK_CALL_GUARD, sql.UNKNOWN_SAVEPOINT):
+            self._may_be_rolled_back = True
             self.may_have_committed |= self._driver.run(sql.COUNT_COMMITS) != self.counts
         self.counts = None
 
@@ -85,7 +96,13 @@ class DelegateTransaction(UnnamedTransaction):
         """Reports whether none of the work can have committed. Only ROLLBACK may follow."""
         if not self.try_end():
             self.check_calls()
+            has_reconnected = self._driver.get_thread_id() != self._driver.session.identified_thread
+            self.may_have_committed |= not (self._may_be_rolled_back or has_reconnected)
         return self.has_ended or not self.may_have_committed
+
+    def record_error(self, error: BaseException) -> None:
+        number = get_error_number(error)
+        self._may_be_rolled_back |= number in sql.FATAL or number in sql.CONFLICTS
 
     def record_success(self) -> None:
         """A procedure, or the library's automatic reconnect, can turn autocommit on."""
@@ -113,7 +130,7 @@ class DelegateTransaction(UnnamedTransaction):
         assert self.name
         driver, self._doubts_server = self._driver, True
         if not driver.server.has_identity(grant["at"]["identity"]):
-            raise CheckError("3D000", OTHER_DATABASE)
+            raise CheckError("40001", "the coordinator has granted the commit at another server or database")
         decision = base64.b64decode(grant["decision"]).hex()
         try:
             driver.run(self.name.fill_text(sql.INSERT_MARKER, f"'{id}'", f"X'{decision}'"))
@@ -127,6 +144,18 @@ class DelegateTransaction(UnnamedTransaction):
         if (count := driver.count_affected_rows()) != 1:
             raise CheckError("55000", f"the INSERT of the marker must affect one row (got {count})")
         self._doubts_server = False
+
+    def try_commit_marker(self) -> bool:
+        """Reports False after a rollback for a read-only server. Only UNLOCK proves either result."""
+        try:
+            self.commit()
+        except Exception as error:
+            if get_error_number(error) != sql.READ_ONLY:
+                raise
+            self._doubts_server = True
+            self._driver.run_command(sql.ROLLBACK)
+            return False
+        return True
 
     def restore_session(self) -> None:
         """Must come after COMMIT or ROLLBACK, because turning autocommit on commits."""
@@ -185,7 +214,9 @@ class UnguardedBranch(OrdinaryBranch):
         if isinstance(error, Exception) and not scope.has_failed():
             scope.last_sqlstate = sqlstate(error)
             scope.database_errors.record(self.resource, scope.last_sqlstate)
-        if not (get_error_number(error) and self.transaction):
+        if get_error_number(error) and self.transaction:
+            self.transaction.record_error(error)
+        else:
             self.fail(str(error) or repr(error), error)
             self.driver.close()
 

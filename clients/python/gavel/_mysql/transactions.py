@@ -35,7 +35,7 @@ class BranchName:
 
     def unlock(self) -> None:
         if self._wait_timeout:
-            self._driver.run(self.fill_text(sql.UNLOCK, self._wait_timeout))
+            self._driver.run(fill_text(sql.UNLOCK, self._name, self._driver.server.database, self._wait_timeout))
         self._wait_timeout = ""
 
     def insert_row(self, text: str = sql.INSERT_ROW, *, can_retry: bool = True) -> dict[str, Any]:

@@ -221,14 +221,14 @@ export class MysqlBranch implements Branch, Delegate, Owner {
 
   async commitWithMarker(): Promise<Omit<DelegateVote, "branch">> {
     const delegate = this.#requireDelegate();
-    let evidence: Evidence | undefined;
+    let vote: Omit<DelegateVote, "branch">;
     try {
-      evidence = await this.#awaitCommit(delegate.commit());
+      vote = await this.#awaitCommit(delegate.commit());
     } catch (error) {
       return { vote: "VOTE_UNKNOWN", reason: `the commit of the marker is not confirmed: ${describeError(error)}` };
     }
     await this.#cleanUp();
-    return { vote: "VOTE_COMMITTED", ...(evidence && { evidence }) };
+    return vote;
   }
 
   async commitAttached(): Promise<boolean> {
@@ -477,6 +477,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     const result = state.copyFailure() ?? error;
     this.statementError = error;
     this.#mayBeRolledBack = true;
+    this.#delegate?.recordError(number);
     if (number > 0) state.recordError(this.resource, error);
     // After the end of the function, the program can no longer handle the error.
     if (text.FATAL.includes(number) || state.phase !== "open") state.failAt(this.resource, error);

@@ -11,6 +11,7 @@
 // autocommit off, the work after a hidden commit or deadlock can still be rolled back.
 import { describeError } from "../base/errors.js";
 import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
+import type { DelegateVote } from "../transport/service.js";
 import * as text from "./branch-sql.js";
 import { allowsSeveralStatements, errorNumber, serverStatus } from "./mysql2.js";
 import type { Connection } from "./mysql2.js";
@@ -31,6 +32,8 @@ export class DelegateTransaction extends OrdinaryTransaction {
   // The count of possible commits before statements that may hide one, until it is compared with the count after them.
   #countBefore: number | undefined;
   #mayHaveCommitted = false;
+  // An error, or the check of a procedure, explains a lost guard.
+  #mayBeRolledBack = false;
 
   /** `left` returns the milliseconds until the timeout. */
   constructor(session: Session, private readonly answer: BranchAnswer | undefined, private readonly left: () => number) {
@@ -67,7 +70,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   async watchStatements(statements: string[], connection: Connection): Promise<boolean> {
     if (statements.some(mayHideCommit) || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
       if (this.#countBefore !== undefined) return false;
-      await this.session.run(text.SET_CALL_GUARD);
+      await this.session.tryRun(text.SET_CALL_GUARD, text.NO_SAVEPOINTS);
       this.#countBefore = await this.session.countCommits();
       return true;
     }
@@ -77,6 +80,11 @@ export class DelegateTransaction extends OrdinaryTransaction {
     // A procedure may have turned autocommit on, and the next statement would then commit.
     if (!((await this.session.readStatus()) & serverStatus.inTransaction)) throw createError("40001", lostGuard);
     return true;
+  }
+
+  /** Takes the error number of a statement of the program. */
+  recordError(number: number): void {
+    this.#mayBeRolledBack ||= text.FATAL.includes(number) || text.CONFLICTS.includes(number);
   }
 
   /** Takes the user lock of the branch's name. It may be repeated. */
@@ -109,16 +117,20 @@ export class DelegateTransaction extends OrdinaryTransaction {
     });
   }
 
-  /** Commits the marker, and returns the evidence. A new session would also accept COMMIT, so only UNLOCK proves the commit. */
-  async commit(): Promise<Evidence | undefined> {
-    await this.session.run(text.COMMIT);
+  /** Commits the marker, or throws if the outcome is unknown. A new session may have answered COMMIT, so only UNLOCK proves the vote. */
+  async commit(): Promise<Omit<DelegateVote, "branch">> {
+    const isCommitted = await this.session.tryRun(text.COMMIT, text.READ_ONLY);
+    if (!isCommitted) await this.session.run(text.ROLLBACK);
     await this.#requireName().unlock();
-    return this.#evidence;
+    if (isCommitted) return { vote: "VOTE_COMMITTED", ...(this.#evidence && { evidence: this.#evidence }) };
+    this.session.forgetIdentity();
+    return { vote: "VOTE_NO", reason: "the server became read-only before the COMMIT", sqlstate: "40001" };
   }
 
   override async rollBack(): Promise<boolean> {
     this.isGuardIntact ||= await this.session.tryRun(text.CHECK_GUARD, text.UNKNOWN_SAVEPOINT);
     if (!this.isGuardIntact && this.#countBefore !== undefined) await this.#checkCalls();
+    this.#mayHaveCommitted ||= !this.isGuardIntact && !this.#mayBeRolledBack;
     await this.session.run(text.ROLLBACK);
     return true; // `mayHaveCommitted` has the result, which is also valid after an error.
   }
@@ -136,6 +148,7 @@ export class DelegateTransaction extends OrdinaryTransaction {
   /** Reports whether the call's guard was intact. It drops the savepoints that the procedures have set. */
   async #checkCalls(): Promise<boolean> {
     const isIntact = await this.session.tryRun(text.CHECK_CALL_GUARD, text.UNKNOWN_SAVEPOINT);
+    this.#mayBeRolledBack ||= !isIntact;
     this.#mayHaveCommitted ||= !isIntact && (await this.session.countCommits()) !== this.#countBefore;
     this.#countBefore = undefined;
     return isIntact;

@@ -16,8 +16,9 @@ export class Server {
   readonly fingerprint: string;
   /** It tells this run of the server from a later run, which reuses the numbers of sessions. */
   readonly runMark: string;
+  /** The checksum of the current database's name. */
+  readonly database: number;
   readonly #version: string;
-  readonly #database: number;
   readonly #row: readonly string[];
 
   /** Takes a row of READ_SERVER or IDENTIFY. */
@@ -29,7 +30,7 @@ export class Server {
     this.detaches = this.#isOn(10);
     this.waitTimeout = this.#readColumn(11);
     this.fingerprint = this.#readColumn(13);
-    this.#database = Number(this.#readColumn(14));
+    this.database = Number(this.#readColumn(14));
     this.runMark = this.#readColumn(15);
   }
 
@@ -56,7 +57,7 @@ export class Server {
   update(row: readonly string[]): Server {
     const current = new Server([...row, ...this.#row.slice(row.length)]);
     if (current.session !== this.session) throw createError("55000", "the session behind the connection has changed: connect without a pooler");
-    if (current.#database === this.#database) return current;
+    if (current.database === this.database) return current;
     throw createError("3D000", "the current database has changed within the transaction: name the database in the pool, and remove USE");
   }
 
@@ -94,7 +95,7 @@ export class Server {
   /** Combines the number in gavel.identity with the server_id, as the coordinator does. */
   get #identity(): Evidence["identity"] {
     const system = BigInt(this.#readColumn(16)) ^ (BigInt(this.id) * 0x9e37_79b9_7f4a_7c15n);
-    return { system: String(BigInt.asUintN(64, system)), database: this.#database };
+    return { system: String(BigInt.asUintN(64, system)), database: this.database };
   }
 
   get #isTooOld(): boolean {

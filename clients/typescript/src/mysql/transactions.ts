@@ -27,7 +27,7 @@ export class NamedBranch {
   }
 
   async unlock(): Promise<void> {
-    if (this.#waitTimeout !== undefined) await this.session.run(this.fillText(text.UNLOCK, this.#waitTimeout));
+    if (this.#waitTimeout !== undefined) await this.session.run(fillText(text.UNLOCK, this.#name, this.session.server.database, this.#waitTimeout));
     this.#waitTimeout = undefined;
   }
 

@@ -42,7 +42,7 @@ export interface Vote {
 }
 
 /** The vote of a delegate, which a called service never has. */
-export type DelegateVote = Omit<Vote, "vote"> & { vote: "VOTE_COMMITTED" | "VOTE_UNKNOWN" };
+export type DelegateVote = Omit<Vote, "vote"> & { vote: "VOTE_COMMITTED" | "VOTE_NO" | "VOTE_UNKNOWN" };
 /** The votes of a request for the commit. */
 export type Votes = readonly (Vote | DelegateVote)[];
 

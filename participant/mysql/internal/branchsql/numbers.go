@@ -11,6 +11,8 @@ const (
 	InTransaction = 1568
 	CheckFailed   = 1690
 	DuplicateKey  = 1062
+	ReadOnly      = 1290
+	NoSavepoints  = 1178
 
 	IdentityMillis     = 1000
 	LateCommitMillis   = 1000
@@ -29,6 +31,10 @@ func Numbers() []Constant[int] {
 		{"IN_TRANSACTION", InTransaction, "SET TRANSACTION has found an open transaction."},
 		{"CHECK_FAILED", CheckFailed, "The check within one of these statements has failed."},
 		{"DUPLICATE_KEY", DuplicateKey, "INSERT_MARKER has found the coordinator's marker."},
+		{"READ_ONLY", ReadOnly, "The server is read-only. A COMMIT with this error has not " +
+			"committed."},
+		{"NO_SAVEPOINTS", NoSavepoints, "SET_CALL_GUARD has failed, because the transaction " +
+			"has used a table of an engine without savepoints, such as Aria."},
 		{"UNKNOWN_SAVEPOINT", 1305, "CHECK_GUARD has found another transaction."},
 		{"UNKNOWN_SESSION", 1094, "KILL_SESSION has found no such session."},
 		{"IDENTITY_MILLIS", IdentityMillis, "How long the result of IDENTIFY is cached. The " +
@@ -55,7 +61,7 @@ func Classes() []Constant[[]uint16] {
 		{"CONFLICTS", Conflicts, "A row changed after the snapshot, lock timeouts, deadlocks, " +
 			"and NOWAIT. They get the SQLSTATE 40001."},
 		{"NO_ACCESS", NoAccess, "A database or table is missing, or the account may not use it."},
-		{"BAD_SETTINGS", []uint16{1290, 1665, CheckFailed},
+		{"BAD_SETTINGS", []uint16{ReadOnly, 1665, CheckFailed},
 			"INSERT_ROW may have failed because a setting has changed."},
 		{"FATAL", Fatal, "The server has rolled the transaction back, or the session was " +
 			"interrupted. After another error of the server, the transaction is whole only if " +

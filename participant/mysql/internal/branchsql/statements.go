@@ -9,8 +9,8 @@
 //	two phases  INSERT_ROW, XA END, XA PREPARE, XA COMMIT if the branch is attached, UNLOCK
 //	one phase   XA END, XA COMMIT ONE PHASE, UNLOCK
 //
-// IDENTIFY returns a fingerprint of the session and the settings. LOCK, INSERT_ROW and UNLOCK fail
-// with [CheckFailed] if the fingerprint has changed. The client then reads the settings again.
+// IDENTIFY returns a fingerprint of the session and the settings. LOCK and the INSERTs fail with
+// [CheckFailed] if the fingerprint has changed. The client then reads the settings again.
 //
 // If IDENTIFY reports the opt-in and CAN_DELEGATE is true, the branch is an ordinary transaction:
 //
@@ -25,6 +25,10 @@
 // statement can deadlock. An intact call guard or equal counts prove that it has not committed.
 // The guard comes first, because the count would replace the procedure's FOUND_ROWS().
 // Even one SET prevents that proof, because dynamic SQL can turn autocommit on and off with it.
+// If SET_CALL_GUARD fails with [NoSavepoints], the CALL runs, and only the counts check it.
+//
+// A lost guard is a rollback only if such a check, or an error in [Fatal] or [Conflicts], explains
+// it. Otherwise a statement may have committed, whatever its text shows.
 package branchsql
 
 import "strings"
@@ -131,7 +135,10 @@ const (
 	// NoSession lets doctor tell a delegate's row from the row of an XA branch.
 	InsertDelegateRow = insertRow + NoSession + `), CURRENT_USER())`
 
-	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
+	// The user lock proves the session. The fingerprint would refuse that proof after a switchover,
+	// which sets read_only as soon as a running COMMIT has succeeded. The check of the database
+	// keeps a session that has run USE out of its pool.
+	Unlock = `SET SESSION wait_timeout = ` + require + `IF(` + databaseNumber +
 		` = $2, RELEASE_LOCK($1), 0)` + then + `$3), ` + RestoreSession
 
 	// A restarted server reuses the IDs of sessions. UUID_SHORT() is the server's start time in
@@ -195,8 +202,9 @@ func Texts() []Constant[string] {
 		{"INSERT_DELEGATE_ROW", InsertDelegateRow, "Is INSERT_ROW for an ordinary transaction."},
 		{"INSERT_MARKER", InsertMarker, "Takes name, fingerprint, the transaction's id, and the " +
 			"grant's decision as a hexadecimal literal. It must affect one row."},
-		{"UNLOCK", Unlock, "Takes name, fingerprint and the session's wait_timeout. Undoes LOCK, " +
-			"and restores the LAST_INSERT_ID() from before INSERT_ROW."},
+		{"UNLOCK", Unlock, "Takes name, the database's number and the session's wait_timeout. " +
+			"Undoes LOCK, and restores the LAST_INSERT_ID() from before INSERT_ROW. It fails " +
+			"in a session without the user lock."},
 		{"SET_GUARD", SetGuard, "Marks the start of an ordinary transaction."},
 		{"CHECK_GUARD", CheckGuard, "Fails if the transaction of SET_GUARD has ended."},
 		{"SET_CALL_GUARD", SetCallGuard, "Precedes a statement that can hide a commit."},

@@ -367,7 +367,7 @@ public final class Transaction implements AutoCloseable {
       }
       throw abortCommit("the coordinator", Outcomes.of(refusal));
     } catch (SQLException | RuntimeException | Error e) {
-      if (!delegate.hasSentCommit()) {
+      if (!delegate.mayHaveCommittedMarker()) {
         recordError(delegate, e);
         throw abortCommit(delegate.slot.resource(), e);
       }

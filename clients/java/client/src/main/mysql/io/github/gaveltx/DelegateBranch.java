@@ -25,17 +25,14 @@ import java.util.UUID;
  */
 final class DelegateBranch extends OrdinaryBranch {
   private static final String RETRYABLE = "40001";
-  private static final String COMMITS = "Com_commit";
 
   private final Set<String> withoutGrant;
   private volatile boolean isAlone;
   private volatile boolean isInFramework;
   /** COUNT_COMMITS before statements that can hide a commit. It is null after their check. */
   private volatile Map<String, String> countsBeforeCall;
-  /** The number of COMMIT statements before the first such statement, or null. */
-  private String commitsBeforeFirstCall;
-  /** A statement has failed with an error after which the server may have rolled back. */
-  private boolean hasRollbackError;
+  /** An error that has not failed the transaction, or a procedure, explains a lost guard. */
+  private boolean mayBeRolledBack;
   /** A procedure has turned autocommit on, so each further statement would commit. */
   private boolean isAutocommitOn;
   /** No work has been committed, and the program runs no further statements. */
@@ -46,7 +43,7 @@ final class DelegateBranch extends OrdinaryBranch {
   private Map<String, ?> evidence;
   /** It is null until the marker is sent. */
   private Long markedAt;
-  private boolean hasSentCommit;
+  private boolean mayHaveCommittedMarker;
   private boolean isCommitProven;
 
   DelegateBranch(Gavel gavel, Transaction transaction, Slot slot, Object source,
@@ -152,10 +149,7 @@ final class DelegateBranch extends OrdinaryBranch {
       mayHaveCommitted |= texts.stream().anyMatch(MysqlText::mayReadLastResult);
       if (!mayHaveCommitted) {
         countsBeforeCall = session.readCounters(MysqlSql.COUNT_COMMITS);
-        if (commitsBeforeFirstCall == null) {
-          commitsBeforeFirstCall = countsBeforeCall.get(COMMITS);
-        }
-        session.query(MysqlSql.SET_CALL_GUARD);
+        tryRun(MysqlSql.SET_CALL_GUARD, MysqlSql.NO_SAVEPOINTS);
       }
     }
     if (isAutocommitOn) {
@@ -164,10 +158,24 @@ final class DelegateBranch extends OrdinaryBranch {
     }
   }
 
+  /** Runs a statement, and reports false if it fails with that error number. */
+  private boolean tryRun(String sql, int number) throws SQLException {
+    try {
+      session.query(sql);
+      return true;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != number) {
+        throw e;
+      }
+      return false;
+    }
+  }
+
   /** Must precede each SET, which the counters cannot tell from a procedure's SET autocommit. */
   private void checkCalls() throws SQLException {
     if (countsBeforeCall != null && !mayHaveCommitted
         && !session.tryRelease(MysqlSql.CHECK_CALL_GUARD)) {
+      mayBeRolledBack = true; // A procedure's handler can hide a deadlock.
       isAutocommitOn = !session.query("SELECT @@autocommit").get(0).equals("0");
       mayHaveCommitted = !session.readCounters(MysqlSql.COUNT_COMMITS).equals(countsBeforeCall);
     }
@@ -183,7 +191,7 @@ final class DelegateBranch extends OrdinaryBranch {
     int number = error.getErrorCode();
     boolean mayHaveEnded = MysqlSql.FATAL.contains(number) || MysqlSql.CONFLICTS.contains(number);
     if (isUnchecked()) {
-      hasRollbackError |= mayHaveEnded;
+      mayBeRolledBack |= mayHaveEnded;
     } else if (mayHaveEnded) {
       try {
         checkCalls();
@@ -344,19 +352,27 @@ final class DelegateBranch extends OrdinaryBranch {
     }
   }
 
-  /** After a reconnect, COMMIT succeeds in an empty session. Only UNLOCK proves the session. */
+  /** After a reconnect, a new session answers COMMIT. Only UNLOCK proves the session. */
   private void commitMarker() throws SQLException {
-    hasSentCommit = true;
-    session.query(MysqlSql.COMMIT);
-    session.query(bind(MysqlSql.UNLOCK));
-    isCommitProven = true;
+    mayHaveCommittedMarker = true;
+    boolean isCommitted = tryRun(MysqlSql.COMMIT, MysqlSql.READ_ONLY);
+    if (!isCommitted) {
+      session.query(MysqlSql.ROLLBACK);
+      session.forget();
+    }
+    releaseLock();
+    isCommitProven = isCommitted;
+    mayHaveCommittedMarker = isCommitted;
     isClean = true;
     prepareForReuse();
+    if (!isCommitted) {
+      throw new SQLException("the server became read-only before the COMMIT", RETRYABLE,
+          MysqlSql.READ_ONLY);
+    }
   }
 
-  /** Reports whether the marker may have been committed. */
-  boolean hasSentCommit() {
-    return hasSentCommit;
+  boolean mayHaveCommittedMarker() {
+    return mayHaveCommittedMarker;
   }
 
   /** Returns the evidence if the marker is known to be committed, and otherwise null. */
@@ -387,12 +403,7 @@ final class DelegateBranch extends OrdinaryBranch {
       return !mayHaveCommitted && countsBeforeCall == null;
     }
     checkCalls();
-    if (mayHaveCommitted || !now.get(1).equals("0")) {
-      return false;
-    }
-    // A procedure's handler can hide a deadlock.
-    return commitsBeforeFirstCall == null ? firstError != null || hasRollbackError
-        : commitsBeforeFirstCall.equals(session.readCounters(MysqlSql.COUNT_COMMITS).get(COMMITS));
+    return !mayHaveCommitted && now.get(1).equals("0") && (firstError != null || mayBeRolledBack);
   }
 
   /** Without the session, nothing can show that a statement has not committed. */

@@ -90,7 +90,7 @@ abstract class MysqlBranch extends Branch {
   void resetSession() {
     try {
       if (isLocked) {
-        session.query(bind(MysqlSql.UNLOCK));
+        releaseLock();
       }
       isClean = true;
     } catch (SQLException e) {
@@ -131,6 +131,11 @@ abstract class MysqlBranch extends Branch {
         throw new SQLException("another session runs the branch " + slot.name(), "XAE08");
       }
     }
+  }
+
+  /** Undoes LOCK. It fails unless the session has held the user lock. */
+  void releaseLock() throws SQLException {
+    session.query(bind(MysqlSql.UNLOCK.replace("$2", session.server().database())));
   }
 
   String bind(String sql) throws RefusedException {

@@ -7,7 +7,6 @@ import java.sql.SQLTransactionRollbackException;
 /** Classifies errors by number. The SQLSTATEs of MySQL are too coarse, and vary by driver. */
 final class MysqlErrors {
   private static final String CONFLICT = "40001";
-  private static final int READ_ONLY = 1290;
   private static final int STATEMENT_BINLOG = 1665;
 
   private MysqlErrors() {}
@@ -40,7 +39,8 @@ final class MysqlErrors {
   /** Reports whether a branch's row may have been refused because a setting has changed. */
   static boolean isCausedBySetting(SQLException error) {
     int number = error.getErrorCode();
-    return number == MysqlSql.CHECK_FAILED || number == READ_ONLY || number == STATEMENT_BINLOG;
+    return number == MysqlSql.CHECK_FAILED || number == MysqlSql.READ_ONLY
+        || number == STATEMENT_BINLOG;
   }
 
   /** Reports whether a statement on gavel's tables has failed because the set-up is incomplete. */
