@@ -28,14 +28,18 @@ var (
 	beforeMarker = commitPoint{"before-marker", []string{insertMarker}, false, false}
 	afterMarker  = commitPoint{"after-marker", []string{insertMarker}, true, false}
 
+	beforeCommitStatement = commitPoint{"before-commit", []string{insertMarker, "COMMIT"}, false,
+		false}
+	beforeUnlock = commitPoint{"before-unlock", []string{insertMarker, "RELEASE_LOCK"}, false, true}
+
 	commitPoints = []commitPoint{
 		{"before-grant", nil, false, false},
 		{"after-grant", nil, true, false},
 		beforeMarker,
 		afterMarker,
-		{"before-commit", []string{insertMarker, "COMMIT"}, false, false},
+		beforeCommitStatement,
 		{"after-commit", []string{insertMarker, "COMMIT"}, true, true},
-		{"before-unlock", []string{insertMarker, "RELEASE_LOCK"}, false, true},
+		beforeUnlock,
 		{"after-unlock", []string{insertMarker, "RELEASE_LOCK"}, true, true},
 		{"before-report", nil, false, true},
 		{"after-report", nil, true, true},

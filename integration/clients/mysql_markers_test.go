@@ -61,17 +61,19 @@ func markerBehaviours() []behaviour {
 		markerRow("no-grant", "", markersNoGrant).withFront(),
 		markerRow("no-privilege", markerDrivers, markersNoPrivilege),
 		markerRow("undone", "", markersUndone),
-	}, markerFaultBehaviours())
+	}, markerOutcomeBehaviours(), markerFaultBehaviours())
 }
 
 // TestSampledMarkers is the gate's part of TestMarkersContract.
 func TestSampledMarkers(t *testing.T) {
 	t.Parallel()
 	sample := strings.Fields(`markers-commits markers-alone markers-hidden-rollback
+		markers-hidden-commit markers-disguised-commit markers-other-server markers-aria
+		markers-switchover-before-commit markers-switchover-after-commit markers-unproven-refusal
 		markers-lost-connection-before-commit markers-lost-connection-after-commit`)
 	newMixedWorld(t, "mariadb-postgres+markers").runRows(t, markerBehaviours(),
 		func(l *library, b behaviour) bool {
-			return l.isIn("jdbc pg pymysql") && slices.Contains(sample, b.name)
+			return l.isIn("pgx jdbc pg pymysql") && l.can(b) && slices.Contains(sample, b.name)
 		})
 }
 
@@ -324,7 +326,7 @@ func markersHiddenCommit(c *trial, bank string) {
 			for _, tx := range transactions {
 				what := body + " in a procedure, and then " + end.Do + " " + end.Text
 				o := c.attempt(tx.withRetries(1))
-				if c.expect(o, what, heuristic, inDoubt); o.Retryable {
+				if c.expect(o, what, heuristic); o.Retryable {
 					c.errorf("%s is retryable", what)
 				}
 			}
@@ -349,7 +351,7 @@ func markersConflictAfterCall(c *trial, bank string) {
 	c.expectState(o, "40001", true)
 	// Within the victim, one SET could have turned autocommit on and off.
 	o = c.attempt(c.transferThen(c.createProcedure(bank, "SET @unused = 3; "+deadlockVictim)))
-	c.expectRollback(o, heuristic, inDoubt)
+	c.expectRollback(o, heuristic)
 	// The check of a procedure keeps the program's savepoints, and the procedure's FOUND_ROWS().
 	count := c.createProcedure(bank, `SELECT SQL_CALC_FOUND_ROWS 1 INTO @unused
 		FROM (SELECT 1 UNION SELECT 2 UNION SELECT 3) AS a, (SELECT 1 UNION SELECT 2) AS b,
@@ -362,7 +364,7 @@ func markersConflictAfterCall(c *trial, bank string) {
 // markersHiddenRollback: the work after a procedure's ROLLBACK must not commit without the rest.
 func markersHiddenRollback(c *trial, bank string) {
 	o := c.attempt(c.transferThen(c.createProcedure(bank, "ROLLBACK"), c.update(bank, 1)))
-	c.expectRollback(o, append([]kind{heuristic, inDoubt}, rolledBack...)...)
+	c.expectRollback(o, append([]kind{heuristic}, rolledBack...)...)
 }
 
 // markersNoGrant imitates a coordinator that cannot grant, for a new client.

@@ -5,6 +5,7 @@ package clients
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -17,6 +18,8 @@ type mysqlRelay struct {
 	cancel   context.CancelFunc
 	workers  sync.WaitGroup
 	trap     atomic.Pointer[trap]
+	// replacement overwrites the last text of the trap.
+	replacement atomic.Pointer[string]
 }
 
 // trap describes the statement at which a fault runs, once.
@@ -90,6 +93,14 @@ func newMySQLRelay(target string) (*mysqlRelay, error) {
 	return p, nil
 }
 
+// replaceStatement replaces the statement that is the last of the texts, once. The texts are as in
+// a trap, and the replacement must not be longer.
+func (p *mysqlRelay) replaceStatement(replacement string, texts ...string) {
+	padded := fmt.Sprintf("%-*s", len(texts[len(texts)-1]), replacement)
+	p.replacement.Store(&padded)
+	p.trap.Store(&trap{texts, false, func() bool { return false }})
+}
+
 func (p *mysqlRelay) close() {
 	p.listener.Close()
 	p.cancel()
@@ -117,6 +128,9 @@ func (p *mysqlRelay) relay(ctx context.Context, client net.Conn, target string) 
 		t := p.trap.Load()
 		if t == nil || !progress.reaches(t, data) || !p.trap.CompareAndSwap(t, nil) {
 			return true
+		}
+		if replacement := p.replacement.Swap(nil); replacement != nil {
+			copy(data[bytes.Index(data, []byte(t.texts[len(t.texts)-1])):], *replacement)
 		}
 		if t.isAfter {
 			atReply.Store(t)

@@ -28,6 +28,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // goDriverVariable makes the test binary a driver for the Go SDK, which tests can kill.
@@ -118,7 +119,7 @@ func newGoApp(p program) (*goApp, error) {
 	if err != nil {
 		return nil, err
 	}
-	app := &goApp{client: client.New(conn), banks: map[string]*pgxtx.DB{},
+	app := &goApp{client: client.New(goCoordinator{conn}), banks: map[string]*pgxtx.DB{},
 		mysql: map[string]*sqltx.DB{}}
 	for bank, address := range p.Databases {
 		if rest, isMySQL := strings.CutPrefix(address, "mysql://"); isMySQL {
@@ -139,6 +140,23 @@ func newGoApp(p program) (*goApp, error) {
 	}
 	app.url = httptest.NewServer(httptx.Handler(app.client, app)).URL
 	return app, nil
+}
+
+// grantElsewhere is the variant of a transaction whose grant names another server.
+const grantElsewhere = "grant-elsewhere"
+
+// variantKey is the context's key for the variant of a transaction.
+type variantKey struct{}
+
+// goCoordinator changes responses, as the front does for the other languages.
+type goCoordinator struct{ *remote.Client }
+
+func (c goCoordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+	result, err := c.Client.Commit(ctx, r)
+	if result.Grant != nil && ctx.Value(variantKey{}) == grantElsewhere {
+		result.Grant.At.Identity.System++
+	}
+	return result, err
 }
 
 func (app *goApp) ServeHTTP(out http.ResponseWriter, r *http.Request) {
@@ -231,6 +249,7 @@ func (r *goRun) runTransaction(ctx context.Context, s step) error {
 	if s.Variant == "separate" {
 		ctx = client.Detach(ctx)
 	}
+	ctx = context.WithValue(ctx, variantKey{}, s.Variant)
 	return r.client.InTx(ctx, func(ctx context.Context) error { return r.runSteps(ctx, s.Steps) },
 		options...)
 }
@@ -268,7 +287,7 @@ func describe(err error) outcome {
 	rollback, isRollback := errors.AsType[*client.AbortedError](err)
 	_, isHeuristic := errors.AsType[*client.HeuristicError](err)
 	switch {
-	case errors.Is(err, client.ErrInDoubt):
+	case errors.Is(err, client.ErrInDoubt), isHeuristic && errors.Is(err, txn.ErrUnknown):
 		o.Kind = inDoubt
 	case isHeuristic:
 		o.Kind = heuristic
