@@ -24,10 +24,7 @@ func (e exception) excuses(what string) bool {
 //
 // A new call adds a method to a generated gRPC client interface. Only generated code implements
 // those interfaces, so excuse it in api.txt with "./proto/gavel/v1.*ServiceClient.*: added".
-func exceptions() []exception {
-	return []exception{{"0.6.0", "api.txt", "./proto/gavel/v1.AdminServiceClient.*Hold: added",
-		"only generated code implements the interface"}}
-}
+func exceptions() []exception { return nil }
 
 // excuse applies the exceptions for one file of one release. It returns the breaks that remain, and
 // the words of the exceptions that matched none.

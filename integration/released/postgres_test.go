@@ -186,12 +186,16 @@ func decisions(t *testing.T, dsn string) string {
 	t.Helper()
 	var b strings.Builder
 	for _, seq := range []txn.Seq{marked, never, never + 1} {
-		found := decide(t, dsn, seq)
-		fmt.Fprintf(&b, "transaction %d = %s", seq, found.Standing)
-		for _, v := range found.Votes {
-			fmt.Fprintf(&b, ", branch %d %s, number %d", v.Branch, v.Vote, v.Evidence.XID)
-		}
-		b.WriteString("\n")
+		b.WriteString(formatFinding(seq, decide(t, dsn, seq)))
 	}
 	return b.String()
+}
+
+func formatFinding(seq txn.Seq, found participant.Finding) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "transaction %d = %s", seq, found.Standing)
+	for _, v := range found.Votes {
+		fmt.Fprintf(&b, ", branch %d %s, number %d", v.Branch, v.Vote, v.Evidence.XID)
+	}
+	return b.String() + "\n"
 }
