@@ -21,6 +21,9 @@ var quotedPassword = regexp.MustCompile(`(?is)"?(ssl)?password\s*=.*`)
 // ParseDSN is pgxpool.ParseConfig with errors that contain no secret; pgx removes only those that
 // it recognizes. The text of an error begins with "DSN: ".
 func ParseDSN(dsn string) (*pgxpool.Config, error) {
+	if err := checkFileSizes(dsn); err != nil {
+		return nil, err
+	}
 	config, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		return nil, redactParseError(err)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"strings"
 	"unicode"
 
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
@@ -72,12 +72,7 @@ func ReadPasswordFile(path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return "", fmt.Errorf("the password file %s is not a regular file", path)
 	}
-	f, err := os.Open(path)
-	if err != nil {
-		return "", fmt.Errorf("read the password file: %w", err)
-	}
-	defer f.Close()
-	body, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	body, err := userfile.Read(path, maxFileSize)
 	if err != nil {
 		return "", fmt.Errorf("read the password file: %w", err)
 	}
@@ -91,7 +86,7 @@ func ReadPasswordFile(path string) (string, error) {
 // pickPasswordLine returns the line with the password, or else the file, for the error.
 func pickPasswordLine(body []byte) []byte {
 	text, err := usertext.DecodeBOM(body)
-	if err != nil || len(body) > maxFileSize {
+	if err != nil {
 		return body
 	}
 	if line, ok := pickValueLine(string(text)); ok {

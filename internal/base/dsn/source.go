@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
-	"os"
 	"regexp"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
@@ -80,7 +80,7 @@ func (s Source) resolveRef(ref, what string) (string, error) {
 func (s Source) readValueFile(path, what string) (string, error) {
 	read := s.ReadFile
 	if read == nil {
-		read = os.ReadFile
+		read = func(path string) ([]byte, error) { return userfile.Read(path, maxFileSize) }
 	}
 	path, err := usertext.ExpandPath(path)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 )
 
 // JetStream's errors for a message that is too large. Its other errors of class 400 are about an
@@ -42,6 +44,9 @@ func (a address) dialNATS() (publisher, error) {
 		opts = append(opts, nats.Secure(c))
 	}
 	if a.creds != "" {
+		if err := userfile.CheckSize(a.creds, userfile.MaxCredentials); err != nil {
+			return nil, err
+		}
 		opts = append(opts, nats.UserCredentials(a.creds))
 	}
 	conn, err := a.logIn(opts)

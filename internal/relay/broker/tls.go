@@ -5,8 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 )
 
 // tlsFiles are paths. Without ca, the system's authorities are trusted.
@@ -17,7 +18,7 @@ type tlsFiles struct{ ca, cert, key string }
 func (a tlsFiles) loadTLS() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if a.ca != "" {
-		pem, err := os.ReadFile(a.ca)
+		pem, err := userfile.Read(a.ca, userfile.MaxCredentials)
 		if err != nil {
 			return nil, err
 		}
@@ -37,7 +38,7 @@ func (a tlsFiles) loadTLS() (*tls.Config, error) {
 // loadCertificate offers no certificate that has expired. nginx would finish the handshake, and
 // refuse each message with 400.
 func (a tlsFiles) loadCertificate() (*tls.Certificate, error) {
-	pair, err := tls.LoadX509KeyPair(a.cert, a.key)
+	pair, err := userfile.ReadKeyPair(a.cert, a.key)
 	if err != nil {
 		return nil, err
 	}

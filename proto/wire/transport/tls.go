@@ -8,13 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"sync"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 	"google.golang.org/grpc/credentials"
+
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 )
 
 // TLS names the files of one side of a connection. The zero TLS means plaintext.
@@ -187,7 +188,7 @@ func (t TLS) read() (texts [3]string, err error) {
 // readPEM reads a PEM file as editors save it: in UTF-8 or UTF-16. A byte-order mark would silently
 // hide the certificate that follows it; joined files have such marks in the middle too.
 func readPEM(path string) ([]byte, error) {
-	body, err := os.ReadFile(path)
+	body, err := userfile.Read(path, userfile.MaxCredentials)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"bytes"
 	"context"
-	"os"
 	"sync"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -23,7 +23,7 @@ func (p *process) installAccessGuard(face *serve.Config) error {
 	if p.settings.Access != "" {
 		// A change while it is read is noticed by the first look at it.
 		var err error
-		p.initialAccessFile, _ = os.ReadFile(p.settings.Access)
+		p.initialAccessFile, _ = userfile.Read(p.settings.Access, files.MaxFileSize)
 		var known *issuer.Set
 		if policy, known, err = files.Load(p.settings.Access, nil); err != nil {
 			return err
@@ -93,7 +93,7 @@ func (p *process) watchAccessFile(ctx context.Context) (stop func()) {
 func (p *process) pollAccessFile(ctx context.Context) {
 	last := p.initialAccessFile
 	for pause.For(ctx, accessPollInterval) {
-		current, _ := os.ReadFile(p.settings.Access)
+		current, _ := userfile.Read(p.settings.Access, files.MaxFileSize)
 		if bytes.Equal(current, last) {
 			continue
 		}

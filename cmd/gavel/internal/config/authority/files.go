@@ -2,7 +2,6 @@ package authority
 
 import (
 	"crypto"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -21,7 +21,7 @@ func loadKeyPair(dir string) (KeyPair, error) {
 		return KeyPair{}, err
 	}
 	files := transport.Folder(dir)
-	p, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	p, err := userfile.ReadKeyPair(files.Cert, files.Key)
 	if err != nil {
 		return KeyPair{}, exit.Usagef("Restore the files, or use another directory.",
 			"%s has no certificate with its key: %v", dir, err)

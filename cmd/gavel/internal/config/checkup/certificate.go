@@ -4,11 +4,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/base/threshold"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -51,7 +51,7 @@ func checkExpiry(now, end time.Time, file string) Finding {
 // readExpiry returns how long a file can be used: until the first certificate of a chain ends, or
 // the last one of several authorities, of which one is enough.
 func readExpiry(file string, isCA bool) (end time.Time, err error) {
-	rest, err := os.ReadFile(file)
+	rest, err := userfile.Read(file, userfile.MaxCredentials)
 	if err != nil {
 		return end, err
 	}

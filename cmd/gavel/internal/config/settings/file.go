@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
 	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
 )
@@ -42,16 +41,9 @@ func loadOnto(c Coordinator, path string) (Coordinator, error) {
 }
 
 func readFile(path string) (string, error) {
-	f, err := os.Open(path)
+	body, err := userfile.Read(path, maxFileSize)
 	if err != nil {
 		return "", &exit.Error{Code: exit.Usage, What: err.Error(), Err: err}
-	}
-	body, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return "", &exit.Error{Code: exit.Usage, What: err.Error(), Err: err}
-	}
-	if len(body) > maxFileSize {
-		return "", exit.Usagef("", "%s must be at most %d bytes", path, maxFileSize)
 	}
 	text, err := usertext.DecodeText(body)
 	if err != nil {

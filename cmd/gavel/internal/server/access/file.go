@@ -20,9 +20,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -30,11 +28,12 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
-// maxFileSize bounds the file, in bytes.
-const maxFileSize = 4 << 20
+// MaxFileSize is the limit for an access file, in bytes.
+const MaxFileSize = 4 << 20
 
 type policyFile struct {
 	Principals map[string]ruleSpec `yaml:"principals"`
@@ -99,16 +98,9 @@ func parseRules(section map[string]ruleSpec) (rules []access.Rule, err error) {
 }
 
 func readFile(path string) (string, error) {
-	f, err := os.Open(path)
+	body, err := userfile.Read(path, MaxFileSize)
 	if err != nil {
 		return "", err
-	}
-	body, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return "", err
-	}
-	if len(body) > maxFileSize {
-		return "", fmt.Errorf("the file must be at most %d bytes", maxFileSize)
 	}
 	return usertext.DecodeText(body)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -36,7 +37,7 @@ func TokenFileOf(files transport.TLS) TokenFile {
 
 // Proves returns a refusal unless the file has this token.
 func (f TokenFile) Proves(_ context.Context, token string) error {
-	text, err := os.ReadFile(string(f))
+	text, err := userfile.Read(string(f), userfile.MaxCredentials)
 	want := strings.TrimSpace(string(text))
 	switch {
 	case err != nil || len(want) < minTokenLen:

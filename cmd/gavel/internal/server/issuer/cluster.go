@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 )
 
 // fetchClusterKeys reads the keys from the API server of this process's pod.
@@ -52,7 +54,7 @@ func (p *provider) fetchClusterKeys(ctx context.Context) ([]jose.JSONWebKey, err
 }
 
 func readToken(path string) (string, error) {
-	text, err := os.ReadFile(path)
+	text, err := userfile.Read(path, userfile.MaxCredentials)
 	token := strings.TrimSpace(string(text))
 	if err == nil && token == "" {
 		err = fmt.Errorf("%s is empty", path)

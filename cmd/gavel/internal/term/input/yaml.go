@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
 )
@@ -23,7 +24,11 @@ func (e *LineError) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e
 // key or a value count as quotes: for YAML they would be a part of it. The error is a [LineError],
 // or one of the parser, which can repeat the text.
 func ParseYAML(text string) (ast.Node, error) {
-	file, err := parser.ParseBytes([]byte(text), 0)
+	tokens := lexer.Tokenize(text)
+	if err := checkNesting(tokens); err != nil {
+		return nil, err
+	}
+	file, err := parser.Parse(tokens, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -40,6 +45,9 @@ func ParseYAML(text string) (ast.Node, error) {
 	}
 	if body == nil {
 		return nil, nil
+	}
+	if err := checkAliases(body); err != nil {
+		return nil, err
 	}
 	var quotes quoteRemover
 	ast.Walk(&quotes, body)

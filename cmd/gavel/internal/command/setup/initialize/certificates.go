@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -17,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -128,7 +128,7 @@ func reachableHost(host string) string {
 
 func (s *setup) loadCertificate() (*x509.Certificate, error) {
 	files := s.set.TLS()
-	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	pair, err := userfile.ReadKeyPair(files.Cert, files.Key)
 	if err != nil {
 		return nil, exit.Usagef("Restore the files, or name others.",
 			"the coordinator's certificate cannot be used: %v", err)
