@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/base/userfile"
 )
 
 // expectMove runs a transfer, wants it committed, and opens a new account.
@@ -146,6 +147,15 @@ func renewedCertificate(c *trial) {
 		current.Store(c.issueCertificates(c.settings.TLS))
 		s.CloseClientConnections()
 		c.expectMove("the transaction with the " + which + " certificate")
+	}
+
+	// A new client refuses a file above the limit, and does not read it.
+	c.settings.TLS = c.t.TempDir()
+	c.issueCertificates(c.settings.TLS)
+	c.must(os.Truncate(filepath.Join(c.settings.TLS, "key.pem"), userfile.MaxCredentials+1))
+	o := c.attemptOnly(transaction(c.debit, c.credit))
+	if !strings.Contains(o.Message, "must be at most 16777216 bytes") {
+		c.errorf("the error does not name the limit for the key's file: %s", o.Message)
 	}
 }
 

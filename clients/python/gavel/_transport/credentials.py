@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import re
 import ssl
 import time
@@ -15,6 +16,9 @@ from .responses import CallError
 #: A directory that `gavel init certs` has made, or a context of the standard library.
 TLS = Union[str, Path, ssl.SSLContext]
 
+_FILE_NAMES = ("ca.pem", "cert.pem", "key.pem")
+# The limit for each file, in bytes.
+_MAX_FILE_SIZE = 16 << 20
 # How often the files are checked while connections are reused, in seconds.
 _RELOAD_INTERVAL = 1.0
 # The message must not contain the token.
@@ -52,11 +56,14 @@ class Certificates:
 
 
 def _read_versions(directory: Path) -> list[tuple[int, int, int]]:
-    files = [directory / name for name in ("ca.pem", "cert.pem", "key.pem")]
+    files = [directory / name for name in _FILE_NAMES]
     return [(s.st_ino, s.st_mtime_ns, s.st_size) for s in (file.stat() for file in files if file.exists())]
 
 
 def _load_context(directory: Path) -> ssl.SSLContext:
+    for file in (directory / name for name in _FILE_NAMES):
+        if file.exists() and file.stat().st_size > _MAX_FILE_SIZE:
+            raise OSError(errno.EFBIG, f"the file must be at most {_MAX_FILE_SIZE} bytes", str(file))
     (directory / "ca.pem").stat()  # The error of the ssl module would not name the missing file.
     context = ssl.create_default_context(cafile=str(directory / "ca.pem"))
     context.set_alpn_protocols(["http/1.1"])  # Without ALPN, a gRPC port closes the connection silently.

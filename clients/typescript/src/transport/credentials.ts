@@ -17,6 +17,9 @@ export type TLS = string | Pick<https.AgentOptions, "ca" | "cert" | "key">;
 /** A bearer token, or a function that returns the current token. */
 export type Token = string | (() => string | Promise<string>);
 
+// The limit for a file of certificates or a key, in bytes.
+const maxFileSize = 16 << 20;
+
 /** Returns the value of the Authorization header. No error contains the token. */
 export async function buildAuthorization(token: Token, timeout: number): Promise<string> {
   let value: unknown;
@@ -86,7 +89,11 @@ function readFileVersions(directory: string): string {
 }
 
 function loadAgent(directory: string): https.Agent {
-  const read = (name: string) => readFileSync(join(directory, name));
+  const read = (name: string) => {
+    const path = join(directory, name);
+    if (statSync(path).size > maxFileSize) throw new RangeError(`${path} must be at most ${String(maxFileSize)} bytes`);
+    return readFileSync(path);
+  };
   const identity = existsSync(join(directory, "cert.pem")) ? { cert: read("cert.pem"), key: read("key.pem") } : {};
   return createAgent({ secureContext: createSecureContext({ ca: read("ca.pem"), ...identity }) });
 }

@@ -21,6 +21,8 @@ import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.LockModeType;
 import java.io.IOException;
 import java.lang.reflect.Proxy;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
@@ -404,13 +406,16 @@ final class SpringChecks extends Checks {
   }
 
   @Test
-  void wrongSettingsStopTheStart() {
+  void wrongSettingsStopTheStart() throws IOException {
+    Path dump = Files.write(Files.createTempFile("dump", ".sql"), new byte[(16 << 20) + 1]);
+    dump.toFile().deleteOnExit();
     Map<String, Map<String, Object>> all = Map.of(
         "at least one database", Map.of("gavel.jta", "false"),
         "either url or data-source", Map.of("gavel.resources.a.username", "app"),
         "No bean named", Map.of("gavel.resources.a.data-source", "missing"),
         "only with spring-test", Map.of("gavel.resources.a.url", A, "gavel.test-mode", "true"),
         "no-such-file", Map.of("gavel.resources.a.url", A, "gavel.token-file", "no-such-file"),
+        "must be at most", Map.of("gavel.resources.a.url", A, "gavel.token-file", dump.toString()),
         "left unbound", Map.of("gavel.resources.a.url", A, "gavel.adress", "x"),
         "set only one", Map.of("gavel.resources.a.url", A, "gavel.resources.a.primary", "true",
             "spring.datasource.url", B));

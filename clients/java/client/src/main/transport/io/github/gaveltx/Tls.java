@@ -40,6 +40,9 @@ final class Tls implements Supplier<SSLContext> {
   /** The type of a subject alternative name that is a host name. */
   private static final Integer DNS_NAME = 2;
 
+  /** The limit for each file, in bytes. */
+  private static final int MAX_FILE_SIZE = 16 << 20;
+
   private final Path directory;
   private List<Object> version;
   private List<Object> reportedVersion;
@@ -148,7 +151,7 @@ final class Tls implements Supplier<SSLContext> {
       return null;
     }
     Certificate[] chain = readCertificates(directory.resolve("cert.pem"));
-    Matcher pem = KEY.matcher(Files.readString(directory.resolve("key.pem")));
+    Matcher pem = KEY.matcher(Files.readString(checkSize(directory.resolve("key.pem"))));
     if (!pem.find()) {
       throw new IOException("key.pem must be unencrypted PKCS #8; convert it with openssl pkey");
     }
@@ -163,7 +166,7 @@ final class Tls implements Supplier<SSLContext> {
 
   private static Certificate[] readCertificates(Path file)
       throws IOException, CertificateException {
-    try (InputStream in = Files.newInputStream(file)) {
+    try (InputStream in = Files.newInputStream(checkSize(file))) {
       Certificate[] all = CertificateFactory.getInstance("X.509").generateCertificates(in)
           .toArray(Certificate[]::new);
       if (all.length == 0) {
@@ -171,6 +174,13 @@ final class Tls implements Supplier<SSLContext> {
       }
       return all;
     }
+  }
+
+  private static Path checkSize(Path file) throws IOException {
+    if (Files.size(file) > MAX_FILE_SIZE) {
+      throw new IOException(file.getFileName() + " must be at most " + MAX_FILE_SIZE + " bytes");
+    }
+    return file;
   }
 
   private static KeyStore emptyStore() throws IOException, GeneralSecurityException {

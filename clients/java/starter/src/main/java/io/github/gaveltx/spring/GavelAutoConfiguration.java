@@ -40,6 +40,7 @@ import org.springframework.util.function.SingletonSupplier;
 @Import({PoolRegistrar.class, OutcomeMetrics.class, WebErrors.class})
 public final class GavelAutoConfiguration {
   private static final String TIMEOUT = "spring.transaction.default-timeout";
+  private static final int MAX_TOKEN_FILE_SIZE = 16 << 20;
 
   GavelAutoConfiguration() {}
 
@@ -75,6 +76,9 @@ public final class GavelAutoConfiguration {
 
   private static String readToken(Path file) {
     try {
+      if (Files.size(file) > MAX_TOKEN_FILE_SIZE) {
+        throw new IOException(file + " must be at most " + MAX_TOKEN_FILE_SIZE + " bytes");
+      }
       return Files.readString(file);
     } catch (IOException e) {
       throw new UncheckedIOException("gavel.token-file cannot be read: " + e, e);
