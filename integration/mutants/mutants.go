@@ -50,7 +50,7 @@ func rule(promise, name, checker string) test {
 
 func allMutants() []mutant {
 	return slices.Concat(protocolMutants, coordinatorMutants, clientMutants, participantMutants,
-		connectionMutants, releaseMutants, grantMutants, mysqlDelegateMutants,
+		connectionMutants, releaseMutants, grantMutants, mysqlDelegateMutants, mysqlSetupMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,

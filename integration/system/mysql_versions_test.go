@@ -26,7 +26,7 @@ const (
 		"AHangingApplication|WithoutARow|AnotherDatabase|WaitingSessions|WaitingBehindAMigration)$"
 	mysqlSlow     = "|^Test(KillUnderLoad|AdviceCanBePasted)$"
 	mysqlTransfer = "^TestMaria(Commits|Alone|Reader|KilledBefore|LostAnswer)$"
-	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$"
+	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$|^TestMySQLMarkers"
 )
 
 // buildTests returns a function that runs some tests of a package.

@@ -47,8 +47,9 @@ func checkBinaryLogSync(place xabranch.Place, engine string) participant.Check {
 const (
 	guide       = "docs/guides/mysql.md"
 	xaLimitsFix = "-- This replaces XA. If the server then fails during a commit, that " +
-		"transaction's rows\n-- at other databases stay locked until it returns. Read " + guide +
-		" first.\n"
+		"transaction's rows\n-- at other databases stay locked until it returns, and " +
+		"isolation across databases fails\n-- there. A transaction's second MySQL or MariaDB " +
+		"database keeps XA.\n-- Read " + guide + " first.\n"
 )
 
 // checkXALimits returns one warning with the ways in which XA gives wrong results at this server.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
@@ -54,4 +55,25 @@ func checkDelegate(
 				"hour: %s", place.Database, accounts), true, true
 	}
 	return check.OK("the database is a delegate, and has no recent XA branches"), true, false
+}
+
+// checkMarkerSafety warns of the settings of a delegate's binary log that can split a transaction.
+func checkMarkerSafety(
+	ctx context.Context, s *session, place xabranch.Place,
+) (checks []participant.Check) {
+	risks, err := mybinlog.FindRisks(ctx, s.Conn, place.Version, place.Database)
+	for _, r := range risks {
+		checks = append(checks, check.Warn(r.Fix, "%s", r.What))
+	}
+	switch {
+	case errors.Is(err, mybinlog.ErrFiltersHidden):
+		skipped := check.Skip("the binary log's filters were not checked: %v", err)
+		skipped.Fix = mybinlog.FormatFilterGrant(s.account) + ";"
+		return append(checks, skipped)
+	case err != nil:
+		return append(checks, check.Warn(check.RetryFix, "look at the binary log: %v", err))
+	case len(checks) == 0:
+		return append(checks, check.OK("the binary log keeps the markers with their rows"))
+	}
+	return checks
 }

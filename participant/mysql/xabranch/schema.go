@@ -1,6 +1,7 @@
 package xabranch
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -50,9 +51,13 @@ func Schema() []string {
 // run ordinary transactions there instead of XA branches. The statements leave existing objects
 // unchanged. The accounts have GRANT syntax, and are not escaped. The adapter's account needs only
 // [FinishGrants].
+//
+// Run the statements in a session without a default database. A replica with replicate-do-db runs
+// each statement whose default database it follows, and stops if it lacks the database gavel.
 func MarkerSchema(database string, applications ...string) []string {
 	all := []string{
-		"USE `" + strings.ReplaceAll(database, "`", "``") + "`",
+		// This statement fails if the database does not exist.
+		"SHOW TABLES FROM `" + strings.ReplaceAll(database, "`", "``") + "` WHERE FALSE",
 		`CREATE TABLE IF NOT EXISTS gavel.marker (
 			txid CHAR(36) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
 			db INT UNSIGNED NOT NULL,
@@ -64,9 +69,13 @@ func MarkerSchema(database string, applications ...string) []string {
 	for _, account := range applications {
 		all = append(all, "GRANT INSERT ON gavel.marker TO "+account)
 	}
+	// The literal is hexadecimal, so it needs no escapes and no particular character set.
+	name := fmt.Sprintf("IF(@@lower_case_table_names = 1, LOWER(_utf8mb4 X'%[1]x'), "+
+		"_utf8mb4 X'%[1]x')", database)
 	// The row is last, because clients act on it within a second.
-	return append(all, "INSERT IGNORE INTO gavel.branch (name, db, connection, user) VALUES ("+
-		branchsql.OptInName+", DATABASE(), "+branchsql.NoSession+", CURRENT_USER())")
+	return append(all, "INSERT IGNORE INTO gavel.branch (name, db, connection, user) VALUES (\n\t"+
+		strings.ReplaceAll(branchsql.OptInName, "DATABASE()", name)+",\n\t"+name+", "+
+		branchsql.NoSession+", CURRENT_USER())")
 }
 
 // Grants returns [ApplicationGrants] followed by [AdapterGrants].

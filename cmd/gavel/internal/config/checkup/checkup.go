@@ -31,6 +31,8 @@ type Finding struct {
 	database, logDatabase txn.Identity
 	// mysqlServer identifies the server in the checks of a MySQL or MariaDB resource.
 	mysqlServer uint64
+	// isMySQLDelegate is set with database, if a MySQL or MariaDB resource has markers.
+	isMySQLDelegate bool
 	// logPlace is set with logDatabase.
 	logPlace string
 	// connections is set in the finding about a server's connections.

@@ -12,6 +12,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
@@ -30,7 +31,24 @@ func CheckResources(ctx context.Context, limit time.Duration, opened []resource.
 		all.Go(func() { found[i] = checkResource(ctx, limit, o) })
 	}
 	all.Wait()
-	return dropRepeatedWarnings(mergeConnections(slices.Concat(found...)))
+	merged := dropRepeatedWarnings(mergeConnections(slices.Concat(found...)))
+	return append(merged, checkDelegates(merged)...)
+}
+
+// checkDelegates warns of the XA that remains with several MySQL or MariaDB delegates. Their
+// adapters cannot: each sees one database, and only its recent XA branches.
+func checkDelegates(found []Finding) []Finding {
+	var names []string
+	for _, f := range found {
+		if f.isMySQLDelegate {
+			names = append(names, f.Subject)
+		}
+	}
+	if len(names) < 2 {
+		return nil
+	}
+	what, fix := dbsetup.DescribeRemainingXA(names)
+	return []Finding{Warn(names[len(names)-1], fix, "%s", what)}
 }
 
 // dropRepeatedWarnings keeps each warning about a MySQL or MariaDB server at its first resource.
@@ -62,6 +80,7 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	}
 	found := []Finding{OK(o.Name, "%s %s, identity %s", d.Kind, d.Version, d.Identity)}
 	found[0].database = d.Identity
+	found[0].isMySQLDelegate = d.Kind == resource.KindMySQL && d.Delegate
 	for _, c := range d.Findings() {
 		c.Fix = completeSetUpFix(c.Fix, o.Name, d.Owner.Finisher)
 		if strings.HasSuffix(c.Fix, "# prints the fix for that URL") { // See package pgsession.

@@ -43,9 +43,9 @@ type Table struct {
 	Schema func(finisher string, applications ...string) []string
 	// Check returns why an existing table cannot be used, or "".
 	Check func(context.Context, *pgconn.PgConn) (fault string, err error)
-	// AtMySQL, if not nil, sets the table up at a MariaDB or MySQL database that --resource names.
+	// AtMySQL, if not nil, sets the table up at the MariaDB or MySQL databases of --resource.
 	// The databases of a settings file are never passed to it.
-	AtMySQL func(ctx context.Context, io ui.IO, o Options, s MySQL, applications []string) error
+	AtMySQL func(ctx context.Context, io ui.IO, o Options, all []MySQL) error
 }
 
 // Options has the flags that all set-up commands share.
@@ -160,11 +160,10 @@ func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
 		fmt.Fprintln(io.Err, "without --application, only the coordinator's role may write "+
 			o.table.Contents)
 	}
+	var atMySQL []MySQL
 	for _, d := range all {
 		if d.mysql != nil {
-			if err := o.table.AtMySQL(ctx, io, o.Options, *d.mysql, o.applications); err != nil {
-				return err
-			}
+			atMySQL = append(atMySQL, *d.mysql)
 			continue
 		}
 		if !o.Apply {
@@ -178,7 +177,10 @@ func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
 		fmt.Fprintf(io.Out, "%s: %s are set up for %s\n", d.resource, o.table.Contents,
 			strings.Join(append([]string{d.finisher}, o.applications...), ", "))
 	}
-	return nil
+	if len(atMySQL) == 0 {
+		return nil
+	}
+	return o.table.AtMySQL(ctx, io, o.Options, atMySQL)
 }
 
 func isWritablePostgres(t resource.Target) bool {

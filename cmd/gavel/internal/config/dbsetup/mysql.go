@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
 	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
 	"github.com/gavel-tx/gavel/internal/adapter/mysettings"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -32,7 +33,15 @@ type MySQL struct {
 
 	statements []string
 	// optionalGrants are those that the server may refuse.
-	optionalGrants []string
+	optionalGrants []optionalGrant
+	// applications has the accounts of applicationNames in the quotes of SQL.
+	applicationNames, applications []string
+}
+
+type optionalGrant struct {
+	statement string
+	// privilege may have executable comments. ifRefused says what does not work without it.
+	privilege, ifRefused string
 }
 
 // NewMySQL does not connect. finishers are the accounts of coordinator or sidecar. Accounts are
@@ -46,13 +55,14 @@ func NewMySQL(
 		return MySQL{}, exit.Usagef("", "resource %s: the URL cannot be used", name)
 	}
 	s := MySQL{Name: name, Target: target, Database: config.DBName,
-		PrintOption: defaultPrintOption,
-		statements:  append([]string{createNoUser}, xabranch.Schema()...)}
+		PrintOption: defaultPrintOption, applicationNames: applications,
+		statements: append([]string{createNoUser}, xabranch.Schema()...)}
 	for _, account := range applications {
 		quoted, err := QuoteAccount(account)
 		if err != nil {
 			return MySQL{}, err
 		}
+		s.applications = append(s.applications, quoted)
 		s.statements = append(s.statements, xabranch.ApplicationGrants(quoted)...)
 	}
 	for _, account := range finishers {
@@ -64,7 +74,12 @@ func NewMySQL(
 		// Any privilege lets an account connect to a database; this one shows no data.
 		s.statements = append(s.statements,
 			"GRANT SHOW VIEW ON "+databasePattern(config.DBName)+" TO "+quoted)
-		s.optionalGrants = append(s.optionalGrants, xabranch.EndGrant(quoted))
+		s.optionalGrants = append(s.optionalGrants,
+			optionalGrant{mybinlog.FormatFilterGrant(quoted), mybinlog.FilterPrivilege,
+				"gavel doctor cannot check the binary log's filters"},
+			optionalGrant{xabranch.EndGrant(quoted),
+				xabranch.ForEither("CONNECTION ADMIN", "CONNECTION_ADMIN"),
+				"a branch whose application hangs waits until the application ends"})
 	}
 	return s, nil
 }
@@ -72,7 +87,7 @@ func NewMySQL(
 // OmitGrant leaves an optional grant out of [MySQL.Script] and [MySQL.Apply].
 func (s *MySQL) OmitGrant(grant string) {
 	s.optionalGrants = slices.DeleteFunc(s.optionalGrants,
-		func(other string) bool { return other == grant })
+		func(other optionalGrant) bool { return other.statement == grant })
 }
 
 // Script is the SQL to print. The optional grants are its end, where an error stops nothing else.
@@ -80,7 +95,7 @@ func (s *MySQL) Script() string {
 	text := strings.Join(s.statements, ";\n") + ";\n"
 	for _, grant := range s.optionalGrants {
 		text += "-- A managed database may refuse this grant, and works without it:\n" +
-			grant + ";\n"
+			grant.statement + ";\n"
 	}
 	return text
 }
@@ -110,11 +125,13 @@ func QuoteAccount(text string) (string, error) {
 // texts.
 const createNoUser = "SET SESSION sql_mode = '' /*M! 'NO_AUTO_CREATE_USER' */"
 
+func quoteDatabase(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+
 // databasePattern is a database in a GRANT, where some letters stand for many: escaped for MariaDB,
 // and as it is for MySQL, which takes the escapes for letters if partial_revokes is on. There the
 // account may then connect to databases of similar names too, as long as it is off.
 func databasePattern(name string) string {
-	plain := "`" + strings.ReplaceAll(name, "`", "``") + "`.*"
+	plain := quoteDatabase(name) + ".*"
 	escaped := strings.NewReplacer(`\`, `\\`, "_", `\_`, "%", `\%`).Replace(plain)
 	if plain == escaped {
 		return plain
@@ -172,10 +189,10 @@ func (s *MySQL) Apply(ctx context.Context, timeout time.Duration) (grantErr, err
 			}
 		}
 		for _, grant := range s.optionalGrants {
-			if _, err := conn.ExecContext(ctx, grant); IsAccessDenied(err) {
-				grantErr = fmt.Errorf("%s could not be granted (%w): a branch whose application "+
-					"hangs waits until the application ends; everything else works",
-					s.Place.EndPrivilege(), err)
+			if _, err := conn.ExecContext(ctx, grant.statement); IsAccessDenied(err) {
+				grantErr = errors.Join(grantErr, fmt.Errorf("%s could not be granted (%w): %s; "+
+					"transactions still commit", s.Place.Plain(grant.privilege), err,
+					grant.ifRefused))
 			} else if err != nil {
 				return err
 			}
@@ -192,6 +209,7 @@ func (s *MySQL) Apply(ctx context.Context, timeout time.Duration) (grantErr, err
 const (
 	numDatabaseDenied = 1044
 	numLoginDenied    = 1045
+	numNoDatabase     = 1049
 	numUnknownAccount = 1133
 	numTableDenied    = 1142
 	numDenied         = 1227

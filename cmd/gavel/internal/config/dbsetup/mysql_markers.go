@@ -5,59 +5,137 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // DelegatePrice says what an operator accepts by making a MySQL or MariaDB database a delegate.
 const DelegatePrice = `If a MySQL or MariaDB delegate fails during a commit, that
 transaction's rows at other databases stay locked until the server returns, or until you accept its
-successor. A backup that blocks the commit keeps them locked too. See docs/guides/mysql.md, which
-also says how to return to XA.`
+successor. Meanwhile, strict and serializable transactions and restore points fail at those
+databases, even on unrelated rows. After a restart of the coordinator, global read committed fails
+too. A backup that blocks the commit also keeps the rows locked.
 
-// optInDelegate prints or runs the SQL that makes a database a delegate.
-func optInDelegate(ctx context.Context, io ui.IO, o Options, s MySQL, applications []string) error {
-	if s.Database == "" {
-		return exit.Usagef("End the URL with /DATABASE.",
-			"resource %s: the URL must name a database", s.Name)
+A transaction has one delegate, so its second MySQL or MariaDB database still gets XA. See
+docs/guides/mysql.md, which also says how to return to XA.`
+
+// DescribeRemainingXA returns the warning for several MySQL or MariaDB delegates, and its fix.
+func DescribeRemainingXA(resources []string) (what, fix string) {
+	return "each of " + strings.Join(resources, ", ") + " has markers, but a transaction that " +
+			"uses two of them still uses XA at the second. XA has risks there: with a binary " +
+			"log, gh-ost, Spirit and Debezium apply changes that were rolled back, and a replica " +
+			"that began with a dump can stop; MariaDB frees locks early, and can lose rows in an " +
+			"online migration",
+		"on one server, use one resource with qualified table names; on two servers, give " +
+			"markers only to the database whose binary log has readers. See \"Several MySQL or " +
+			"MariaDB databases\" in docs/guides/mysql.md"
+}
+
+// optInDelegates prints or runs the SQL that makes databases delegates.
+func optInDelegates(ctx context.Context, io ui.IO, o Options, all []MySQL) error {
+	var names []string
+	for i, s := range all {
+		if s.Database == "" {
+			return exit.Usagef("End the URL with /DATABASE.",
+				"resource %s: the URL must name a database", s.Name)
+		}
+		if err := s.optIn(ctx, io, o); err != nil {
+			return err
+		}
+		if names = append(names, s.Name); i == 0 {
+			fmt.Fprintln(io.Err, DelegatePrice)
+		}
+		if o.Apply {
+			s.warnAboutMarkers(ctx, io, o)
+		}
 	}
-	accounts := make([]string, len(applications))
-	for i, account := range applications {
-		var err error
-		if accounts[i], err = QuoteAccount(account); err != nil {
+	if len(names) > 1 {
+		what, fix := DescribeRemainingXA(names)
+		fmt.Fprintf(io.Err, "warning: %s\n  fix: %s\n", what, fix)
+	}
+	return nil
+}
+
+func (s *MySQL) optIn(ctx context.Context, io ui.IO, o Options) error {
+	if o.Apply {
+		if err := s.WithConn(ctx, o.Timeout, s.identifyDatabase); err != nil {
 			return err
 		}
 	}
-	s.statements = append([]string{createNoUser}, xabranch.MarkerSchema(s.Database, accounts...)...)
+	s.statements = append([]string{createNoUser},
+		xabranch.MarkerSchema(s.Database, s.applications...)...)
 	if !o.Apply {
 		fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.Script())
-		fmt.Fprintln(io.Err, DelegatePrice)
 		return nil
-	}
-	if err := s.WithConn(ctx, o.Timeout, s.requireSetup); err != nil {
-		return err
 	}
 	if _, err := s.Apply(ctx, o.Timeout); err != nil {
 		return err
 	}
 	fmt.Fprintf(io.Out, "%s: markers are set up for %s\n", s.Name,
-		strings.Join(append([]string{"the coordinator"}, applications...), ", "))
-	fmt.Fprintln(io.Err, DelegatePrice)
-	if s.Place.BinaryLog && !s.Place.BinaryLogSynced {
-		fmt.Fprintf(io.Err, "%s: one step remains: clients use XA until sync_binlog is 1\n", s.Name)
+		strings.Join(append([]string{"the coordinator"}, s.applicationNames...), ", "))
+	return nil
+}
+
+// identifyDatabase takes the server's spelling of the database's name. It returns an error unless
+// the server has gavel's other tables.
+func (s *MySQL) identifyDatabase(ctx context.Context, conn *sql.Conn) error {
+	place, err := s.lookAtDatabase(ctx, conn)
+	if errors.Is(err, xabranch.ErrNoSetup) && !IsAccessDenied(err) {
+		return &exit.Error{Code: exit.Refused, Err: err, Data: "Nothing was changed there.",
+			What: fmt.Sprintf("resource %s: the server lacks gavel's tables", s.Name),
+			Do:   "Run gavel init for this database first."}
 	}
-	return s.WithConn(ctx, o.Timeout, func(ctx context.Context, conn *sql.Conn) error {
-		var omitted string
-		err := conn.QueryRowContext(ctx, omittedAccountsSQL).Scan(&omitted)
-		if omitted != "" {
-			fmt.Fprintf(io.Err, "%s: these accounts still use XA, until you name them with "+
-				"--application: %s\n", s.Name, omitted)
+	if err == nil {
+		s.Database = place.Database
+	}
+	return err
+}
+
+// lookAtDatabase sees the database as a client does. The session must not write afterwards: it has
+// a default database, so a replica with replicate-do-db would run its statements.
+func (s *MySQL) lookAtDatabase(ctx context.Context, conn *sql.Conn) (xabranch.Place, error) {
+	if _, err := conn.ExecContext(ctx, "USE "+quoteDatabase(s.Database)); err != nil {
+		return xabranch.Place{}, err
+	}
+	return xabranch.Look(ctx, conn)
+}
+
+// HasMarkers reports whether the database has opted in as a delegate. It reports false if the
+// account may not see that.
+func (s *MySQL) HasMarkers(ctx context.Context, timeout time.Duration) (has bool, err error) {
+	if s.Database == "" {
+		return false, nil
+	}
+	err = s.WithConn(ctx, timeout, func(ctx context.Context, conn *sql.Conn) error {
+		found, err := TakeMySQLInventory(ctx, conn)
+		if err != nil || !slices.Contains(found.Own, Markers().Name) {
+			return err
 		}
+		place, err := s.lookAtDatabase(ctx, conn)
+		if IsAccessDenied(err) || errors.Is(err, xabranch.ErrNoSetup) ||
+			xabranch.Number(err) == numNoDatabase {
+			return nil
+		}
+		has = place.IsDelegate
 		return err
 	})
+	return has, err
+}
+
+// AddMarkerGrants makes [MySQL.Script] and [MySQL.Apply] grant markers to the applications. Without
+// that grant, an account uses XA at a delegate.
+func (s *MySQL) AddMarkerGrants() {
+	for _, statement := range xabranch.MarkerSchema(s.Database, s.applications...) {
+		if strings.HasPrefix(statement, "GRANT ") {
+			s.statements = append(s.statements, statement)
+		}
+	}
 }
 
 // omittedAccountsSQL returns the applications' accounts that cannot write markers.
@@ -67,13 +145,31 @@ const omittedAccountsSQL = `SELECT COALESCE(GROUP_CONCAT(REPLACE(grantee, '''', 
 	AND privilege_type = 'INSERT' AND table_name IN ('branch', 'marker')
 	GROUP BY grantee HAVING MAX(table_name) = 'branch') AS omitted`
 
-// requireSetup returns an error unless the server has gavel's other tables.
-func (s *MySQL) requireSetup(ctx context.Context, conn *sql.Conn) error {
-	_, err := xabranch.Look(ctx, conn)
-	if errors.Is(err, xabranch.ErrNoSetup) && !IsAccessDenied(err) {
-		return &exit.Error{Code: exit.Refused, Err: err, Data: "Nothing was changed there.",
-			What: fmt.Sprintf("resource %s: the server lacks gavel's tables", s.Name),
-			Do:   "Run gavel init for this database first."}
+// warnAboutMarkers prints what keeps a new delegate from using markers safely. The set-up has
+// succeeded, so a check that cannot run is a warning too.
+func (s *MySQL) warnAboutMarkers(ctx context.Context, io ui.IO, o Options) {
+	if s.Place.BinaryLog && !s.Place.BinaryLogSynced {
+		fmt.Fprintf(io.Err, "%s: one step remains: until sync_binlog is 1, clients use XA, and "+
+			"the coordinator's check of this database fails, so it refuses new transactions "+
+			"there\n  fix: SET GLOBAL sync_binlog = 1; -- and in the configuration\n", s.Name)
 	}
-	return err
+	var omitted string
+	var risks []mybinlog.Risk
+	err := s.WithConn(ctx, o.Timeout, func(ctx context.Context, conn *sql.Conn) error {
+		err := conn.QueryRowContext(ctx, omittedAccountsSQL).Scan(&omitted)
+		if err == nil && s.Place.BinaryLog {
+			risks, err = mybinlog.FindRisks(ctx, conn, s.Place.Version, s.Database)
+		}
+		return err
+	})
+	if omitted != "" {
+		fmt.Fprintf(io.Err, "%s: these accounts still use XA, until you name them with "+
+			"--application: %s\n", s.Name, omitted)
+	}
+	for _, r := range risks {
+		fmt.Fprintf(io.Err, "%s: warning: %s\n  fix: %s\n", s.Name, r.What, r.Fix)
+	}
+	if err != nil {
+		fmt.Fprintf(io.Err, "warning: some checks could not run: %s\n", exit.Classify(err).What)
+	}
 }

@@ -21,7 +21,7 @@ func Fence() Table {
 func Markers() Table {
 	return Table{Name: "marker", Contents: "markers",
 		IfUnusable: "No transaction can leave its decision to this database.",
-		Schema:     pgbranch.MarkerSchema, AtMySQL: optInDelegate,
+		Schema:     pgbranch.MarkerSchema, AtMySQL: optInDelegates,
 		Check: func(ctx context.Context, conn *pgconn.PgConn) (string, error) {
 			setup, err := pgbranch.LookMarkers(ctx, conn)
 			return setup.Fault, err

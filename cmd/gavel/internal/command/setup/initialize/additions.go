@@ -60,7 +60,7 @@ const mysqlAdditionsSQL = `SELECT CONCAT('REVOKE ', privilege_type, ' ON ', targ
 		grantee) FROM (
 	SELECT grantee, privilege_type, '*.*' AS target FROM information_schema.user_privileges
 		WHERE privilege_type IN ('PROCESS', 'XA_RECOVER_ADMIN', 'CONNECTION ADMIN',
-			'CONNECTION_ADMIN')
+			'CONNECTION_ADMIN', 'BINLOG MONITOR', 'REPLICATION CLIENT')
 	UNION SELECT grantee, privilege_type,
 			` + "CONCAT('`', REPLACE(table_schema, '`', '``'), '`.*')" + `
 		FROM information_schema.schema_privileges

@@ -23,6 +23,8 @@ type mysqlFacts struct {
 	// finishers are the accounts of the coordinator's user.
 	finishers []string
 	state     dbsetup.State
+	// hasMarkers is set if the database has opted in as a delegate.
+	hasMarkers bool
 }
 
 const serverColumn = `CONCAT_WS(' ', @@hostname, @@port, @@socket, @@datadir)`
@@ -46,6 +48,9 @@ func (s *setup) surveyMySQL(ctx context.Context, d *database) error {
 		return err
 	}
 	server.PrintOption, d.my = printOption, &mysqlFacts{}
+	if d.my.hasMarkers, err = server.HasMarkers(ctx, s.timeout); err != nil {
+		return err
+	}
 	return server.WithConn(ctx, s.timeout, func(ctx context.Context, conn *sql.Conn) error {
 		d.version, _, _ = strings.Cut("MySQL "+server.Place.Version, "-")
 		if server.Place.MariaDB() {
@@ -186,6 +191,9 @@ const (
 	applicationGrantsSQL = `SELECT COUNT(*) = 3 FROM information_schema.table_privileges
 		WHERE grantee = ? AND table_schema = 'gavel' AND CONCAT(table_name, ' ', privilege_type)
 			IN ('identity SELECT', 'branch SELECT', 'branch INSERT')`
+	markerGrantSQL = `SELECT COUNT(*) = 1 FROM information_schema.table_privileges
+		WHERE grantee = ? AND table_schema = 'gavel' AND table_name = 'marker'
+			AND privilege_type = 'INSERT'`
 )
 
 // inspectMySQL compares the server with what [dbsetup.MySQL.Apply] makes. Without canSeeAll, the
@@ -216,6 +224,8 @@ func inspectMySQL(
 		query, args := applicationGrantsSQL, []any{quoted}
 		if i < len(d.my.finishers) {
 			query, args = finisherGrantsSQL, []any{quoted, quoted, quoted, d.database}
+		} else if d.my.hasMarkers {
+			query, args = "SELECT ("+query+") AND ("+markerGrantSQL+")", []any{quoted, quoted}
 		}
 		var hasGrants bool
 		err = conn.QueryRowContext(ctx, query, args...).Scan(&hasGrants)
@@ -232,6 +242,9 @@ func (s *setup) planMySQL(sec *section, d *database) error {
 		return err
 	}
 	server.PrintOption = printOption
+	if d.my.hasMarkers {
+		server.AddMarkerGrants()
+	}
 	finishers := strings.Join(d.my.finishers, ", ")
 	quoted, _ := dbsetup.QuoteAccount(d.my.finishers[0]) // NewMySQL has checked it.
 	sec.addComment("A new account is locked. Open it by ALTER USER " + quoted +

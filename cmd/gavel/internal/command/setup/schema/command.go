@@ -73,6 +73,13 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 			fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.Script())
 			continue
 		}
+		hasMarkers, err := s.HasMarkers(ctx, o.Timeout)
+		if err != nil {
+			return err
+		}
+		if hasMarkers {
+			s.AddMarkerGrants()
+		}
 		grantErr, err := s.Apply(ctx, o.Timeout)
 		if err != nil {
 			return err
