@@ -49,7 +49,7 @@ var ordinaryMutants = []mutant{{
 	name: "GO_CALL_NEEDS_SAVEPOINT", fault: "refuses a CALL after a read of an Aria table",
 	edits: []edit{{"participant/mysql/xabranch/calls.go", `Number(err) != branchsql.NoSavepoints {`,
 		`(Number(err) != branchsql.NoSavepoints || mutant.On()) {`}},
-	tests: sqltxTest("S17", "Aria", "1178"),
+	tests: sqltxTest("S17", "Aria", "support SAVEPOINT"),
 }, {
 	name: "GO_LOST_MARKER_COMMIT_IS_NO", fault: "votes No after the response to COMMIT was lost",
 	edits: []edit{{delegateBranch, `return Verdict{Err: err, SQLState: SQLState(err),`,
