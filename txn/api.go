@@ -254,6 +254,12 @@ type Result struct {
 	Closing Closing
 	// Grant is set only in response to a [CommitRequest] with Delegate. Outcome is then unknown.
 	Grant *Grant
+	// Delegate is the resource whose marker decides the transaction. It is empty without a
+	// delegate, and if a restart has found the commit in the log.
+	Delegate string
+	// LacksMarker reports whether the transaction is a hazard only because Delegate has no marker
+	// after a failover. No other branch is known to have committed.
+	LacksMarker bool
 }
 
 // Closing is an operator's statement that the data of a heuristic transaction was repaired.

@@ -43,6 +43,6 @@ type ResolveAction struct {
 	// run it yet.
 	Ordered bool
 	// Statement is the statement for the resource, as an operator would write it. Effect describes
-	// its result.
+	// its result. Statement is empty at a delegate, whose branch no statement can change.
 	Statement, Effect string
 }

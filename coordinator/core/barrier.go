@@ -67,8 +67,8 @@ func (c *Core) endLookup(name string, found []txn.ID, err error) {
 			"participant is too old to say which have committed; update it, or do without the "+
 			"option Delegate", name).At(name)
 	default:
-		e.Err = txn.Refusef(txn.ReasonNotReady, "", "%q cannot be asked which transactions it has "+
-			"decided: %s", name, truncateError(err.Error())).At(name)
+		e.Err = txn.Refusef(txn.ReasonNotReady, "", "the delegate %q cannot be asked which "+
+			"transactions it has decided: %s", name, truncateError(err.Error())).At(name)
 	}
 	c.machine.Step(e)
 }

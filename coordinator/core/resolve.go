@@ -12,6 +12,12 @@ func (c *Core) describeActions(r *txn.Resolution) {
 	}
 	for i := range r.Actions {
 		a := &r.Actions[i]
+		if c.machine.State().IsDelegate(a.Name) {
+			a.Effect = "none: gavel cannot change the delegate, which may have committed or not. " +
+				"If its outcome is the other one, this order splits the transaction, and you " +
+				"must repair the data"
+			continue
+		}
 		a.Statement = finishStatement(kinds[a.Resource], a.Name, a.Commit)
 		a.Effect = "the changes are lost, and the locks released"
 		if a.Commit {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -340,7 +341,7 @@ func (delegate) resume(m *Machine, t *transaction) {
 		classic{}.resume(m, t)
 		return
 	}
-	t.delegateNo, t.clientNotified = m.state.open[t.id].Commit.Branches[0].Branch, true
+	t.clientNotified = true
 	if t.heuristicOutcome() != txn.OutcomeUnknown {
 		m.leaveToOperator(t)
 		return
@@ -386,7 +387,7 @@ func (m *Machine) explainMarkerLoss(t *transaction, b *branch, shown txn.Evidenc
 		return "the log was adopted; the original may have ended the transaction and removed its " +
 			"marker after the copy"
 	case t.resumed && moved:
-		return "a failover may have lost the marker"
+		return lostMarkerReason
 	}
 	return ""
 }
@@ -399,6 +400,19 @@ func (delegate) openingRecord(c CommitRecord) Record {
 func (r DelegateRecord) toCommitRecord() CommitRecord {
 	return CommitRecord{ID: r.ID, Plan: txn.PlanDelegate, Label: r.Label,
 		Principal: r.Principal, Key: r.Key, Branches: r.Branches}
+}
+
+// delegateNo returns the branch whose marker the log still waits for, or zero. d may be nil.
+func (d *Decided) delegateNo() txn.BranchNo {
+	if d == nil || !d.Asking || d.Commit.Plan != txn.PlanDelegate {
+		return 0
+	}
+	return d.Commit.Branches[0].Branch
+}
+
+// IsDelegate reports whether the log leaves the decision of a transaction to the named branch.
+func (s *State) IsDelegate(n txn.Name) bool {
+	return n.Branch == cmp.Or(s.open[n.ID()], s.closed[n.ID()]).delegateNo()
 }
 
 func (delegate) logSaysIfOnlyOpened() Says { return SaysDelegate }

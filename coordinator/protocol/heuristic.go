@@ -223,7 +223,7 @@ func (m *Machine) onCloseDurable(r OperatorRecord) {
 // closedResult returns the result of a transaction that an operator has closed.
 func (m *Machine) closedResult(d *Decided) *txn.Result {
 	r := m.buildResult(d.toTransaction(m.now))
-	r.State = txn.StateClosed
+	r.State, r.LacksMarker = txn.StateClosed, false
 	r.Closing = txn.Closing{Principal: d.Closing.Principal, Reason: d.Closing.Reason,
 		Wall: d.Closing.Wall}
 	return r

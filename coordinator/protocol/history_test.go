@@ -590,6 +590,9 @@ func describeReply(r Reply) string {
 		if p := r.Result.Pending(); len(p) > 0 {
 			s += fmt.Sprintf(" pending %v", p)
 		}
+		if r.Result.LacksMarker {
+			s += " lacks its marker at " + r.Result.Delegate
+		}
 		if r.Result.Cause != "" {
 			s += fmt.Sprintf(" because %s", r.Result.Cause)
 		}

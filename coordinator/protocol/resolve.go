@@ -336,6 +336,7 @@ func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 	// A branch that was never prepared is also reported as gone, but its client may still prepare
 	// it. If that happens after the transaction is closed, an operator is notified.
 	late := t != nil && o.Branches[0].Evidence.XID == 0
+	isExpected := e.Standing == txn.StandingGone && m.isAbortAfterFailover(o)
 	ended := txn.BranchUnknown
 	switch {
 	case e.Standing == txn.StandingCommitted:
@@ -344,6 +345,11 @@ func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 		ended = txn.BranchRolledBack
 	case e.Standing == txn.StandingGone && !late:
 		ended = txn.BranchHeuristicHazard
+	case isExpected && b != nil && b.isOpen():
+		// The operator can now close the transaction. Until then, the order stays.
+		m.resources.setBranchState(t, b, txn.BranchHeuristicHazard)
+		b.lastErr = "it may never have been prepared"
+		return
 	default:
 		if b != nil && b.isOpen() {
 			b.recordAttempt(e, m.now)
@@ -352,7 +358,7 @@ func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 	}
 	m.markBranchGone(e)
 	m.append(ResolveRecord{ID: o.ID, Order: OrderDone, Branches: o.Branches}, true)
-	if how, why := o.describeDeviation(ended); how != 0 &&
+	if how, why := o.describeDeviation(ended); how != 0 && !isExpected &&
 		(b == nil || !b.endRecordPending && b.state != txn.BranchHeuristicHazard) {
 		m.emitNote(Note{Kind: NoteAlarm, ID: o.ID, Name: txn.NameOf(o.ID, e.Branch), RM: e.RM,
 			Heuristic: how, Reason: why})

@@ -33,6 +33,7 @@ func (d *Decided) toTransaction(now Instant) *transaction {
 		begun: now, enlistmentClosed: true, resumed: true, commitRecord: recordDurable,
 		key:            d.Commit.Key,
 		listedBranches: len(d.Commit.Branches),
+		delegateNo:     d.delegateNo(),
 	}
 	state := txn.BranchPrepared
 	if d.Asking {

@@ -262,6 +262,9 @@ func (m *Machine) buildResult(t *transaction) *txn.Result {
 		Resource: t.abortReason.resource,
 		SQLState: t.abortReason.sqlState,
 	}
+	if d := t.branch(t.delegateNo); d != nil && t.plan == txn.PlanDelegate {
+		r.Delegate, r.LacksMarker = m.Name(d.rm), m.canAbortAfterFailover(t)
+	}
 	for _, b := range t.branches {
 		if b.rm == 0 {
 			continue

@@ -81,7 +81,9 @@ func EncodeResult(r txn.Result) *gavelv1.Transaction {
 		Resource: r.Resource,
 		Closing:  encodeClosing(r.Closing),
 
-		Principal: clean(r.Principal),
+		Principal:   clean(r.Principal),
+		Delegate:    r.Delegate,
+		LacksMarker: r.LacksMarker,
 	}
 	if !r.ID.IsZero() {
 		t.TransactionId = r.ID.String()
@@ -147,7 +149,9 @@ func DecodeResult(t *gavelv1.Transaction) (txn.Result, error) {
 		Resource: t.GetResource(),
 		Closing:  decodeClosing(t.GetClosing()),
 
-		Principal: t.GetPrincipal(),
+		Principal:   t.GetPrincipal(),
+		Delegate:    t.GetDelegate(),
+		LacksMarker: t.GetLacksMarker(),
 	}
 	for _, b := range t.GetBranches() {
 		s, err := decodeStatus(b)

@@ -631,7 +631,8 @@ type ResolveAction struct {
 	PreparedName string `protobuf:"bytes,3,opt,name=prepared_name,json=preparedName,proto3" json:"prepared_name,omitempty"`
 	// The outcome to force.
 	End BranchEnd `protobuf:"varint,4,opt,name=end,proto3,enum=gavel.v1.BranchEnd" json:"end,omitempty"`
-	// The statement, as an operator would write it.
+	// The statement, as an operator would write it. Empty at a delegate, whose branch no statement
+	// can change.
 	Statement string `protobuf:"bytes,5,opt,name=statement,proto3" json:"statement,omitempty"`
 	// What the statement does.
 	Effect string `protobuf:"bytes,6,opt,name=effect,proto3" json:"effect,omitempty"`

@@ -810,7 +810,13 @@ type Transaction struct {
 	// The operator who closed the transaction, and the reason. Set with TRANSACTION_STATE_CLOSED.
 	Closing *Closing `protobuf:"bytes,12,opt,name=closing,proto3" json:"closing,omitempty"`
 	// The client that began the transaction, if the coordinator has access rules.
-	Principal     string `protobuf:"bytes,13,opt,name=principal,proto3" json:"principal,omitempty"`
+	Principal string `protobuf:"bytes,13,opt,name=principal,proto3" json:"principal,omitempty"`
+	// The resource whose marker decides the transaction. Empty without a delegate, and if a restart
+	// has found the commit in the log.
+	Delegate string `protobuf:"bytes,14,opt,name=delegate,proto3" json:"delegate,omitempty"`
+	// Whether the transaction is a hazard only because the delegate has no marker after a failover.
+	// No other branch is known to have committed.
+	LacksMarker   bool `protobuf:"varint,15,opt,name=lacks_marker,json=lacksMarker,proto3" json:"lacks_marker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -934,6 +940,20 @@ func (x *Transaction) GetPrincipal() string {
 		return x.Principal
 	}
 	return ""
+}
+
+func (x *Transaction) GetDelegate() string {
+	if x != nil {
+		return x.Delegate
+	}
+	return ""
+}
+
+func (x *Transaction) GetLacksMarker() bool {
+	if x != nil {
+		return x.LacksMarker
+	}
+	return false
 }
 
 // Closing is an operator's statement that the data of a heuristic transaction was repaired.
@@ -4789,7 +4809,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\aworking\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\aworking\x127\n" +
 	"\tpreparing\x18\a \x01(\v2\x19.google.protobuf.DurationR\tpreparing\x12\x14\n" +
 	"\x05right\x18\b \x01(\x06R\x05right\x12\x12\n" +
-	"\x04mark\x18\t \x01(\tR\x04mark\"\xd9\x03\n" +
+	"\x04mark\x18\t \x01(\tR\x04mark\"\x98\x04\n" +
 	"\vTransaction\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x120\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1a.gavel.v1.TransactionStateR\x05state\x12+\n" +
@@ -4804,7 +4824,9 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	" \x01(\tR\bsqlstate\x12\x1a\n" +
 	"\bresource\x18\v \x01(\tR\bresource\x12+\n" +
 	"\aclosing\x18\f \x01(\v2\x11.gavel.v1.ClosingR\aclosing\x12\x1c\n" +
-	"\tprincipal\x18\r \x01(\tR\tprincipal\"o\n" +
+	"\tprincipal\x18\r \x01(\tR\tprincipal\x12\x1a\n" +
+	"\bdelegate\x18\x0e \x01(\tR\bdelegate\x12!\n" +
+	"\flacks_marker\x18\x0f \x01(\bR\vlacksMarker\"o\n" +
 	"\aClosing\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12.\n" +

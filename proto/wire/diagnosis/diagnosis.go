@@ -45,7 +45,8 @@ func OfDetails(r txn.Details) Diagnosis {
 		d.Data += nextLine + text
 	}
 	d.Data = strings.TrimPrefix(d.Data, nextLine)
-	if len(r.Facts) > 0 && r.Outcome.IsHeuristic() && r.State != txn.StateClosed {
+	if len(r.Facts) > 0 && r.Outcome.IsHeuristic() && r.State != txn.StateClosed &&
+		!r.LacksMarker {
 		d.Do = "Find the committed changes with the facts about each branch." + nextLine + d.Do
 	}
 	return d
@@ -71,6 +72,11 @@ func diagnose(r txn.Result) (why, data, do string) {
 		return stuck(r), "The transaction is undecided. Rows that it has changed are locked.",
 			cmp.Or(act(r), "Wait: its client, or its timeout, ends it. If the client hangs: "+
 				"gavel tx rollback "+r.ID.String()+" --reason TEXT")
+	case r.State == txn.StateInDoubt && r.Delegate != "":
+		return stuck(r), "Only the delegate " + r.Delegate + " knows the outcome. The other " +
+				"branches keep their locks until it answers.",
+			cmp.Or(act(r), "Make sure that "+r.Delegate+" is up and accepts writes; the "+
+				"coordinator does the rest.")
 	case r.Outcome == txn.OutcomeUnknown:
 		return stuck(r), "The transaction is undecided, or its outcome is not known here yet.",
 			cmp.Or(act(r),

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -75,6 +76,11 @@ func sides(r txn.Result) []string {
 
 // repair is what an operator has to do, with what to paste for branches that are left to them.
 func repair(r txn.Result) string {
+	if r.LacksMarker {
+		return "One command rolls back and closes all transactions that lack their marker at " +
+			r.Delegate + ". Start with its dry run: " +
+			shell.Join(shell.AbortAfterFailover(r.Delegate)...)
+	}
 	do := "Repair the data by hand: undo the changes where they are committed, or repeat them " +
 		"where they are missing."
 	for _, b := range r.Branches {

@@ -185,8 +185,8 @@ func (r *Tracker) tryAnswerBarrier(env Env, b *pendingBarrier) bool {
 		r.armTimer(b.deadline)
 		return false
 	case unanswered != nil:
-		refuse(unanswered.name, "%q has not said in time which transactions it has decided",
-			unanswered.name)
+		refuse(unanswered.name, "the delegate %q has not said in time which transactions it has "+
+			"decided", unanswered.name)
 	case isBehind:
 		refuse(b.Name, "%q has not applied the commit of transaction %s in time", b.Name,
 			queue[0].id)

@@ -1,6 +1,10 @@
 package readtracker
 
-import "github.com/gavel-tx/gavel/txn"
+import (
+	"cmp"
+
+	"github.com/gavel-tx/gavel/txn"
+)
 
 // pendingCheck is a Check that has no reply yet.
 type pendingCheck struct {
@@ -113,14 +117,26 @@ func (r *Tracker) tryAnswerCheck(env Env, c *pendingCheck) bool {
 		r.armTimer(c.deadline)
 		return false
 	case !v.blocker.IsZero():
-		name := c.snapshots[v.blockedAt].Resource
-		r.reply(Reply{Req: c.req, Err: txn.Refusef(txn.ReasonNotReady, "snapshots",
-			"transaction %s has not been finished at %q in time (%s)", v.blocker, name,
-			r.describe(env, v.blocker).State).At(name)})
+		name, t := c.snapshots[v.blockedAt].Resource, r.describe(env, v.blocker)
+		r.reply(Reply{Req: c.req, Err: cmp.Or[error](awaitedDelegateError("snapshots", v.blocker, t),
+			txn.Refusef(txn.ReasonNotReady, "snapshots", "transaction %s has not been finished "+
+				"at %q in time (%s)", v.blocker, name, t.State).At(name))})
 	default:
 		r.reply(Reply{Req: c.req, Stale: c.resourceNames(v.stale), NeedsProof: v.stale == 0})
 	}
 	return true
+}
+
+// awaitedDelegateError returns a refusal that names the delegate whose decision t waits for, or
+// nil. The caller may not use that resource at all.
+func awaitedDelegateError(field string, id txn.ID, t Transaction) error {
+	for _, b := range t.Branches {
+		if b.Decides && t.Phase == Delegated && !isOnePhase(t) {
+			return txn.Refusef(txn.ReasonNotReady, field, "transaction %s has not been decided "+
+				"by its delegate %q in time (%s)", id, b.Resource, t.State).At(b.Resource)
+		}
+	}
+	return nil
 }
 
 func (c *pendingCheck) resourceNames(mask uint64) (names []string) {

@@ -61,7 +61,7 @@ func (r *Tracker) tryQueueFull(env Env, s pendingStart) bool {
 		r.armTimer(s.deadline)
 		return false
 	default:
-		r.reply(Reply{Req: s.req, Err: unfinishedError(id)})
+		r.reply(Reply{Req: s.req, Err: r.unfinishedError(env, id)})
 	}
 	return true
 }

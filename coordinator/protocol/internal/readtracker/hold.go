@@ -174,13 +174,16 @@ func (r *Tracker) endHold(env Env) {
 		if id.IsZero() && reader.full != nil {
 			id = r.findUnfinished(env, reader, r.lastMoment+1)
 		}
-		r.reply(Reply{Req: reader.req, Err: unfinishedError(id)})
+		r.reply(Reply{Req: reader.req, Err: r.unfinishedError(env, id)})
 	}
 	// Cap the gap at MaxHold, because the process may have been paused during the hold.
 	*h = hold{queue: h.queue, notBefore: env.Now + min(env.Now-h.started, MaxHold)}
 }
 
-func unfinishedError(id txn.ID) error {
+func (r *Tracker) unfinishedError(env Env, id txn.ID) error {
+	if err := awaitedDelegateError("resources", id, r.describe(env, id)); err != nil {
+		return err
+	}
 	return txn.Refusef(txn.ReasonNotReady, "resources",
 		"transaction %s has not been finished at one of them in time", id)
 }
