@@ -13,6 +13,8 @@ import (
 // Recall implements participant.Historian. A branch's row commits with the branch and contains its
 // name, so the results are valid even after a restore. If the row was pruned because the log no
 // longer retains the transaction, the result is Gone.
+//
+// A promoted replica also answers for its former primary. Evidence then has the replica's identity.
 func (r *Resource) Recall(
 	ctx context.Context, b []participant.Branch,
 ) (findings []participant.Finding, err error) {
@@ -41,6 +43,9 @@ func (r *Resource) recallBranches(
 		inquiries[i] = xabranch.Inquiry{Name: b[i].Name, Evidence: b[i].Evidence}
 		// Clear the position, or Standing would report Held for a restored server.
 		inquiries[i].Evidence.Position = txn.Position{}
+		if place.IsCopyOf(b[i].Evidence.Identity) {
+			inquiries[i].Evidence.Identity = place.Identity
+		}
 	}
 	if err := addRowNumbers(ctx, s, inquiries); err != nil {
 		return nil, err
@@ -52,6 +57,9 @@ func (r *Resource) recallBranches(
 	findings := make([]participant.Finding, len(b))
 	for i, a := range answers {
 		findings[i] = participant.Finding{Standing: a.Standing, Reason: a.Reason}
+		if inquiries[i].Evidence.Identity != b[i].Evidence.Identity {
+			findings[i].Evidence.Identity = place.Identity
+		}
 		if _, listed := prepared.Names[b[i].Name]; listed {
 			findings[i] = participant.Finding{Standing: txn.StandingPrepared}
 		}

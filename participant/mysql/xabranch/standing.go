@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/gavel-tx/gavel/txn"
@@ -73,6 +74,16 @@ func Standing(
 		}
 	}
 	return answers, nil
+}
+
+// IsCopyOf reports whether this database is the database of id, or a replica or backup of it. Such
+// copies share the random number in gavel.identity, and differ only in their server_id. A database
+// that was set up separately lacks the rows of earlier branches, even if it has their changes.
+func (p Place) IsCopyOf(id txn.Identity) bool {
+	// inverse undoes the multiplication in identityOf. A server_id has 32 bits, so an unrelated
+	// number passes with a probability of 2^-32.
+	const inverse = 0xF1DE_83E1_9937_733D
+	return id.Database == p.Identity.Database && (id.System^p.system)*inverse <= math.MaxUint32
 }
 
 // readOutcomeRows returns the committed rows. For the other names, it also reads uncommitted rows.

@@ -24,6 +24,8 @@ type comparison struct {
 	lossReport
 	historian participant.Historian
 	limit     int
+	// registered is the identity that the log expects of the resource now.
+	registered txn.Identity
 
 	names    map[protocol.RM]string
 	kinds    map[protocol.RM]string
@@ -205,6 +207,12 @@ func (c *comparison) flushBatch(ctx context.Context) error {
 }
 
 func (c *comparison) countFinding(l loss, vote txn.Evidence, f participant.Finding) {
+	if at := f.Evidence.Identity; !at.IsZero() && at != vote.Identity && at != c.registered &&
+		(f.Standing == txn.StandingCommitted || f.Standing == txn.StandingRolledBack) {
+		// The server may be a former primary, or a replica that is still catching up.
+		f = participant.Finding{Standing: txn.StandingGone, Reason: "another server has " +
+			"committed them, and this server was not accepted with --accept-identity"}
+	}
 	c.coverage.addFinding(l.ID, vote, f)
 	now := f.Evidence
 	never := f.Standing == txn.StandingRolledBack && now.Timeline == vote.Timeline &&

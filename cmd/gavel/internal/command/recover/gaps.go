@@ -56,18 +56,10 @@ func (c *coverage) findGaps() []string {
 // findTailGaps returns why the log may lack recent transactions. A log that was restored together
 // with a database agrees with that database, so only a witness elsewhere can confirm the log.
 func (o options) findTailGaps(
-	ctx context.Context, src logSource, opened []resource.Opened,
+	ctx context.Context, src logSource, log logState, opened []resource.Opened,
 ) (gaps []string, err error) {
-	log, err := src.read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var restoredServer, logServer uint64
-	for _, r := range log.state.Resources() {
-		if r.Name == o.restored.name {
-			restoredServer = r.Identity.System
-		}
-	}
+	var logServer uint64
+	restoredServer := log.identityOf(o.restored.name).System
 	if shared, ok := src.store.(*logstore.Shared); ok {
 		logServer = shared.ServerID()
 	}

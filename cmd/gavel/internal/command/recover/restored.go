@@ -98,7 +98,12 @@ func (o options) compareRestored(
 	}
 	for try := 1; ; try++ {
 		c := newComparison(o.restored, historian)
-		gaps, err := o.findTailGaps(ctx, src, opened)
+		var gaps []string
+		log, err := src.read(ctx)
+		if err == nil {
+			c.registered = log.identityOf(c.Resource)
+			gaps, err = o.findTailGaps(ctx, src, log, opened)
+		}
 		if err == nil {
 			err = c.scanLog(ctx, src)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // logSource is the log, where it is.
@@ -55,6 +56,16 @@ type logState struct {
 	txlog.Info
 	// running says that a coordinator uses the log, or did while it was read.
 	running bool
+}
+
+// identityOf returns the registered identity of a resource, or zero.
+func (l logState) identityOf(name string) txn.Identity {
+	for _, r := range l.state.Resources() {
+		if r.Name == name {
+			return r.Identity
+		}
+	}
+	return txn.Identity{}
 }
 
 // read reads the log. All of it is durable then.
