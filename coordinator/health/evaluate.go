@@ -33,6 +33,7 @@ func Evaluate(f Facts, previous Report) Report {
 		e.checkAvailability()
 		e.checkHeuristics()
 		e.checkManualAction()
+		e.checkDelegateWaits()
 		e.checkWaiting()
 		e.checkBlocking()
 		e.checkSlots()

@@ -160,6 +160,28 @@ func causes() map[string]func(*Facts) {
 		"warning ForeignPrepared[a]": func(f *Facts) {
 			f.Resources[0].Foreign, f.Resources[0].ForeignFor = 1, time.Hour
 		},
+		"ok: a slow delegate": func(f *Facts) {
+			addStuck(f, txn.StateInDoubt, maxDelegateWait-1).Delegate = "a"
+		},
+		"warning InDoubtOld[a b]: a delegate does not answer": func(f *Facts) {
+			addStuck(f, txn.StateInDoubt, maxDelegateWait).Delegate = "a"
+		},
+		"critical InDoubtOld[a b]: a delegate does not commit": func(f *Facts) {
+			addStuck(f, txn.StatePreparing, CriticalAge).Delegate = "a"
+		},
+		"critical ResourceDown[b] InDoubtOld[a b]: a dead delegate": func(f *Facts) {
+			breakDatabase(f)
+			f.Transactions[0].Delegate = "b"
+		},
+		"critical HeuristicOutcome[a]: lost markers": func(f *Facts) {
+			t := addStuck(f, txn.StateHeuristic, time.Hour)
+			t.Delegate, t.LacksMarker, f.Heuristic = "a", true, 200
+		},
+		"critical HeuristicOutcome[a] HeuristicOutcome: and another hazard": func(f *Facts) {
+			t := addStuck(f, txn.StateHeuristic, time.Hour)
+			t.Delegate, t.LacksMarker, f.Heuristic = "a", true, 2
+			addStuck(f, txn.StateHeuristic, time.Hour).Delegate = "a"
+		},
 		"warning FsyncSlow": func(f *Facts) { f.Traffic.SlowSyncs = maxSlowSyncs },
 		"critical CertificateExpires CertificateExpires": func(f *Facts) {
 			f.Certificates = []Certificate{{"tls-ca", f.Now.Add(time.Hour)},

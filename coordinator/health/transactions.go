@@ -19,13 +19,11 @@ func (e *evaluation) checkHeuristics() {
 				"data is not safe until you have repaired it")
 		}
 	}
-	if e.Heuristic == 0 {
-		return
-	}
+	covered := e.checkLostMarkers()
 	i := Incident{Alert: HeuristicOutcome, State: Critical, Command: command("tx", "ls")}
 	age, verb := unknownAge, "may disagree"
 	for _, t := range e.Transactions {
-		if t.State == txn.StateHeuristic {
+		if t.State == txn.StateHeuristic && !t.LacksMarker {
 			i.addTransaction(t)
 			age = max(age, t.Age)
 			if t.Outcome == txn.OutcomeHeuristicMixed {
@@ -33,8 +31,12 @@ func (e *evaluation) checkHeuristics() {
 			}
 		}
 	}
-	e.addIncident(i, age, "The databases "+verb+" about "+formatCount(e.Heuristic, "transaction",
-		"transactions"), "data is not safe until you have repaired it")
+	// The list of transactions is limited. A failover probably explains the unlisted ones too.
+	if e.Heuristic <= covered || covered > 0 && i.Transaction == "" {
+		return
+	}
+	e.addIncident(i, age, "The databases "+verb+" about "+formatCount(e.Heuristic-covered,
+		"transaction", "transactions"), "data is not safe until you have repaired it")
 }
 
 // addTransaction adds a detail line for t. The incident's command shows the first transaction.
@@ -114,10 +116,15 @@ func (e *evaluation) checkWaiting() {
 	var explained []string
 	for _, t := range e.Transactions {
 		at, waited := e.measureWait(t)
+		if t.LacksMarker {
+			explained = append(explained, t.Pending()...)
+		}
 		if waited < WarnAge {
 			continue
 		}
-		explained = append(explained, at...)
+		if explained = append(explained, at...); awaitsDelegate(t) {
+			continue
+		}
 		if cause := e.findBlocker(t); cause != nil {
 			if cause.Alert != ManualAction {
 				cause.addDetail("%s", describeTransaction(t))

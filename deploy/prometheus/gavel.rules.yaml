@@ -26,7 +26,7 @@ groups:
         expr: max without (alert, state) (gavel_health_incident{alert="GavelHeuristicOutcome"})
         labels: {severity: critical}
         annotations:
-          summary: "Transactions ended differently at their databases"
+          summary: "{{ if $labels.resource }}Transactions lack their marker after a failover of {{ $labels.resource }}: run gavel tx resolve --delegate {{ $labels.resource }} --abort --dry-run{{ else }}Transactions ended differently at their databases{{ end }}"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelheuristicoutcome
       - alert: GavelCommitsLost
         expr: max without (alert, state) (gavel_health_incident{alert="GavelCommitsLost"})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -20,13 +21,13 @@ import (
 type resolveFlags struct {
 	commit, abort, dryRun, contradict bool
 	branch                            uint
-	etag, reason                      string
+	etag, reason, delegate            string
 }
 
 func resolveCommand(io ui.IO, o *options) *cobra.Command {
 	var f resolveFlags
 	cmd := &cobra.Command{
-		Use:   "resolve ID --commit|--abort --dry-run",
+		Use:   "resolve ID|--delegate=NAME --commit|--abort --dry-run",
 		Short: "Commit or roll back branches that recovery cannot finish",
 		Long: `Commit or roll back branches that recovery cannot finish. Use this command if the
 resources can no longer prove a transaction's outcome, if a resource is unreachable, or if a
@@ -37,10 +38,23 @@ contradicts the log. It also prints the command to run next. That command is ref
 transaction has changed since the dry run.
 
 Your decision, name and reason are written to the log first. The coordinator then retries until
-the resource confirms the outcome, even across restarts.`,
-		Example: `  gavel tx resolve 01a2048d-9cda-8b9f-8000-000000000007 --abort --dry-run`,
-		Args:    cobra.ExactArgs(1),
+the resource confirms the outcome, even across restarts.
+
+After a failover of a delegate, pass --delegate and --abort instead of an ID. The command then
+rolls back and closes all transactions for which the delegate has no marker. Its dry run lists
+them, and says what you vouch for. It exits with code 1 if one of them stays open.`,
+		Example: `  gavel tx resolve 01a2048d-9cda-8b9f-8000-000000000007 --abort --dry-run
+  gavel tx resolve --delegate bank_a --abort --dry-run`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if f.delegate != "" {
+				return nil
+			}
+			return cobra.ExactArgs(1)(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if f.delegate != "" {
+				return o.resolveDelegate(cmd.Context(), io, f, args)
+			}
 			ref, err := parseRef(args[0])
 			if err != nil {
 				return err
@@ -61,7 +75,13 @@ the resource confirms the outcome, even across restarts.`,
 				}))
 		},
 	}
-	fs := cmd.Flags()
+	f.addFlags(cmd.Flags())
+	return cmd
+}
+
+func (f *resolveFlags) addFlags(fs *pflag.FlagSet) {
+	fs.StringVar(&f.delegate, "delegate", "", "instead of an ID: all transactions for which "+
+		"resource `NAME` has no marker after a failover")
 	fs.BoolVar(&f.commit, "commit", false, "commit the branches")
 	fs.BoolVar(&f.abort, "abort", false, "roll the branches back")
 	fs.UintVar(&f.branch, "branch", 0, "only branch `N` of the transaction (default all pending "+
@@ -71,7 +91,21 @@ the resource confirms the outcome, even across restarts.`,
 	fs.StringVar(&f.reason, "reason", "", "`TEXT` for the audit record: see gavel audit")
 	fs.BoolVar(&f.contradict, "contradict-log", false, "allow an outcome that contradicts the "+
 		"log, which makes the transaction heuristic")
-	return cmd
+}
+
+func (o *options) resolveDelegate(
+	ctx context.Context, io ui.IO, f resolveFlags, args []string,
+) error {
+	if len(args) > 0 || !f.abort || f.commit || f.branch != 0 || f.contradict {
+		return exit.Usagef("To force another outcome, resolve each transaction by its ID.",
+			"--delegate needs --abort, and excludes an ID, --commit, --branch and --contradict-log")
+	}
+	r, err := f.buildRequest()
+	if err != nil {
+		return err
+	}
+	return addCoordinatorHint(o.call(ctx, failoverAbort{io: io, format: o.format,
+		delegate: f.delegate, request: r, patience: o.timeout}.run))
 }
 
 func (f *resolveFlags) buildRequest() (r txn.ResolveRequest, err error) {
@@ -153,8 +187,11 @@ func (o *options) awaitActions(
 }
 
 func printAction(io ui.IO, a txn.ResolveAction) {
-	fmt.Fprintf(io.Out, "%s, branch %d\n  found      %s\n  statement  %s\n  effect     %s\n",
-		a.Resource, a.Branch, a.Found, a.Statement, a.Effect)
+	fmt.Fprintf(io.Out, "%s, branch %d\n  found      %s\n", a.Resource, a.Branch, a.Found)
+	if a.Statement != "" {
+		fmt.Fprintf(io.Out, "  statement  %s\n", a.Statement)
+	}
+	fmt.Fprintf(io.Out, "  effect     %s\n", a.Effect)
 	if a.Contradicts != "" {
 		fmt.Fprintf(io.Out, "  CONTRADICTS THE LOG: %s\n", a.Contradicts)
 	}
