@@ -96,7 +96,7 @@ export class Fixture extends Ambient {
     const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey, isReadOnly);
     return queue.add(async () => runBlock(await this.begin(), async () => {
       const run = async () => await work();
-      const value = await innerQueue.run(new StepQueue(), () => runWith({ ambient }, run));
+      const value = await innerQueue.run(new StepQueue(), () => runWith({ ambient, inner: undefined }, run));
       if (ambient.failure) throw ambient.failure;
       return value;
     }));
@@ -135,6 +135,7 @@ export class Fixture extends Ambient {
 /** A transaction of the application inside a fixture. Its failure leaves the fixture usable. */
 class TestTransaction extends Ambient {
   protected override readonly hasOutcome = false;
+  readonly isInFixture = true;
   failure: Error | undefined;
 
   override fail(cause: unknown): Error {

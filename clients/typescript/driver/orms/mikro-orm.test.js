@@ -56,6 +56,18 @@ test("a nested transaction is a savepoint", async (t) => {
   assert.deepEqual(await readBalances(), [1, 0]);
 });
 
+test("a local setting ends with its own transaction", async (t) => {
+  const { gavel, orms: [{ em }] } = await open(t);
+  const read = async (manager) => (await manager.execute("SELECT coalesce(current_setting('app.tenant', true), '') AS tenant"))[0].tenant;
+  const asTenant = (tenant) => em.fork().transactional(async (own) => {
+    await own.execute("SELECT set_config(?, ?, true)", ["app.tenant", tenant]);
+    return [await read(em.fork()), await read(own)];
+  });
+  const program = async () => [await Promise.all(["ann", "bob"].map(asTenant)), await read(em.fork())];
+  const want = [[["", "ann"], ["", "bob"]], ""];
+  assert.deepEqual([await program(), await gavel.transaction(banks, program)], [want, want]);
+});
+
 test("only a fork leaves a transaction, and gavel's transaction must begin first", async (t) => {
   const [{ gavel, local, run, add }, { id, increment, readBalances }] = [await open(t), await createAccount()];
   await assert.rejects(gavel.transaction(banks, () => local(() => gavel.detached(() => add(id).then(() => run(increment))))), /em.fork/);

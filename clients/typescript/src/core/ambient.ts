@@ -36,6 +36,7 @@ export class Ambient implements Router {
     const join = () => attempt.join(resource, source);
     return {
       transaction: attempt,
+      resource,
       join,
       client: () => attempt.joined(resource).client(),
       begin: async (isolation) => await this.begin(isolation, () => join().then(() => attempt.joined(resource).readIsolation?.())),

@@ -388,7 +388,8 @@ export class Attempt {
     const outer = currentContext().outermost;
     const outermost = outer?.running ? outer : state.scope;
     try {
-      return await runWith({ outermost, scopes, ambient, blocks: undefined, borrowers: undefined, sender: undefined, isAcquiring: false }, async () => {
+      const cleared = { blocks: undefined, borrowers: undefined, inner: undefined, sender: undefined, isAcquiring: false };
+      return await runWith({ outermost, scopes, ambient, ...cleared }, async () => {
         if (state.snapshots) await this.#joinRegistered(state.snapshots);
         this.hasStarted = true;
         const result = await work();

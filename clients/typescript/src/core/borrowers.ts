@@ -2,7 +2,7 @@
 // transaction would have a separate session, with its own LAST_INSERT_ID(), user variables and lastval(). This file tracks
 // which of these values each borrower expects. mysql/variables.ts restores them, and postgres/sequences.ts checks them.
 import { currentContext, runWith } from "./context.js";
-import type { Borrower } from "./context.js";
+import type { Borrower, InnerTransaction } from "./context.js";
 
 /** Stands in for one connection of a pool. */
 export class Loan implements Borrower {
@@ -12,10 +12,10 @@ export class Loan implements Borrower {
   #hasEnded = false;
 
   /** Runs a call on the connection. `block` is the id of the connection's inner transaction, which may have no callback. */
-  run<T>(call: () => T, block?: number): T {
+  run<T>(call: () => T, block?: number, inner?: InnerTransaction): T {
     const outer = currentContext().blocks;
     const blocks = block === undefined || outer?.includes(block) ? outer : [block, ...(outer ?? [])];
-    return runWith({ borrowers: this.borrowers, blocks }, call);
+    return runWith({ borrowers: this.borrowers, blocks, inner }, call);
   }
 
   /** It may be repeated. */

@@ -41,10 +41,16 @@ export interface Borrower {
   readonly isTransaction?: boolean;
 }
 
+/** Identifies a library's transaction, which would have its own local settings without gavel. See postgres/settings.ts. */
+export interface InnerTransaction {
+  readonly resource: string;
+}
+
 /** Leads from a registered pool to its branch in one transaction. */
 export interface Route {
   /** Identifies the transaction. */
   readonly transaction: object;
+  readonly resource: string;
   /** Joins the pool if necessary, and returns the library's handle. */
   join(): Promise<unknown>;
   /** Returns the branch's connection of the driver, after `join`. */
@@ -59,6 +65,8 @@ export interface Route {
 }
 
 export interface Router {
+  /** The transaction runs inside a test's fixture, and shares the fixture's sessions. */
+  readonly isInFixture?: boolean;
   /** Returns undefined for a pool that the transaction's client has not registered. */
   routeTo(key: object): Route | undefined;
 }
@@ -86,6 +94,8 @@ interface Nesting {
   readonly blocks?: readonly number[] | undefined;
   /** The borrowers that the code belongs to, the innermost first. */
   readonly borrowers?: readonly Borrower[] | undefined;
+  /** The library's transaction that sends the current statement. Each route sets it again, so nested work does not inherit it. */
+  readonly inner?: InnerTransaction | undefined;
 }
 
 interface DriverCall {
@@ -135,6 +145,12 @@ export function bindChannel(name: string, choose: (event: unknown) => Context | 
 /** Returns an id for an inner transaction. It is greater than all earlier ids. */
 export function newBlockId(): number {
   return ++blockIds.last;
+}
+
+/** Returns the transactions of the current statement that share a session with other transactions, the innermost first. */
+export function listInnerTransactions(resource: string): object[] {
+  const { inner, ambient } = currentContext();
+  return [...(inner?.resource === resource ? [inner] : []), ...(ambient?.isInFixture ? [ambient] : [])];
 }
 
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */

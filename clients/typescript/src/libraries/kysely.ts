@@ -9,7 +9,7 @@ import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun } from "./errors.js";
 import { admitAtPool } from "./hidden-pool.js";
-import { BlockInterceptor, findRoute, markLocal } from "./route.js";
+import { bindCalls, BlockInterceptor, findRoute, markLocal } from "./route.js";
 
 // The methods that derive one executor from another.
 const derivations = ["withConnectionProvider", "withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"] as const;
@@ -46,7 +46,7 @@ interface Executor extends Record<(typeof derivations)[number], (this: Executor,
   readonly adapter: object;
   provideConnection: (this: Executor, use: (connection: Connection) => Promise<unknown>) => Promise<unknown>;
   executeQuery(query: object): Promise<unknown>;
-  stream(...args: unknown[]): unknown;
+  stream(...args: unknown[]): AsyncIterator<unknown>;
 }
 
 interface ControlledTransaction extends Kysely {
@@ -138,8 +138,13 @@ async function borrowConnection(route: Route): Promise<Connection> {
   return {
     executeQuery: (query, ...rest) =>
       block.intercept(query.sql)?.then(() => ({ rows: [] })) ??
-      loan.run(() => executor.executeQuery(query, ...rest), block.id),
-    streamQuery: (...args) => executor.stream(...args),
+      loan.run(() => executor.executeQuery(query, ...rest), block.id, block.inner),
+    // A generator sends its query when its first row is requested.
+    async *streamQuery(...args) {
+      const [stream, { inner }] = [executor.stream(...args), block];
+      const rows = bindCalls(stream, (call) => runWith({ inner }, call));
+      yield* { [Symbol.asyncIterator]: () => rows };
+    },
     collectSessionInfo: delegate(real?.collectSessionInfo),
     cancelQuery: delegate(real?.cancelQuery),
     killSession: delegate(real?.killSession),

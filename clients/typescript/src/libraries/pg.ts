@@ -68,7 +68,7 @@ async function borrowClient(route: Route): Promise<PgClient> {
   const [block, loan] = [new BlockInterceptor(route), new Loan()];
   const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
     const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
-    if (!done) return loan.run(() => client.query(config as string, ...(rest as [])), block.id);
+    if (!done) return loan.run(() => client.query(config as string, ...(rest as [])), block.id, block.inner);
     const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
     return deliverResult(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
   };

@@ -1,9 +1,10 @@
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
+import { shareState } from "../base/shared.js";
 import { runOnLoan } from "../core/borrowers.js";
 import { currentContext, runBlock, runWith } from "../core/context.js";
-import type { Route } from "../core/context.js";
+import type { InnerTransaction, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
@@ -42,9 +43,14 @@ interface Prisma {
     request(request: Request): Promise<unknown>;
   };
   _transactionWithCallback: (this: Prisma, call: Call & { callback: (tx: Prisma) => unknown }) => Promise<unknown>;
-  _transactionWithArray: (this: Prisma, call: Call & { promises: PromiseLike<unknown>[] }) => Promise<unknown>;
+  _transactionWithArray: (this: Prisma, call: Call & { promises: PrismaPromise[] }) => Promise<unknown>;
   _createPrismaPromise(run: (transaction: object) => object): PromiseLike<object>;
   _createItxClient: (this: Prisma, transaction: object, scope: string, scopes: { stack: string[] }) => Prisma;
+}
+
+interface PrismaPromise extends PromiseLike<unknown> {
+  /** Runs the request in a transaction. Prisma calls it for each request of a batch. */
+  requestTransaction?(transaction: object): PromiseLike<unknown>;
 }
 
 interface Request {
@@ -57,6 +63,8 @@ interface Call {
 
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
 const unlimited = { maxWait: 2 ** 31 - 1, timeout: 2 ** 31 - 1 };
+// Each inner transaction has its own copy of Prisma's record, so a request shows which client or batch has sent it.
+const innerTransactions = shareState("prisma.innerTransactions", new WeakMap<object, InnerTransaction | undefined>());
 
 export function isPrisma(source: object): source is Prisma {
   return typeof (source as Partial<Prisma>).$executeRawUnsafe === "function";
@@ -86,17 +94,21 @@ function routeRequests(root: Prisma): void {
   const unjoined = new WeakSet();
   patchMethod(root, "_createItxClient", (create, [transaction], client) => {
     if (client.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
+    // A savepoint has a new record.
+    if (!client.$connect && !innerTransactions.has(transaction)) innerTransactions.set(transaction, currentContext().inner);
     return create();
   });
   // Below this method, Prisma batches the requests of different contexts.
   patchMethod(root._requestHandler, "request", async (send, [request]) => {
     const [route, { transaction }] = [findRoute(root), request];
     if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
-    return await send(route && !transaction ? { ...request, transaction: await findTransaction(route) } : request);
+    const routed = route && !transaction ? { ...request, transaction: await findTransaction(route) } : request;
+    const inner = transaction && innerTransactions.get(transaction);
+    return await (inner === currentContext().inner ? send(routed) : runWith({ inner }, () => send(routed)));
   });
-  // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
+  // A batch runs in the context of another request, but savepoints and settings need each statement's own context.
   patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) =>
-    request.transaction?.kind === "itx" && currentContext().blocks ? undefined : batchBy());
+    request.transaction?.kind === "itx" && (currentContext().blocks ?? currentContext().inner) ? undefined : batchBy());
 }
 
 /** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */
@@ -104,16 +116,20 @@ function routeTransactions(root: Prisma): void {
   patchMethod(root, "_transactionWithCallback", async (proceed, [call], client) => {
     const route = client.$connect ? findRoute(root) : undefined;
     const callback = markLocal([root], call.callback);
+    if (!client.$connect) {
+      const inner = innerTransactions.get(await client._createPrismaPromise((transaction) => transaction));
+      return await runWith({ inner }, () => proceed({ ...call, callback: (tx: Prisma) => runWith({ inner: undefined }, () => callback(tx)) }));
+    }
     if (!route) return await proceed({ ...call, callback });
     return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () =>
-      await callback(client._createItxClient(await findTransaction(route), "gavel", { stack: ["gavel"] }))));
+      await callback(client._createItxClient(await copyTransaction(route), "gavel", { stack: ["gavel"] }))));
   });
   patchMethod(root, "_transactionWithArray", async (proceed, [call]) => {
     const route = findRoute(root);
     if (!route) return await proceed();
     return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () => {
-      const results = [];
-      for (const query of call.promises) results.push(await query);
+      const [results, transaction] = [[] as unknown[], await copyTransaction(route)];
+      for (const query of call.promises) results.push(await (query.requestTransaction?.(transaction) ?? query));
       return results;
     }));
   });
@@ -122,6 +138,13 @@ function routeTransactions(root: Prisma): void {
 /** Returns Prisma's record of the branch's transaction. */
 async function findTransaction(route: Route): Promise<object> {
   return await ((await route.join()) as Prisma)._createPrismaPromise((transaction) => transaction);
+}
+
+/** Returns a record for a new inner transaction. */
+async function copyTransaction(route: Route): Promise<object> {
+  const transaction = { ...(await findTransaction(route)) };
+  innerTransactions.set(transaction, { resource: route.resource });
+  return transaction;
 }
 
 export function adaptPrisma(prisma: Prisma, admit: Admit): Promise<Lease> {

@@ -1,8 +1,7 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
 import { shareState } from "../base/shared.js";
-import type { Loan } from "../core/borrowers.js";
 import { currentContext, newBlockId, runCallback } from "../core/context.js";
-import type { Block, Route, Router } from "../core/context.js";
+import type { Block, InnerTransaction, Route, Router } from "../core/context.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
 export const fixtures = shareState("fixtures", new Set<Router>());
@@ -44,13 +43,16 @@ export function checkUnjoined(key: object, split: () => Iterable<string>): Error
   return !route || endStatement.test([...split()].join(";")) ? undefined : route.refuseUnjoined();
 }
 
-/** Returns a view of a library's object, whose calls belong to an inner transaction. */
-export function bindToBlock<T extends object>(id: number, loan: Loan, handle: T): T {
+/** Runs a call in the context of an inner transaction. */
+export type CallRunner = (call: () => unknown) => unknown;
+
+/** Returns a view of a library's object, whose calls belong to an inner transaction. `follow` can replace results and fields. */
+export function bindCalls<T extends object>(handle: T, run: CallRunner, follow = (value: unknown) => value): T {
   return new Proxy(handle, {
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
-      if (typeof value !== "function" || key === "constructor") return value;
-      return (...args: unknown[]) => loan.run((): unknown => value.apply(target, args), id);
+      if (typeof value !== "function" || key === "constructor") return follow(value);
+      return (...args: unknown[]) => follow(run((): unknown => value.apply(target, args)));
     },
   });
 }
@@ -82,6 +84,8 @@ const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 export class BlockInterceptor {
   /** The block's id for `Loan.run`. */
   id: number | undefined;
+  /** It is set from BEGIN to COMMIT or ROLLBACK. */
+  inner: InnerTransaction | undefined;
   #open: Promise<Block> | undefined;
   // The program expects this level at its next BEGIN, but the server ignores it until the branch has ended.
   #sessionLevel: string | undefined;
@@ -103,13 +107,14 @@ export class BlockInterceptor {
   intercept(text: string): Promise<unknown> | undefined {
     if (beginStatement.test(text)) {
       this.id ??= newBlockId();
+      this.inner ??= { resource: this.route.resource };
       return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0] ?? this.#sessionLevel));
     }
     const [begun, end] = [this.#open, endStatement.exec(text)];
     if (!begun || !end) return undefined;
     // Libraries send ROLLBACK after a failed COMMIT or BEGIN, whose error they have already received.
     const ended = end[1] ? begun.then((block) => block.commit()) : begun.then((block) => block.rollBack(), () => undefined);
-    this.#open = this.id = undefined;
+    this.#open = this.id = this.inner = undefined;
     return ended.catch((error: unknown) => {
       this.#open ??= begun;
       throw error;

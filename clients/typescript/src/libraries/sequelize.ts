@@ -2,17 +2,18 @@ import { createWarnOnce } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
+import { shareState } from "../base/shared.js";
 import { markHandled, onSettled } from "../base/time.js";
 import { Loan } from "../core/borrowers.js";
-import { newBlockId, runBlock, runDetached } from "../core/context.js";
-import type { Route } from "../core/context.js";
+import { newBlockId, runBlock, runDetached, runWith } from "../core/context.js";
+import type { InnerTransaction, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
 import { wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
-import { bindToBlock, findRoute, hasLeft, markLocal, recordHandle } from "./route.js";
+import { bindCalls, findRoute, hasLeft, markLocal, recordHandle } from "./route.js";
 
 export const library = {
   title: "Sequelize", packageName: "sequelize", minimumVersion: "6",
@@ -74,6 +75,8 @@ interface SequelizeTransaction {
 
 // The transactions of `findOrCreate` calls with `transaction: null`.
 const detachedTransactions = new WeakSet();
+// The inner transaction of each view of a connection. A savepoint's transaction has the view of its parent.
+const innerTransactions = shareState("sequelize.innerTransactions", new WeakMap<object, InnerTransaction>());
 const warnOfNull = createWarnOnce();
 
 export function isSequelize(source: object): source is Sequelize {
@@ -96,9 +99,12 @@ export function routeSequelize(sequelize: Sequelize): Routing {
     patchMethod(sequelize, "query", (query, [sql, options]) => {
       const send = async () => {
         // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
-        const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
+        const implicit = sequelize.Sequelize._cls?.get("transaction") as SequelizeTransaction | null | undefined;
+        const isExplicit = options?.transaction && options.transaction !== implicit;
         const route = !isExplicit && findRoute(sequelize);
-        return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+        if (!route) return await query(sql, options);
+        const [transaction, inner] = [await route.join(), implicit?.connection && innerTransactions.get(implicit.connection)];
+        return await runWith({ inner }, () => query(sql, { ...options, transaction }));
       };
       return detachedTransactions.has(options?.transaction as object) || optsOut(sequelize, options) ? runDetached(send) : send();
     });
@@ -134,7 +140,11 @@ async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?:
   const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
   const inner = Object.create(outer as object) as SequelizeTransaction;
   const loan = new Loan();
-  if (inner.connection) inner.connection = bindToBlock(newBlockId(), loan, inner.connection);
+  if (inner.connection) {
+    const [id, identity] = [newBlockId(), { resource: route.resource }];
+    inner.connection = bindCalls(inner.connection, (call) => loan.run(call, id, identity));
+    innerTransactions.set(inner.connection, identity);
+  }
   inner.commit = () => onSettled(block.commit(), () => loan.end());
   inner.rollback = () => onSettled(block.rollBack(), () => loan.end());
   if (!run) return inner;

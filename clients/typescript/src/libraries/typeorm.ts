@@ -6,14 +6,15 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { Loan, runOnLoan } from "../core/borrowers.js";
 import { newBlockId, runWith } from "../core/context.js";
-import type { Block, Route } from "../core/context.js";
+import type { Block, InnerTransaction, Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
 import { catchError, wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
-import { bindToBlock, findRoute, markLocal } from "./route.js";
+import { bindCalls, findRoute, markLocal } from "./route.js";
+import type { CallRunner } from "./route.js";
 import { checkTransactional, patchTransactional } from "./typeorm-transactional.js";
 
 // `broadcast` ignores an event for which it has no method.
@@ -56,6 +57,7 @@ interface QueryRunner {
   transactionDepth: number;
   connect(): Promise<object>;
   query(sql: string): Promise<unknown>;
+  stream(sql: string): Promise<unknown>;
   release(): Promise<void>;
 }
 
@@ -63,6 +65,8 @@ interface QueryRunner {
 const subscriberContext = shareState("typeorm.subscriberContext", new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>());
 // The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
 const sharedRunners = shareState("typeorm.runners", new WeakMap<DataSource, WeakMap<object, QueryRunner>>());
+// The shared runner of each view, and the view's open transaction.
+const views = shareState("typeorm.views", new WeakMap<QueryRunner, { runner: QueryRunner; inner?: InnerTransaction | undefined }>());
 const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 
 export function isDataSource(source: object): source is DataSource {
@@ -88,9 +92,8 @@ export function routeTypeOrm(source: DataSource): Routing {
       if (route) checkTransactional(source);
       return route ? borrowRunner(findRunner(source, route.transaction, () => create("master")), route) : create();
     });
-    // A callback has its block in the context, so it gets the shared runner's own manager.
     const mark = (run: (...args: unknown[]) => unknown) =>
-      markLocal([source], ({ queryRunner }: Manager, ...rest: unknown[]) => runOnLoan(() => run(queryRunner.manager, ...rest)));
+      markLocal([source], (manager: Manager, ...rest: unknown[]) => runOnLoan(() => runWithManager(manager, (own) => run(own, ...rest))));
     patchMethod(source.manager, "transaction", (transaction, args) =>
       transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
@@ -100,6 +103,24 @@ export function routeTypeOrm(source: DataSource): Routing {
     });
   };
   return { key: source, commitsAlone: connector === mysql2, install };
+}
+
+/** A callback has its block in the context, so its manager has the shared runner, as the events of subscribers do. */
+function runWithManager({ queryRunner }: Manager, callback: (manager: Manager) => unknown): unknown {
+  const view = views.get(queryRunner);
+  if (!view) return callback(queryRunner.manager);
+  const { runner, inner } = view;
+  const run: CallRunner = (call) => runWith({ inner }, call);
+  return run(() => callback(bindManager(runner, run, runner)));
+}
+
+/** Returns the shared runner's manager for one transaction. Its repositories and query builders belong to that transaction too. */
+function bindManager(runner: QueryRunner, run: CallRunner, shown: QueryRunner): Manager {
+  const follow = (value: unknown): unknown => {
+    if (value === runner) return shown;
+    return (value as Partial<Manager> | null | undefined)?.queryRunner === runner ? bindCalls(value as object, run, follow) : value;
+  };
+  return bindCalls(runner.manager, run, follow);
 }
 
 function findRunner(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
@@ -120,22 +141,31 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
   if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
   const blocks: Block[] = [];
   const loan = new Loan();
+  const state: { runner: QueryRunner; inner?: InnerTransaction | undefined } = { runner };
   // A block stays open after a failed commit, because programs then call rollbackTransaction.
   const endBlock = async (method: keyof Block) => {
     const block = blocks.at(-1);
     if (!block) throw new TypeError("the query runner has not started a transaction");
     await block[method]();
     blocks.pop();
+    if (blocks.length === 0) state.inner = undefined;
     overrides.isTransactionActive = blocks.length > 0;
   };
   let id: number | undefined;
+  const run: CallRunner = (call) => (id === undefined ? runWith({ inner: undefined }, call) : loan.run(call, id, state.inner));
   const overrides = {
     connect,
-    get manager() {
-      return id === undefined ? runner.manager : bindToBlock(id, loan, runner.manager);
+    get manager(): Manager {
+      return bindManager(runner, run, view);
+    },
+    get broadcaster() {
+      return bindCalls(runner.broadcaster, run);
+    },
+    stream(this: QueryRunner, ...args: [string]) {
+      return run(() => runner.stream.apply(this, args));
     },
     query(this: QueryRunner, ...args: [string]) {
-      return loan.run(() => runner.query.apply(this, args), id);
+      return loan.run(() => runner.query.apply(this, args), id, state.inner);
     },
     // After the transaction, the error of `connect` names the cure.
     isReleased: false,
@@ -147,13 +177,16 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
     startTransaction: async (isolation?: string) => {
       id ??= newBlockId();
       blocks.push(await route.begin(isolation));
+      state.inner ??= { resource: route.resource };
       overrides.isTransactionActive = true;
       await connect();
     },
     commitTransaction: () => endBlock("commit"),
     rollbackTransaction: () => endBlock("rollBack"),
   };
-  return new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
+  const view = new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
+  views.set(view, state);
+  return view;
 }
 
 export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {

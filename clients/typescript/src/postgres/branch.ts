@@ -4,7 +4,7 @@ import { StepQueue } from "../base/queue.js";
 import { endsWithin, formatDuration, markHandled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
 import { listBorrowers } from "../core/borrowers.js";
-import { runWith } from "../core/context.js";
+import { listInnerTransactions, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
 import { otherLevel } from "../core/isolation.js";
@@ -18,11 +18,13 @@ import * as text from "./branch-sql.js";
 import { bindConnection, Guard } from "./guard.js";
 import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
-import { canPipeline, library, textOf } from "./pg.js";
+import { canPipeline, library, parametersOf, textOf } from "./pg.js";
 import type { Client, PgClient, Query } from "./pg.js";
 import { commitPlainly } from "./plain-commit.js";
 import { SequenceTracker } from "./sequences.js";
 import type { Report, Session } from "./session.js";
+import { LocalSettings } from "./settings.js";
+import type { SettingsUsage } from "./settings.js";
 import * as sql from "./statements.js";
 import { isWrite, trackSavepoints } from "./tags.js";
 
@@ -56,7 +58,8 @@ export class Branch implements Owner {
   readonly #joinedAt = performance.now();
   readonly #state: State;
   readonly #savepoints = new SavepointTracker();
-  readonly #sequences = new SequenceTracker(async (query) => (await this.#run([query])).rows.map(([name]) => name ?? ""));
+  readonly #sequences: SequenceTracker;
+  readonly #settings: LocalSettings;
   #answer: BranchAnswer | undefined;
   // The value of gavel.branch. It does not change after its first use.
   #markerName: string | undefined;
@@ -94,6 +97,16 @@ export class Branch implements Owner {
 
   constructor(readonly resource: string, readonly lease: Lease, state: State) {
     this.#state = state;
+    this.#settings = new LocalSettings(resource, {
+      read: (statements) => this.#tryStatements(statements),
+      write: async (statements) => {
+        await this.#run(statements);
+        this.#restart?.push(...statements);
+      },
+      limitTimeout: (value) => sql.limitTimeout(value, state.left()),
+      unmask: (name, shown) => (name === "application_name" && shown === sql.tagOf(state.id) ? (this.#application ?? shown) : shown),
+    });
+    this.#sequences = new SequenceTracker((statements) => this.#tryStatements(statements), () => this.#settings.findBase("search_path"));
   }
 
   /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
@@ -137,7 +150,8 @@ export class Branch implements Owner {
   }
 
   checkConstraints(): Promise<unknown> {
-    return this.execute(`SAVEPOINT gavel_check; ${text.RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`);
+    const check = `SAVEPOINT gavel_check; ${text.RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`;
+    return runWith({ inner: this.#settings.triggers }, () => this.execute(check));
   }
 
   publish(message: unknown[]): Promise<unknown> {
@@ -183,6 +197,7 @@ export class Branch implements Owner {
       if (this.isReader) return;
       if (this.#session.status === "E" && this.#error) throw this.#error;
       if (!this.#hasCursor) await this.#setGuard([]);
+      await this.#settings.enterTriggers();
       // In test mode, no branch commits before the deferred constraints of all branches have passed.
       if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
       if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
@@ -264,6 +279,11 @@ export class Branch implements Owner {
   /** The branch began before its transaction had an id. */
   get #isPromoted(): boolean {
     return this.#markerName === localMarker && this.#answer !== undefined;
+  }
+
+  /** The transaction is open at the server, and can run a statement. */
+  get #isHealthy(): boolean {
+    return this.#session.status === "T" && !this.#state.failure;
   }
 
   get #keepsSnapshot(): boolean {
@@ -443,21 +463,37 @@ export class Branch implements Owner {
 
   /** Runs a query of the program. */
   #executeQuery(query: Query): Promise<void> {
-    if (!this.#isOpening) return this.#send(query);
-    const begin = this.#deferredBegin;
     const statement = textOf(query, this.guard?.client) ?? "SELECT";
+    const usage = this.#settings.describeUsage(statement, parametersOf(query), listInnerTransactions(this.resource));
+    const begin = this.#deferredBegin;
     this.#deferredBegin = undefined;
-    if (!begin || !canPipeline(query) || !startsWithQuery(statement)) return this.#executeOpening(query, statement, begin);
+    if (!this.#isOpening) return usage ? this.#executeWithSettings(query, usage) : this.#send(query);
+    if (!begin || usage || !canPipeline(query) || !startsWithQuery(statement)) return this.#executeOpening(query, statement, begin, usage);
     this.#hasCursor = true;
     this.#isOpening = false;
     return this.#send(query, [...begin, ...this.#guardStatements()]);
   }
 
+  async #executeWithSettings(query: Query, usage: SettingsUsage): Promise<void> {
+    try {
+      await this.#enterSettings(usage);
+    } catch (error) {
+      throw this.#refuseQuery(query, error);
+    }
+    await this.#send(query);
+    if (this.#isHealthy) await this.#settings.leave(usage);
+  }
+
+  async #enterSettings(usage: SettingsUsage): Promise<void> {
+    if (this.#isHealthy) await this.#settings.enter(usage);
+  }
+
   /** Runs a query that may have to come before the snapshot. */
-  async #executeOpening(query: Query, statement: string, begin: string[] | undefined): Promise<void> {
+  async #executeOpening(query: Query, statement: string, begin: string[] | undefined, usage: SettingsUsage | undefined): Promise<void> {
     let lead: Lead, restart: string[] | undefined;
     try {
       if (begin) await this.#sendBegin(begin, true);
+      if (usage) await this.#enterSettings(usage);
       // A guard directly before the first query has taken the snapshot at the right time.
       restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
       lead = new Lead(statement);
@@ -491,6 +527,7 @@ export class Branch implements Owner {
       throw this.#refuseQuery(query, error);
     }
     await this.#send(query, [], lead.setsMode && this.#hasCursor && !this.#state.snapshots);
+    if (usage && this.#isHealthy) await this.#settings.leave(usage);
     this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? restart : undefined;
     for (const undone of lead.undone) this.#restart?.push(undone);
     this.#isOpening = !(lead.hasQuery && this.#hasCursor);
@@ -540,7 +577,7 @@ export class Branch implements Owner {
 
   async #checkSequences(statement: string): Promise<void> {
     try {
-      const replaced = await this.#sequences.record(statement, listBorrowers());
+      const replaced = await this.#sequences.record(statement, listBorrowers(), this.#settings.findCurrent("search_path"));
       if (replaced) this.#state.failByReplacedValue(this.resource, `${replaced}()`);
     } catch (error) {
       this.#state.failAt(this.resource, error);

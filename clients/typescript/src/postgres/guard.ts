@@ -115,7 +115,7 @@ export class Guard {
     } else {
       const { callback } = query;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runIn({ ...context, sender: undefined, isAcquiring: false }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runIn({ ...context, sender: undefined, inner: undefined, isAcquiring: false }, () => callback?.apply(query, results));
       owner.accept(query);
     }
     return false;

@@ -49,7 +49,8 @@ export interface Query {
   /** That of a prepared statement, whose text may be left out. */
   readonly name?: string;
   /** pg-query-stream has the text there. */
-  readonly cursor?: { readonly text?: unknown };
+  readonly cursor?: { readonly text?: unknown; readonly values?: unknown };
+  readonly values?: unknown;
   callback?: ((...results: unknown[]) => void) | undefined;
   /** The size of a page, if the query fetches its rows in pages. */
   readonly rows?: unknown;
@@ -121,6 +122,11 @@ export function queueOf(client: Client): Query[] {
 export function textOf({ text, name = "", cursor }: Query, client: Client | undefined): string | undefined {
   const found = text ?? cursor?.text ?? client?.connection.parsedStatements?.[name];
   return typeof found === "string" ? found : undefined;
+}
+
+export function parametersOf({ values, cursor }: Query): readonly unknown[] {
+  const found = values ?? cursor?.values;
+  return Array.isArray(found) ? found : [];
 }
 
 /** Reports whether a query is one run of extended-protocol messages, which the server skips after an earlier error. */

@@ -1,71 +1,126 @@
 // lastval() and currval() return the session's latest value of a sequence, and no statement can restore an earlier value. So a
-// statement fails if it would read the value of another borrower. The texts show which tables and sequences were used.
+// statement fails if it would read the value of another borrower. The texts show which relations were used, and the catalog shows
+// their sequences. The server is asked only if a statement reads such a value, and another borrower has used a relation.
 import { matchOutsideQuotes } from "../base/scanner.js";
 import { SessionValues } from "../core/borrowers.js";
+import type { Value } from "../core/borrowers.js";
 import type { Borrower } from "../core/context.js";
+import { foldCase } from "./assignments.js";
 import { findToken } from "./opening.js";
-import { fillText } from "./statements.js";
+import { findSources, hasLastValue } from "./sequence-catalog.js";
+import type { Relation, Source, TryStatements } from "./sequence-catalog.js";
 
 const identifier = String.raw`(?:"[^"]{1,63}"|[^\s"'.,;()]{1,63})`;
-// The group has the last part of the name.
-const qualified = String.raw`(?:${identifier}\.){0,2}(${identifier})`;
+const qualified = String.raw`(?:${identifier}\.){0,2}${identifier}`;
+const query = String.raw`(?:VALUES|SELECT|WITH|TABLE)\b`;
 const event = new RegExp([
-  String.raw`\b(?:INSERT|MERGE)\s+INTO\s+${qualified}`,
-  String.raw`\bnextval\s*\(\s*'${qualified}`,
-  String.raw`\bcurrval\s*\(\s*(?:(?:pg_catalog\.)?pg_get_serial_sequence\s*\(\s*)?'${qualified}`,
-  String.raw`\b(lastval)\s*\(`,
+  String.raw`\b(?:INSERT|MERGE)\s+INTO\s+(?<table>${qualified})(?:\s+AS\s+${identifier})?` +
+    String.raw`(?:\s*\((?!\s*${query})(?<columns>[^()]{1,4096})\)|\s+(?<positional>${query}))?`,
+  String.raw`\b(?<call>nextval|currval)\s*\(\s*(?:(?:pg_catalog\.)?pg_get_serial_sequence\s*\(\s*)?'(?<argument>${qualified})` +
+    String.raw`(?:'\s*,\s*'(?<column>[^']{1,63}))?`,
+  String.raw`\b(?<lastval>lastval)\s*\(`,
+  String.raw`\b(?<defaults>DEFAULT|OVERRIDING\s+USER)\b`,
   String.raw`\bRETURNING\b|;`,
 ].join("|"), "gi");
-// Takes a JSON array of names. Returns the names of sequences, and of tables whose columns use a sequence.
-const filterSequenceUsers =
-  "SELECT c.relname FROM pg_catalog.pg_class c WHERE c.relname IN (SELECT pg_catalog.json_array_elements_text($1)::name) AND " +
-  "(c.relkind IN ('S', 'v') OR EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attidentity <> '') OR " +
-  "EXISTS (SELECT FROM pg_catalog.pg_attrdef d WHERE d.adrelid = c.oid AND pg_catalog.pg_get_expr(d.adbin, d.adrelid) LIKE '%nextval(%'))";
+const identifiers = new RegExp(identifier, "g");
+
+/** An INSERT, or a call of nextval or currval. Its JSON is the name of a `Value`. */
+interface Use {
+  readonly relation: string;
+  readonly path?: string | undefined;
+  /** The column for pg_get_serial_sequence. */
+  readonly column?: string | undefined;
+  /** The list of the columns that take no default. Without a list, `isPositional` tells the same of the first column. */
+  readonly columns?: string | undefined;
+  readonly isPositional?: boolean;
+}
 
 /** Tracks which borrower of one branch has last used each sequence. */
 export class SequenceTracker {
   readonly #values = new SessionValues();
+  // The sources by the JSON of their relation.
+  readonly #sources = new Map<string, Source[]>();
 
-  /** `query` runs a statement of this package, and returns its first column. */
-  constructor(private readonly query: (statement: string) => Promise<string[]>) {}
+  /** `findOuterPath` returns the search path outside the inner transactions, once one of them has changed that setting. */
+  constructor(private readonly run: TryStatements, private readonly findOuterPath?: () => string | undefined) {}
 
   /** Records a text before it is sent. Returns the name of a function that would return another borrower's value. */
-  async record(text: string, borrowers: readonly Borrower[]): Promise<string | undefined> {
-    // An INSERT evaluates its values before its defaults, so its table counts only at RETURNING or at its end.
-    const tables: string[] = [];
-    const recordTables = () => tables.splice(0).forEach((table) => this.#values.record(table, borrowers));
+  async record(text: string, borrowers: readonly Borrower[], path?: string): Promise<string | undefined> {
+    const record = (use: Use) => this.#values.record(JSON.stringify(use), borrowers);
+    // An INSERT evaluates its values before its defaults, so it counts only at RETURNING or at its end.
+    let inserts: Use[] = [];
+    // With the keyword DEFAULT, a listed column may take its default.
+    let hasDefaults = false;
+    const recordInserts = () => {
+      for (const insert of inserts) record(hasDefaults ? { relation: insert.relation, path } : insert);
+      [inserts, hasDefaults] = [[], false];
+    };
     let isLastChecked = false;
-    for (const [, table, drawn, read, lastval] of matchOutsideQuotes(text, event, findToken)) {
-      if (table) tables.push(parseName(table));
-      else if (drawn) this.#values.record(parseName(drawn), borrowers);
-      else if (read && this.#isReplaced(this.#listSources(parseName(read)), borrowers)) return "currval";
+    for (const { groups = {} } of matchOutsideQuotes(text, event, findToken)) {
+      const { table, columns, positional, call, argument = "", column, lastval, defaults } = groups;
+      if (table) inserts.push({ relation: table, path, columns, isPositional: positional !== undefined });
+      else if (defaults) hasDefaults = true;
+      else if (call?.toLowerCase() === "nextval") record({ relation: argument, path, column });
+      else if (call && (await this.#isCurrentReplaced({ relation: argument, path, column }, borrowers))) return "currval";
       else if (lastval && !isLastChecked && (await this.#isLastReplaced(borrowers))) return "lastval";
-      else if (!read && !lastval) recordTables();
+      else if (!call && !lastval) recordInserts();
       isLastChecked ||= lastval !== undefined;
     }
-    recordTables();
+    recordInserts();
     return undefined;
   }
 
-  /** Returns a sequence with its table. By default, the name of a sequence starts with the name of its table. */
-  #listSources(sequence: string): string[] {
-    const tables = this.#values.listLatest().map(({ name }) => name).filter((name) => sequence.startsWith(`${name}_`));
-    const table = sequence.endsWith("_seq") ? tables.sort((a, b) => b.length - a.length)[0] : undefined;
-    return table ? [sequence, table] : [sequence];
+  async #isCurrentReplaced(read: Use, borrowers: readonly Borrower[]): Promise<boolean> {
+    if (!this.#hasOtherUsers(borrowers)) return false;
+    const wanted = await this.#listSequences(read);
+    const { later } = await this.#findLaterUses(borrowers, (oid) => wanted.includes(oid));
+    return later.length > 0;
   }
 
-  #isReplaced(names: string[], borrowers: readonly Borrower[]): boolean {
-    return this.#values.findExpected(names, borrowers) !== this.#values.findExpected(names, []);
-  }
-
-  /** An INSERT changes lastval() only if its table uses a sequence. The catalog is read only if another borrower has inserted. */
+  /** A later INSERT may have used none of its sequences, so the server's values decide. */
   async #isLastReplaced(borrowers: readonly Borrower[]): Promise<boolean> {
-    const [values, [reader]] = [this.#values.listLatest(), borrowers];
-    if (!reader || values.every((value) => value.borrowers.includes(reader))) return false;
-    return this.#isReplaced(await this.query(fillText(filterSequenceUsers, JSON.stringify(values.map(({ name }) => name)))), borrowers);
+    if (!this.#hasOtherUsers(borrowers)) return false;
+    const { own, later } = await this.#findLaterUses(borrowers, () => true);
+    let isSuspect = false;
+    for (const oid of later) isSuspect ||= await hasLastValue(this.run, oid);
+    if (!isSuspect) return false;
+    // The value is still right if the borrower's own sequences have the same value.
+    for (const oid of own) if (later.includes(oid) || !(await hasLastValue(this.run, oid))) return true;
+    return false;
+  }
+
+  #hasOtherUsers([reader]: readonly Borrower[]): boolean {
+    return reader !== undefined && this.#values.listLatest().some((value) => !value.borrowers.includes(reader));
+  }
+
+  /** Returns the sequences of the use whose value the borrowers expect, and the sequences of all later uses. */
+  async #findLaterUses(borrowers: readonly Borrower[], isWanted: (oid: string) => boolean): Promise<{ own: string[]; later: string[] }> {
+    const uses = new Map<string, string[]>();
+    for (const { name } of this.#values.listLatest()) {
+      const sequences = (await this.#listSequences(JSON.parse(name) as Use)).filter(isWanted);
+      if (sequences.length > 0) uses.set(name, sequences);
+    }
+    const expected = this.#values.findExpected([...uses.keys()], borrowers);
+    const listOids = (values: Value[]) => [...new Set(values.flatMap(({ name }) => uses.get(name) ?? []))];
+    if (!expected) return { own: [], later: [] };
+    return { own: listOids([expected]), later: listOids(this.#values.listLatest().filter(({ number }) => number > expected.number)) };
+  }
+
+  /** Returns the OIDs of the sequences that a use may have advanced. */
+  async #listSequences({ relation: spelled, path, column, columns = "", isPositional = false }: Use): Promise<string[]> {
+    const [name = "", schema = ""] = parseNames(spelled).reverse();
+    const relation: Relation = { schema, name, path: path ?? this.findOuterPath?.() };
+    const key = JSON.stringify(relation);
+    const sources = this.#sources.get(key) ?? (await findSources(this.run, relation));
+    this.#sources.set(key, sources);
+    const given = parseNames(columns);
+    const isUsed = (source: Source) => (column === undefined
+      ? source.column === null || !(given.includes(source.column) || (isPositional && source.isFirstColumn))
+      : source.column === column);
+    return sources.filter(isUsed).map(({ oid }) => oid);
   }
 }
 
-function parseName(name: string): string {
-  return name.startsWith('"') ? name.slice(1, -1) : name.toLowerCase();
+function parseNames(text: string): string[] {
+  return [...text.matchAll(identifiers)].map(([name]) => (name.startsWith('"') ? name.slice(1, -1) : foldCase(name)));
 }

@@ -77,8 +77,13 @@ const units: Record<string, number> = { s: 1000, min: 60_000, h: 3_600_000, d: 8
 
 /** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
 export function limitIdleTime(shown: string, left: number): string {
+  return fillText(text.SET_IDLE_LIMIT, limitTimeout(shown, left));
+}
+
+/** Returns a timeout that SHOW has returned, or the server's limit if that is shorter. */
+export function limitTimeout(shown: string, left: number): string {
   const current = parseInt(shown) * (units[shown.replace(/\d+/, "")] ?? 1);
-  return fillText(text.SET_IDLE_LIMIT, current > 0 && current < left + serverDelay ? shown : serverLimit(left));
+  return current > 0 && current < left + serverDelay ? shown : serverLimit(left);
 }
 
 export function serverLimit(left: number): string {
@@ -225,7 +230,7 @@ function wrapBlock(body: string): string {
 }
 
 /** The result does not depend on standard_conforming_strings. */
-function quoteLiteral(value: string): string {
+export function quoteLiteral(value: string): string {
   if (!/['\\]/.test(value)) return `'${value}'`;
   return `${value.includes("\\") ? "E" : ""}'${value.replace(/['\\]/g, "$&$&")}'`;
 }

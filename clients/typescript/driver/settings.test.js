@@ -1,0 +1,273 @@
+// A local setting ends with its own transaction. Each program runs without gavel and inside gavel's transaction, and both runs must
+// see the same. TestTypeScriptSettings runs this file with real servers.
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
+import { after, test } from "node:test";
+
+import { connect } from "@gavel-tx/client";
+
+import { fail, openLibrary } from "./bank.js";
+import { closers, openPool } from "./libraries/common.js";
+import { createLog, createTenants, listPrograms } from "./tenants.js";
+
+process.env.NODE_ENV = "test";
+const admin = openPool(process.env.ADMIN_A);
+after(() => admin.end());
+const tenants = await createTenants(admin);
+const { reader, loader, schema, setTenant } = tenants;
+
+/** Returns a registered library, and the steps of programs. */
+async function open(t, name) {
+  const { library, db, run } = await openLibrary(t, name, undefined, 4);
+  const gavel = connect({ bank_a: db });
+  t.after(() => gavel.close());
+  const log = createLog(admin, tenants);
+  const steps = (handle, list) => list.reduce(
+    (before, step) => before.then(() => (typeof step === "string" ? library.sql(handle, step) : step(handle))), Promise.resolve());
+  const transaction = (work, more = {}) => gavel.transaction(["bank_a"], work, more);
+  return {
+    ...tenants, ...log, library, db, run, gavel, transaction,
+    local: (...list) => library.local(db, (handle) => steps(handle, list)),
+    nested: (...list) => (handle) => library.nested(handle, (inner) => steps(inner, list)).catch((error) => assert.ok(error instanceof RangeError, error)),
+    /** Runs a program without gavel and with gavel. */
+    async compare(program, want, more = {}) {
+      await program();
+      assert.deepEqual(await log.takeSeen(), want, "without gavel");
+      await transaction(program, more);
+      assert.deepEqual(await log.takeSeen(), want);
+    },
+  };
+}
+
+for (const name of Object.keys(closers)) {
+  test(`${name}: each transaction sees only its own tenant`, async (t) => {
+    const app = await open(t, name);
+    for (const [program, want] of listPrograms(app)) await app.compare(program, want);
+  });
+
+  test(`${name}: a rollback to a savepoint restores the transaction's own tenant`, async (t) => {
+    const { compare, local, run, see, nested } = await open(t, name);
+    // Only the controlled transactions of Kysely have methods for savepoints.
+    const undo = (...list) => (name === "kysely" ? ["SAVEPOINT s", ...list, "ROLLBACK TO s"] : [nested(...list, fail)]);
+    const keep = (...list) => (name === "kysely" ? ["SAVEPOINT s", ...list, "RELEASE s"] : [nested(...list)]);
+    await compare(async () => {
+      await local(setTenant("ann"), ...undo(setTenant("bob")), see("undone"), () => run(see("pool")), see("again"));
+      await local(...undo(setTenant("bob")), see("unset"));
+      await local(setTenant("ann"), ...keep(see("within"), setTenant("bob")), see("released"));
+      await run(see("after"));
+    }, { undone: "ann", pool: "", again: "ann", unset: "", within: "ann", released: "bob", after: "" });
+  });
+
+  test(`${name}: a test's transactions keep their settings apart`, async (t) => {
+    const { gavel, transaction, local, run, see, expectSeen } = await open(t, name);
+    await gavel.testing.begin();
+    try {
+      await local(setTenant("ann"), see("library"));
+      await run(see("fixture"));
+      await transaction(async () => {
+        await run(setTenant("bob"));
+        await local(see("inherited"), setTenant("ann"), see("own"));
+        await run(see("block"));
+      });
+      await assert.rejects(transaction(() => run(setTenant("ann")).then(fail)), RangeError);
+      await transaction(() => run(see("next")));
+      await run(expectSeen({ library: "ann", fixture: "", inherited: "bob", own: "ann", block: "bob", next: "" }));
+    } finally {
+      await gavel.testing.rollback();
+    }
+  });
+}
+
+test("pg: each kind of setting is restored", async (t) => {
+  const { compare, local, run, see } = await open(t, "pg");
+  const names = ["search_path", "TimeZone", "xmloption", "work_mem", "DateStyle", "application_name", "role"];
+  const all = `concat_ws('|', ${names.map((name) => `current_setting('${name}')`).join()})`;
+  const [{ before }] = (await run(`SELECT ${all} AS before`)).rows;
+  const assign = `SET LOCAL search_path = ${schema}, "A, ""b"; SET LOCAL TIME ZONE 'Asia/Tokyo'; SET LOCAL XML OPTION DOCUMENT;
+    SET LOCAL work_mem = 2048; SET LOCAL DateStyle = German; SET LOCAL application_name = 'it''s \\'; SET LOCAL ROLE ${reader}`;
+  const own = `${schema}, "A, ""b"|Asia/Tokyo|document|2MB|German, DMY|it's \\|${reader}`;
+  await compare(() => local(assign, () => run(see("pool", all)), see("own", all)).then(() => run(see("after", all))), { pool: before, own, after: before });
+});
+
+test("pg: names and is_local can be parameters, and a client can run several transactions", async (t) => {
+  const { compare, db, see } = await open(t, "pg");
+  await compare(async () => {
+    const client = await db.connect();
+    const set = (tenant) => ["SELECT set_config($1, $2, $3)", ["App.Tenant", tenant, true]];
+    // No statement waits for the one before.
+    const texts = [["BEGIN"], set("ann"), [see("first")], ["COMMIT"], [see("between")], ["BEGIN"], [see("second")], ["COMMIT"]];
+    await Promise.all(texts.map((args) => client.query(...args))).finally(() => client.release());
+  }, { first: "ann", between: "", second: "" });
+});
+
+test("pg: an inner transaction starts with the values of the block and the session, and restores them", async (t) => {
+  const { transaction, gavel, local, run, see, takeSeen } = await open(t, "pg");
+  await transaction(async () => {
+    await run("SET app.tenant = bob");
+    await local(see("session"), setTenant("ann"));
+    await run(see("session again"));
+    await gavel.transaction([], () => run(setTenant("cat")));
+    await local(see("block"), setTenant("ann"), () => run(setTenant("bob")), see("own"));
+    await run(see("block again"));
+    await local(setTenant("ann"), "SET app.tenant = cat", see("wide"));
+    await run(see("wide again"));
+    await local(setTenant("ann"), "RESET app.tenant; SET LOCAL app.tenant = bob");
+    await run(see("twice"));
+    await local(setTenant("ann"), "SET app.tenant = bob", setTenant("ann"));
+  });
+  await run(see("committed"));
+  assert.deepEqual(await takeSeen(), {
+    "session": "bob", "session again": "bob", "block": "cat", "own": "ann", "block again": "bob", "wide": "cat", "wide again": "cat",
+    "twice": "cat", "committed": "bob",
+  });
+});
+
+test("pg: a setting is switched by the role that may set it", async (t) => {
+  const { compare, local, run, see } = await open(t, "pg");
+  const state = "current_user || ' ' || current_setting('session_replication_role')";
+  await compare(async () => {
+    await local(`SET LOCAL ROLE ${loader}; SET LOCAL session_replication_role = replica`, `SET LOCAL ROLE ${reader}`, () => run(see("pool", state)), see("own", state));
+    await local(`SET LOCAL ROLE ${loader}`, "SET LOCAL session_replication_role = replica", "RESET ROLE");
+    await run(see("after", state));
+  }, { pool: "app origin", own: `${reader} replica`, after: "app origin" });
+});
+
+test("pg: a session's user is restored with its role", async (t) => {
+  const { db, run } = await openLibrary(t, "pg", process.env.ADMIN_A, 1);
+  const gavel = connect({ bank_a: db }, { plainCommit: true });
+  t.after(() => gavel.close());
+  const read = async (client) => (await client.query("SELECT session_user || ' ' || current_user AS users")).rows[0].users;
+  await run(`SET ROLE ${loader}`);
+  const before = await read(db);
+  await gavel.transaction(["bank_a"], async () => {
+    const client = await db.connect();
+    for (const text of ["BEGIN", "SET LOCAL SESSION AUTHORIZATION app", `SET LOCAL ROLE ${loader}`]) await client.query(text);
+    assert.deepEqual([await read(db), await read(client), await read(db)], [before, `app ${loader}`, before]);
+    await client.query("COMMIT");
+  });
+});
+
+test("pg: a failed setting has its own error, and a savepoint recovers from it", async (t) => {
+  const { compare, local, run, see } = await open(t, "pg");
+  const failing = (text, code) => (client) => assert.rejects(client.query(text), { code });
+  await compare(async () => {
+    await local(
+      failing(`${setTenant("ann")}; SAVEPOINT s; SELECT 1 / 0`, "22012"), "ROLLBACK TO s",
+      failing("SET LOCAL wrok_mem = 1; SET LOCAL work_mem = 64", "42704"), "ROLLBACK TO s",
+      failing("SET LOCAL dynamic_library_path = a", "42501"), "ROLLBACK TO s",
+      failing("SELECT set_config('a b.c', '', true)", "42602"), "ROLLBACK TO s", see("own"));
+    await run(see("after"));
+  }, { own: "ann", after: "" });
+});
+
+test("pg: settings do not take the snapshot before a lock", async (t) => {
+  const { transaction, local, run, see, takeSeen } = await open(t, "pg");
+  const id = randomUUID();
+  await transaction(async () => {
+    await local("SET LOCAL app.unseen = 1", "SET LOCAL app.tenant = ann", `SET LOCAL search_path = ${schema}`);
+    await local("SET LOCAL lock_timeout = '1min'", "LOCK TABLE acct IN ACCESS SHARE MODE", () => admin.query(`INSERT INTO acct VALUES ('${id}', 7)`),
+      see("new row", `(SELECT bal::text FROM acct WHERE id = '${id}')`), see("tenant"), see("own", "current_setting('lock_timeout')"));
+    await run(see("after", "current_setting('lock_timeout')"));
+  }, { isolation: "repeatable read" });
+  assert.deepEqual(await takeSeen(), { "new row": "7", "tenant": "", "own": "1min", "after": "0" });
+});
+
+test("pg: a restored timeout stays limited", async (t) => {
+  const { transaction, local, run } = await open(t, "pg");
+  await transaction(async () => {
+    // The savepoint postpones the guard, so the session still has no limit.
+    await run("SAVEPOINT s");
+    await local("SET LOCAL statement_timeout = '20s'", "SELECT 1");
+    const [{ limit }] = (await run("SELECT current_setting('statement_timeout') AS limit")).rows;
+    assert.ok(!["0", "20s"].includes(limit), `the timeout is ${limit}`);
+  }, { isolation: "repeatable read", timeout: 300_000 });
+});
+
+test("pg: deferred triggers get the last settings", async (t) => {
+  const [{ transaction, gavel, local, run, takeSeen, deferred, expectSeen }, refuse] = [await open(t, "pg"), "SET LOCAL app.refuse = on"];
+  const work = () => local(setTenant("ann"), deferred).then(() => run("SELECT 1"));
+  await transaction(work);
+  assert.deepEqual(await takeSeen(), { deferred: "ann" });
+  await gavel.testing.begin();
+  try {
+    await assert.rejects(transaction(() => local(refuse, deferred).then(() => run("SELECT 1"))), /the trigger has refused/);
+    await run(expectSeen({}));
+  } finally {
+    await gavel.testing.rollback();
+  }
+});
+
+test("pg: a computed name causes a warning", async (t) => {
+  const { transaction, local } = await open(t, "pg");
+  const emitWarning = t.mock.method(process, "emitWarning", () => {});
+  await transaction(() => local(setTenant("ann")));
+  assert.equal(emitWarning.mock.callCount(), 0);
+  await transaction(() => local("SELECT set_config('app.' || 'tenant', 'ann', true)"));
+  assert.match(String(emitWarning.mock.calls[0]?.arguments[0]), /will outlive its inner transaction/);
+});
+
+test("pg: without local settings in inner transactions, nothing more is sent", async (t) => {
+  const { transaction, db, local, run } = await open(t, "pg");
+  let sent = "";
+  db.on("connect", ({ connection: { stream } }) => {
+    const write = stream.write.bind(stream);
+    t.mock.method(stream, "write", (data, ...rest) => ((sent += String(data)), write(data, ...rest)));
+  });
+  await transaction(() => run(setTenant("ann")).then(() => local("SELECT 'SET LOCAL a.b = 1'", "SET work_mem = 4096", "SET CONSTRAINTS ALL DEFERRED")));
+  assert.doesNotMatch(sent, /SHOW|SET LOCAL "/);
+  await transaction(() => local(setTenant("ann")));
+  assert.match(sent, /SHOW/);
+});
+
+test("prisma: each batch of an extension has its own tenant", async (t) => {
+  const { compare, db, see } = await open(t, "prisma");
+  const withTenant = (tenant) => db.$extends({ query: {
+    $executeRawUnsafe: async ({ args, query }) => {
+      await db.$executeRawUnsafe(see(`beside ${tenant}`));
+      return (await db.$transaction([db.$executeRaw`SELECT set_config(${"app.tenant"}, ${tenant}, true)`, query(args)]))[1];
+    },
+  } });
+  await compare(async () => {
+    await Promise.all(["ann", "bob"].map((tenant) => withTenant(tenant).$executeRawUnsafe(see(tenant))));
+    await db.$executeRawUnsafe(see("after"));
+  }, { "ann": "ann", "bob": "bob", "beside ann": "", "beside bob": "", "after": "" });
+});
+
+test("typeorm: a query runner's repositories, builders and subscribers belong to its transaction", async (t) => {
+  const { compare, db, see, visible } = await open(t, "typeorm");
+  const read = (builder) => builder.select(visible, "seen").from("(SELECT 1)", "one").getRawOne().then(({ seen }) => `'${seen}'`);
+  db.subscribers.push({ afterInsert: ({ manager, entity }) => manager.query(see(entity.id.slice(36))) });
+  const save = (manager, label) => manager.getRepository("acct").save({ id: randomUUID() + label, bal: 0 });
+  await compare(async () => {
+    const runner = db.createQueryRunner();
+    const { manager } = runner;
+    await runner.startTransaction();
+    await runner.query(setTenant("ann"));
+    await db.query(see("builder", await read(manager.createQueryBuilder())));
+    await manager.getRepository("acct").query(see("repository"));
+    await manager.queryRunner.query(see("runner"));
+    await save(manager, "saved");
+    await runner.commitTransaction();
+    await manager.query(see("ended")).finally(() => runner.release());
+    await db.transaction((own) => own.query(setTenant("bob")).then(() => save(db.manager, "root")).then(() => save(own, "callback")));
+  }, { builder: "ann", repository: "ann", runner: "ann", saved: "ann", ended: "", root: "", callback: "bob" });
+});
+
+test("sequelize: queries without a transaction belong to the transaction of useCLS", async (t) => {
+  const { compare, db, see } = await open(t, "sequelize");
+  const storage = new AsyncLocalStorage();
+  t.after(() => delete db.Sequelize._cls);
+  db.Sequelize.useCLS({
+    bind: (run) => run, run: (run) => storage.run(new Map(storage.getStore()), run),
+    get: (key) => storage.getStore()?.get(key), set: (key, value) => storage.getStore()?.set(key, value),
+  });
+  await compare(async () => {
+    await db.transaction(async (transaction) => {
+      await db.query(setTenant("ann"));
+      await db.transaction(() => db.query(see("other")).then(() => db.query(see("explicit"), { transaction })));
+      await db.transaction({ transaction }, () => db.query(see("savepoint")));
+    });
+    await db.query(see("after"));
+  }, { other: "", explicit: "ann", savepoint: "ann", after: "" });
+});

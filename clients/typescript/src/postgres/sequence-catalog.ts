@@ -1,0 +1,73 @@
+// Asks the server which sequences a statement can have used, and which sequence has produced lastval().
+import { sqlstate } from "../base/errors.js";
+import type { Report } from "./session.js";
+import { fillText } from "./statements.js";
+
+/** A table, view or sequence, as a statement has named it. */
+export interface Relation {
+  /** It is "" if the statement relies on the search path. */
+  readonly schema: string;
+  readonly name: string;
+  /** The statement's search path, if inner transactions have changed that setting. */
+  readonly path: string | undefined;
+}
+
+/** A sequence that an INSERT can use. */
+export interface Source {
+  readonly oid: string;
+  /** The column whose default uses the sequence. It is null if the INSERT's columns do not matter. */
+  readonly column: string | null;
+  readonly isFirstColumn: boolean;
+}
+
+const catalog = (name: string) => `'pg_catalog.${name}'::pg_catalog.regclass`;
+const joinDependencies = (kind: string, oid: string, referenced = "pg_class") =>
+  `JOIN pg_catalog.pg_depend d ON d.classid = ${catalog(kind)} AND d.objid = ${oid} AND d.refclassid = ${catalog(referenced)}`;
+// Takes a schema and a name. The targets are that relation, and the relations of its view or its rules. The sources are a target
+// itself, and the sequences that its columns own or use. A function's body has no dependencies, so its text is searched.
+const listSources = `
+  WITH RECURSIVE target (oid, is_named) AS (
+    SELECT c.oid, true FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+    WHERE c.relname = $2::pg_catalog.name AND CASE $1::text WHEN '' THEN pg_catalog.pg_table_is_visible(c.oid)
+      WHEN 'pg_temp' THEN n.oid = pg_catalog.pg_my_temp_schema() ELSE n.nspname = $1::pg_catalog.name END
+    UNION SELECT d.refobjid, false FROM target t JOIN pg_catalog.pg_rewrite r ON r.ev_class = t.oid
+      ${joinDependencies("pg_rewrite", "r.oid")} AND d.refobjid <> t.oid
+  ), routine (oid) AS (
+    SELECT g.tgfoid FROM target t JOIN pg_catalog.pg_trigger g ON g.tgrelid = t.oid AND g.tgtype & 4 <> 0
+    UNION SELECT d.refobjid FROM target t JOIN pg_catalog.pg_attrdef a ON a.adrelid = t.oid ${joinDependencies("pg_attrdef", "a.oid", "pg_proc")}
+  ), source (oid, owner, attnum) AS (
+    SELECT t.oid, t.oid, 0 FROM target t
+    UNION SELECT d.objid, t.oid, d.refobjsubid FROM target t JOIN pg_catalog.pg_depend d
+      ON d.refclassid = ${catalog("pg_class")} AND d.refobjid = t.oid AND d.classid = d.refclassid
+    UNION SELECT d.refobjid, t.oid, a.adnum FROM target t JOIN pg_catalog.pg_attrdef a ON a.adrelid = t.oid ${joinDependencies("pg_attrdef", "a.oid")}
+    UNION SELECT d.refobjid, t.oid, a.attnum FROM target t JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid ${joinDependencies("pg_type", "a.atttypid")}
+    UNION SELECT c.oid, c.oid, 0 FROM routine JOIN pg_catalog.pg_proc p USING (oid)
+      JOIN pg_catalog.pg_class c ON c.relkind = 'S' AND pg_catalog.strpos(p.prosrc, c.relname::text) > 0
+  )
+  SELECT s.oid, a.attname, a.attnum = 1 FROM source s JOIN pg_catalog.pg_sequence ON seqrelid = s.oid
+  LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = s.owner AND a.attnum = s.attnum AND s.owner IN (SELECT oid FROM target WHERE is_named)`;
+const setPath = "SELECT WHERE pg_catalog.set_config('search_path', $1, true) IS NULL";
+const compareLast = "SELECT pg_catalog.lastval() = pg_catalog.currval($1::pg_catalog.oid)";
+const savepoint = "SAVEPOINT gavel_sequence";
+const undo = [`ROLLBACK TO ${savepoint}`, `RELEASE ${savepoint}`];
+// The session has not used the sequence, the role may not read it, or it was dropped. lastval() cannot return its value then.
+const unusedStates = ["55000", "42501", "42P01"];
+
+/** Runs statements of this package. The server's error is in the report. */
+export type TryStatements = (statements: string[]) => Promise<Report>;
+
+export async function findSources(run: TryStatements, { schema, name, path }: Relation): Promise<Source[]> {
+  const query = fillText(listSources, schema, name);
+  const { rows, error } = await run(path === undefined ? [query] : [savepoint, fillText(setPath, path), query, ...undo]);
+  if (error) throw error;
+  return rows.map(([oid, column = null, isFirst]) => ({ oid: oid ?? "", column, isFirstColumn: isFirst === "t" }));
+}
+
+/** Reports whether lastval() equals the session's value of a sequence. */
+export async function hasLastValue(run: TryStatements, oid: string): Promise<boolean> {
+  const { rows, error } = await run([savepoint, fillText(compareLast, oid), ...undo]);
+  if (!error) return rows[0]?.[0] === "t";
+  const failure = unusedStates.includes(sqlstate(error)) ? (await run(undo)).error : error;
+  if (failure) throw failure;
+  return false;
+}
