@@ -151,43 +151,6 @@ func (b *branch) sendIfAdmitted(ctx context.Context, text string, send func() er
 	return err
 }
 
-// ExecContext runs a statement.
-func (b *branch) ExecContext(
-	ctx context.Context, query string, args ...any,
-) (result sql.Result, err error) {
-	err = b.runStatement(ctx, query, false, func() (err error) {
-		result, err = b.session.ExecContext(ctx, query, args...)
-		return err
-	})
-	return result, err
-}
-
-// QueryContext runs a statement with rows.
-func (b *branch) QueryContext(
-	ctx context.Context, query string, args ...any,
-) (rows *sql.Rows, err error) {
-	err = b.runStatement(ctx, query, true, func() (err error) {
-		rows, err = b.session.QueryContext(b.rowsContext(ctx), query, args...)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return rows, rows.Err()
-}
-
-// QueryRowContext runs a statement with at most one row.
-func (b *branch) QueryRowContext(ctx context.Context, query string, args ...any) (row *sql.Row) {
-	err := b.runStatement(ctx, query, true, func() error {
-		row = b.session.QueryRowContext(b.rowsContext(ctx), query, args...)
-		return row.Err()
-	})
-	if row == nil {
-		return failedRow(ctx, err)
-	}
-	return row
-}
-
 // isReadStatement reports whether text is a single statement of a kind that can be read-only.
 func isReadStatement(text string) bool {
 	switch first, _ := pgbranch.FirstWord(text); first {

@@ -183,7 +183,7 @@ func (db *DB) runnerFor(ctx context.Context, query string) (runner, error) {
 	case err != nil:
 		return nil, err
 	}
-	return b, nil
+	return sender{branch: b}, nil
 }
 
 // PrepareContext prepares a statement on the pool if ctx has no transaction and [AllowAutocommit]

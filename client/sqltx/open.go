@@ -10,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
@@ -26,6 +27,8 @@ import (
 //	                           context ends before, or the function returns, the whole
 //	                           transaction rolls back. An isolation level and ReadOnly are
 //	                           refused, unless InTx has the same options
+//	local settings             at PostgreSQL, SET LOCAL and set_config(…, true) in a Tx apply only
+//	                           to that Tx. docs/reference/clients.md lists the limits
 //	PrepareContext             sends nothing. The statement can be used in all transactions
 //	errors                     have the same effect as with a [DB], unless they happen
 //	                           within a Tx that is rolled back
@@ -116,7 +119,7 @@ func (c *conn) runnerFor(ctx context.Context, method, query string) (runner, err
 	switch {
 	case err == nil:
 		b.MarkIndirect()
-		return b, nil
+		return sender{branch: b}, nil
 	case !errors.Is(err, client.ErrNoTransaction):
 		return nil, err
 	case c.db.autocommit || isVersionQuery(query):
@@ -191,7 +194,7 @@ func toQueryArgs(args []driver.NamedValue) []any {
 // It hides driver.ErrBadConn, because database/sql would retry the statement on another connection.
 // It also unwraps MySQL errors, because libraries recognize them by a type assertion.
 func translateError(target runner, err error) error {
-	if _, ok := target.(*branch); !ok || err == nil {
+	if _, ok := target.(sender); !ok || err == nil {
 		return err
 	}
 	if errors.Is(err, driver.ErrBadConn) {
@@ -213,7 +216,10 @@ func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, erro
 	}
 	t := &tx{c: c, previous: c.tx}
 	switch on := on.(type) {
-	case *branch:
+	case sender:
+		if on.tx == nil { // Without gavel, a second Tx of one sql.Conn is the same transaction.
+			on.tx = &pglocal.Tx{}
+		}
 		t.Tx, err = on.beginSavepointTx(ctx, o)
 		t.target = on
 	case *sql.Conn:
@@ -265,8 +271,9 @@ func (c *conn) Ping(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	_, err = b.ExecContext(ctx, text)
-	return translateError(b, err)
+	target := sender{branch: b}
+	_, err = target.ExecContext(ctx, text)
+	return translateError(target, err)
 }
 
 // Prepare implements driver.Conn.

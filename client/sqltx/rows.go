@@ -44,7 +44,7 @@ func newRows(inner *sql.Rows, target runner) (driver.Rows, error) {
 		_ = inner.Close()
 		return nil, r.translate(err)
 	}
-	if b, ok := target.(*branch); ok {
+	if b, ok := target.(sender); ok {
 		b.lastRows.Store(r)
 	}
 	return r, nil
@@ -78,7 +78,7 @@ func (r *rows) Columns() []string { return r.columns }
 
 // Close implements driver.Rows.
 func (r *rows) Close() error {
-	if b, ok := r.target.(*branch); ok {
+	if b, ok := r.target.(sender); ok {
 		defer b.lastRows.CompareAndSwap(r, nil)
 	}
 	return r.translate(cmp.Or(r.peekErr, r.Rows.Close()))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -37,6 +38,8 @@ type savepointTx struct {
 	*savepoint
 	b   *branch
 	ctx context.Context
+	// settings has the local settings at the savepoint.
+	settings pglocal.Savepoint
 }
 
 var errUndone = errors.New("sqltx: this Tx was undone by the Rollback of the Tx around it")
@@ -48,8 +51,11 @@ func (b *branch) beginSavepointTx(ctx context.Context, o driver.TxOptions) (driv
 	t := savepointTx{b: b, ctx: ctx}
 	err := b.runSavepointCommand(ctx, func() error {
 		name := fmt.Sprintf("gavel_tx_%d", len(b.savepoints)+1)
-		if err := b.execInternal(ctx, "SAVEPOINT "+name); err != nil {
+		if err := b.execAsOuter(ctx, "SAVEPOINT "+name); err != nil {
 			return err
+		}
+		if pg, ok := b.session.(*postgresSession); ok {
+			t.settings = pg.Settings.Save()
 		}
 		t.savepoint = b.trackSavepoint(name, true)
 		return nil
@@ -129,6 +135,14 @@ func (b *branch) execInternal(ctx context.Context, text string) error {
 	return err
 }
 
+// execAsOuter is execInternal with the settings of the outer transaction. The savepoint of a Tx
+// must have those values, because a rollback to it returns to that transaction.
+func (b *branch) execAsOuter(ctx context.Context, text string) error {
+	return sender{branch: b}.sendWithSettings(ctx, text, nil, func() error {
+		return b.execInternal(ctx, text)
+	})
+}
+
 // Commit implements driver.Tx.
 func (t savepointTx) Commit() error {
 	return t.b.runSavepointCommand(t.ctx, func() error {
@@ -164,8 +178,11 @@ func (t savepointTx) Rollback() error {
 		if t.b.isShared.Load() {
 			t.b.Abandon(errSharedTx, false)
 		}
-		err := t.b.execInternal(t.ctx, t.b.db.dialect.rollBackTo(t.name))
+		err := t.b.execAsOuter(t.ctx, t.b.db.dialect.rollBackTo(t.name))
 		if err == nil {
+			if pg, ok := t.b.session.(*postgresSession); ok {
+				pg.Settings.NoteRollback(t.settings)
+			}
 			t.b.dropSavepoints(i, true)
 		}
 		return err

@@ -201,6 +201,41 @@ func TestGormOutsideATransaction(t *testing.T) {
 	}
 }
 
+// TestGormTransactionEndsItsLocalSetting, as on a plain pool. A nested Transaction is a savepoint
+// without gavel too, so its setting lasts.
+func TestGormTransactionEndsItsLocalSetting(t *testing.T) {
+	w := banktest.New(t)
+	read := func(db *gorm.DB) (tenant string) {
+		const query = "SELECT coalesce(current_setting('app.tenant', true), '')"
+		if err := db.Raw(query).Scan(&tenant).Error; err != nil {
+			t.Error(err)
+		}
+		return tenant
+	}
+	check := func(db *gorm.DB) error {
+		var inside string
+		err := db.Transaction(func(tx *gorm.DB) error {
+			defer func() { inside = read(tx) }()
+			return tx.Transaction(func(tx *gorm.DB) error {
+				return tx.Exec("SELECT set_config(?, ?, ?)", "app.tenant", "a", true).Error
+			})
+		})
+		if after := read(db); inside != "a" || after != "" {
+			t.Errorf("the tenant is %q within the transaction, and %q after it", inside, after)
+		}
+		return err
+	}
+	plain := openGormWith(t, postgres.New(postgres.Config{Conn: sqlPool(t, banktest.B)}))
+	db := gormAt(t, banktest.B)
+	err := errors.Join(check(plain),
+		w.Client.InTx(t.Context(), func(ctx context.Context) error {
+			return check(db.WithContext(ctx))
+		}))
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // TestGormCleanupAfterKilledStatement: gavel refuses the deferred statement, so the pool must not
 // keep the session.
 func TestGormCleanupAfterKilledStatement(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 func (s *Session) SetUp(o pgbranch.BeginOptions, fences *Fences) error {
 	s.beginOpts, s.fences = o, fences
 	s.Watch.Idle, s.Watch.Tag, s.Watch.CanQuery = o.IdleTimeout, s.Opening.Tag, s.Opening.IsOver
+	s.Settings.Opening = &s.Opening
 	return errUnsupportedPgx
 }
 
@@ -27,8 +28,20 @@ func (s *Session) Before(ctx context.Context, texts ...string) error {
 	})
 }
 
-func (s *Session) checkFence(ctx context.Context) error {
+// prepareEnd must succeed before the branch commits or is prepared.
+func (s *Session) prepareEnd(ctx context.Context) error {
+	if err := s.useLatestSettings(ctx); err != nil {
+		return err
+	}
 	return s.runOpening(func(pg *pgconn.PgConn) error { return s.Opening.CheckFence(ctx, pg) })
+}
+
+// useLatestSettings must precede the deferred triggers. Its error is permanent.
+func (s *Session) useLatestSettings(ctx context.Context) error {
+	if s.openingErr == nil && s.Settings.IsTracking() {
+		s.openingErr = s.Use(func(pg *pgconn.PgConn) error { return s.Settings.UseLatest(ctx, pg) })
+	}
+	return s.openingErr
 }
 
 // runOpening records the first error permanently, even across a rollback to a savepoint.

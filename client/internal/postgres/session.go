@@ -15,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -39,6 +40,8 @@ type Session struct {
 	// Opening postpones the tag and the check of the fence. openingErr is its first error.
 	Opening    pgopening.Opening
 	openingErr error
+	// Settings has the local settings of inner transactions. Only sqltx has such transactions.
+	Settings pglocal.Settings
 	// Serializable is set by SetUpWatcher. Its BeginSQL then replaces Opening.
 	Serializable *serializable.Branch
 	// beginOpts and fences are the arguments of SetUp.
@@ -100,8 +103,8 @@ func (s *Session) Explain(err error) client.Ending {
 
 // Reader implements branches.Ender.
 func (s *Session) Reader(ctx context.Context, wrote bool) (reader bool, err error) {
-	// After a fence error the branch counts as a writer, whose Vote or Commit reports the error.
-	if wrote || s.checkFence(ctx) != nil {
+	// After that error the branch counts as a writer, whose Vote or Commit reports the error.
+	if wrote || s.prepareEnd(ctx) != nil {
 		return false, nil
 	}
 	err = s.Use(func(pg *pgconn.PgConn) (err error) {
@@ -116,7 +119,7 @@ func (s *Session) Vote(
 	ctx context.Context, send func(*pgconn.PgConn) pgbranch.Verdict,
 ) client.Ending {
 	s.Watch.BeginEnd()
-	if err := s.checkFence(ctx); err != nil {
+	if err := s.prepareEnd(ctx); err != nil {
 		s.RollBack(ctx)
 		return s.Explain(err)
 	}
@@ -157,7 +160,7 @@ func (s *Session) Commit(ctx context.Context, wrote bool) client.Ending {
 }
 
 func (s *Session) commit(ctx context.Context, wrote bool) client.Ending {
-	if err := s.checkFence(ctx); err != nil {
+	if err := s.prepareEnd(ctx); err != nil {
 		s.RollBack(ctx)
 		return RolledBack(err, "") // (not sent)
 	}

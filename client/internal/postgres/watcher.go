@@ -32,6 +32,9 @@ func (s *Session) SetUpWatcher(
 func (s *Session) Protect(ctx context.Context) error {
 	s.Watch.Begin() // Deferred triggers may wait for locks.
 	defer s.Watch.End()
+	if err := s.useLatestSettings(ctx); err != nil {
+		return err
+	}
 	return s.Use(func(pg *pgconn.PgConn) error { return s.Serializable.Protect(ctx, pg) })
 }
 

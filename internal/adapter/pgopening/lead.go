@@ -3,7 +3,6 @@ package pgopening
 import (
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -36,9 +35,6 @@ func isModeName(token string) bool {
 		return strings.HasPrefix(token, name)
 	})
 }
-
-// separator replaces the semicolon, which pgbranch.FirstWord would skip. SQL cannot contain it.
-const separator = "\x00"
 
 func readLead(texts []string) (l lead) {
 	for _, text := range texts {
@@ -96,18 +92,9 @@ func (l *lead) add(tokens []string) {
 // standard_conforming_strings.
 func cutStatement(text string) (tokens []string, rest string) {
 	for {
-		word, rest := pgbranch.FirstWord(text)
-		switch {
-		case word == "E" && strings.HasPrefix(rest, "'"):
-			word, rest = "'", skipEscapeString(rest)
-		case word != "":
-			rest = strings.TrimLeft(rest, "$") // Within a name, it quotes nothing.
-		case rest == "" || rest[:1] == separator:
-			return tokens, strings.TrimPrefix(rest, separator)
-		case rest[0] >= utf8.RuneSelf: // PostgreSQL takes any such byte for a letter.
-			word, rest = rest[:1], strings.TrimLeft(rest[1:], "$")
-		default:
-			word, rest = rest[:1], skipToken(rest)
+		word, rest := cutToken(text)
+		if word == "" {
+			return tokens, rest
 		}
 		// A literal with many doubled quotes is as many tokens.
 		if n := len(tokens); n < 2 || !takesSnapshot(tokens[0]) && word != tokens[n-1] {
@@ -115,27 +102,4 @@ func cutStatement(text string) (tokens []string, rest string) {
 		}
 		text = rest
 	}
-}
-
-// skipToken skips a quoted text, or else one byte.
-func skipToken(text string) string {
-	quote := text[:1]
-	if quote == "$" && !strings.ContainsAny(text[:min(2, len(text))], "0123456789") {
-		quote = text[:strings.Index(text[1:], "$")+2]
-	} else if quote != "'" && quote != `"` {
-		return text[1:]
-	}
-	_, rest, _ := strings.Cut(text[len(quote):], quote)
-	return rest
-}
-
-func skipEscapeString(text string) string {
-	for i := 1; i < len(text); i++ {
-		if text[i] == '\\' || strings.HasPrefix(text[i:], "''") {
-			i++
-		} else if text[i] == '\'' {
-			return text[i+1:]
-		}
-	}
-	return ""
 }

@@ -203,6 +203,14 @@ const nameSetting = "application_name"
 // tagName is the name that pgbranch.Named reads.
 func (o *Opening) tagName() string { return "gavel " + o.guard.ID.String() }
 
+// HideTag takes a setting's value at the server, and returns the value that the application has set.
+func (o *Opening) HideTag(setting, value string) string {
+	if setting == nameSetting && value == o.tagName() {
+		return o.application
+	}
+	return value
+}
+
 func (o *Opening) replaceName(conn *pgconn.PgConn) []string {
 	name := conn.ParameterStatus(nameSetting)
 	if o.guard.ID.IsZero() || name == o.tagName() {

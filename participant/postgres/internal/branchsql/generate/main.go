@@ -37,11 +37,13 @@ func renderFiles() map[string]string {
 		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),
 		java + "BranchSql.java":                         renderJava(),
 		"internal/adapter/pgopening/keywords.go":        renderGo(),
+		"internal/adapter/pglocal/branch_sql.go":        renderGoSettings(),
 	}
 }
 
 // A client's file omits the constants that the client does not use.
 var (
+	unusedInGo         = strings.Fields("MAY_SET_PATTERN SET_CONFIG_PATTERN TIMEOUT_SETTING_PATTERN")
 	unusedInPython     = strings.Fields("IS_STANDBY STATE_ENDED_IN_BLOCK")
 	unusedInTypeScript = strings.Fields(`KEEPS_SNAPSHOT READ_MARKER COUNT_LOCKS IS_STANDBY
 		AWAIT_STANDBY`)
@@ -66,6 +68,23 @@ func renderGo() string {
 	return "// " + header + "\n\npackage pgopening\n" + declare("leadWords", branchsql.LeadWords) +
 		declare("modeWords", branchsql.ModeWords) + declare("modeNames", branchsql.ModeNames)
 }
+
+// renderGoSettings writes the constants for local settings, with Go's spelling of their names.
+func renderGoSettings() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "// %s\n\npackage pglocal\n", header)
+	for _, c := range branchsql.Settings() {
+		if slices.Contains(unusedInGo, c.Name) {
+			continue
+		}
+		name := wordStart.ReplaceAllStringFunc(strings.ToLower(c.Name),
+			func(start string) string { return strings.ToUpper(start[1:]) })
+		fmt.Fprintf(&b, "\n// %s\nconst %s = %q\n", c.Doc, name, c.Text)
+	}
+	return b.String()
+}
+
+var wordStart = regexp.MustCompile(`_.`)
 
 func renderPython() string {
 	var b strings.Builder
