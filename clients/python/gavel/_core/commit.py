@@ -328,7 +328,8 @@ class Committer:
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
-        if self.scope.policy.is_ambient and resource in self.handles and self.handles[resource] is target:
+        original = getattr(target, "_gavel_original", target)  # A session has its own view of a shared connection.
+        if self.scope.policy.is_ambient and resource in self.handles and self.handles[resource] is original:
             return _do_nothing()
         if resource in self._joined or resource in self.manual_resources:
             raise ValueError(f"a connection to {resource} has joined already")

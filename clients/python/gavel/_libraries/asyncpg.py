@@ -16,7 +16,7 @@ from .._errors import Aborted, is_from_function
 from .._postgres.branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT, STANDBY_WAIT_ROUTINE
 from .._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from .._postgres.guard import Send, intercept
-from .._postgres.opening import Lead, read_lead
+from .._postgres.opening import Lead, list_executions, read_lead
 from .._postgres.plans import PlanCache
 from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._scope import is_claimed
@@ -204,7 +204,8 @@ class _GuardedProtocol:
 
         def operation(*args: Any, **kwargs: Any) -> Any:
             statement = args[0] if args else kwargs.get("state")
-            lead = None if name == "prepare" else partial(_read_lead, statement)
+            parameters = args[1] if args[1:] else kwargs.get("args")
+            lead = None if name == "prepare" else partial(_read_lead, name, statement, parameters)
             send, is_work = partial(attribute, *args, **kwargs), statement not in ("COMMIT;", "ROLLBACK;")
             self._operations += 1
             if getattr(statement, "name", None) == "" and not hasattr(statement, "mark_unprepared"):
@@ -234,12 +235,15 @@ class _GuardedProtocol:
         return statement.partition("\n")[2] == getattr(self._connection(), "_reset_query", None)
 
 
-def _read_lead(statement: Any) -> Lead:
+def _read_lead(operation: str, statement: Any, parameters: object) -> Lead:
     if isinstance(statement, str):
         return read_lead(statement)
     if statement.name == "" and hasattr(statement, "mark_unprepared"):
         statement.mark_unprepared()  # A statement of the guard may come first, and replace the unnamed one.
-    return read_lead(statement.query)
+    lead = read_lead(statement.query)
+    if operation.startswith("bind"):
+        lead.executions = list_executions(parameters, is_batch=operation == "bind_execute_many")
+    return lead
 
 
 def _read_tag(result: Any) -> str | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 from .._branch.branch import Branch, OrdinaryBranch, WriteDetector
@@ -16,8 +17,14 @@ from .._postgres.driver import PostgresDriver
 from .._postgres.guard import is_stray_commit
 from .._postgres.message import insert_message
 from .._postgres.ordinary import UnguardedBranch
+from .._postgres.settings import LocalSettings, Sender, track_fixture
 from .._postgres.statements import Statements
 from .._scope import Scope
+
+__all__ = [
+    "TEXTS", "LocalSettings", "Sender", "begin_test_block", "create_branch", "create_ordinary_branch",
+    "create_write_detector", "find_settings", "track_settings",
+]  # fmt: skip
 
 TEXTS = Texts(Statements, insert_message, is_stray_commit)
 
@@ -32,6 +39,22 @@ def create_branch(scope: Scope, resource: str, driver: Driver) -> Branch:
         return mysql.MysqlBranch(scope, resource, driver)
     assert isinstance(driver, PostgresDriver)
     return PostgresBranch(scope, resource, driver)
+
+
+def find_settings(branch: Branch | None) -> LocalSettings | None:
+    """Returns the local settings of a branch that inner transactions will share. Only PostgreSQL has them."""
+    return LocalSettings.find(branch) if isinstance(branch, PostgresBranch) else None
+
+
+def begin_test_block(branch: Branch) -> None:
+    """Makes local settings end with a branch that is only a savepoint of a test."""
+    if settings := find_settings(branch):
+        settings.begin_test_block()
+
+
+def track_settings(driver: Driver) -> contextlib.AbstractContextManager[LocalSettings | None]:
+    """Is `find_settings` for the connection of a rollback fixture."""
+    return track_fixture(driver) if isinstance(driver, PostgresDriver) else contextlib.nullcontext()
 
 
 def create_write_detector(branch: Branch) -> WriteDetector:

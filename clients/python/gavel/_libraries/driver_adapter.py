@@ -7,7 +7,7 @@ from .._branch.driver import Driver
 from .._core.adapter import Adapter
 from .._errors import Aborted
 from .._scope import Scope
-from .branches import create_branch
+from .branches import begin_test_block, create_branch
 
 
 class DriverAdapter(Adapter):
@@ -34,6 +34,7 @@ class SavepointAdapter(DriverAdapter):
     def claim(self, scope: Scope, resource: str) -> None:
         super().claim(scope, resource)
         self._branch.is_enclosed = True
+        begin_test_block(self._branch)
 
     async def after_begin(self) -> None:
         await self._branch.execute("SAVEPOINT gavel_test")

@@ -21,7 +21,7 @@ from .._errors import Aborted
 from .._postgres.branch_sql import AWAIT_STANDBY, CLOSE_GUARD
 from .._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from .._postgres.guard import Kind, intercept, note_hidden_reads
-from .._postgres.opening import Lead, read_lead
+from .._postgres.opening import Lead, list_executions, read_lead
 from .._postgres.plans import PlanCache
 from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._tasks import pause, run_blocking, run_in_thread
@@ -66,6 +66,8 @@ class GuardedConnection:
 
 
 class Psycopg2Driver(PostgresDriver):
+    has_hidden_fetches = True
+
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_version("psycopg2", psycopg2.__version__.split()[0], "2.8")  # type: ignore[attr-defined]
@@ -282,6 +284,9 @@ def call_guarded(
 
 def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lead:
     query = args[0] if args else kwargs.get("query", kwargs.get("sql"))
+    parameters = args[1] if args[1:] else kwargs.get("vars", kwargs.get("vars_list"))
+    if method == "callproc" and str(query).lower().endswith("set_config"):
+        return Lead("SELECT set_config($1, $2, $3)", executions=[parameters])
     if method not in ("execute", "executemany", "copy_expert") or not query:
         return Lead()
 
@@ -289,9 +294,10 @@ def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str
         return str(cursor.mogrify(query, params).decode(extensions.encodings[cursor.connection.encoding], "replace"))
 
     lead = read_lead(render(None), has_placeholders=method == "executemany")
-    if method != "execute" or not lead.statements:
-        return lead
-    return read_lead(render(args[1] if args[1:] else kwargs.get("vars")))
+    if method == "execute" and lead.statements:
+        return read_lead(render(parameters))
+    lead.executions = list_executions(parameters, is_batch=method == "executemany")
+    return lead
 
 
 class _GuardedCursor:

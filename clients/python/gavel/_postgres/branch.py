@@ -7,6 +7,7 @@ import copy
 import threading
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Mapping
+from functools import partial
 from typing import Any
 
 from .._branch.barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
@@ -25,7 +26,7 @@ from .statements import RESTORE_IDLE_LIMIT, SAVE_IDLE_LIMIT, History, Statements
 
 # The error of a SET TRANSACTION that comes too late.
 _SNAPSHOT_TAKEN = "25001"
-_IN_FAILED_TRANSACTION = "25P02"
+IN_FAILED_TRANSACTION = "25P02"
 # The snapshot is unknown, is from another server, or has lost its exporter.
 _IMPORT_STATES = ("22023", "42704", "55000")
 # A function or its schema is missing, or the role may not use the schema.
@@ -152,7 +153,7 @@ class PostgresBranch(Guard):
             await (self._restore_marker() if self.may_lose_marker else self._declare_cursor([]))
         except Exception as error:
             # asyncpg does not show a failure, and its own errors have a SQLSTATE too. Only the server knows.
-            if sqlstate(error) != _IN_FAILED_TRANSACTION:
+            if sqlstate(error) != IN_FAILED_TRANSACTION:
                 raise
 
     async def _close_early_guard(self) -> None:
@@ -164,6 +165,10 @@ class PostgresBranch(Guard):
 
     async def execute(self, statement: str) -> None:
         await self.run_internal(lambda: self.driver.execute([statement]))
+
+    async def publish(self, statement: str) -> None:
+        send = partial(super().publish, statement)
+        await (self.settings.run_as_outer(send) if self.settings else send())
 
     async def has_only_read(self) -> bool:
         """Asks the server, because a query can write or lock rows."""
@@ -302,7 +307,7 @@ class PostgresBranch(Guard):
             self.needs_tag = self._is_suspended = False
         except Exception as error:
             # asyncpg does not show that a transaction has failed. The program may still return to a savepoint.
-            if sqlstate(error) != _IN_FAILED_TRANSACTION:
+            if sqlstate(error) != IN_FAILED_TRANSACTION:
                 raise
         if not had_hidden_calls:
             self.driver.watch_hidden_calls()
@@ -385,6 +390,10 @@ class PostgresBranch(Guard):
         if is_open and await self.driver.fetch(["SHOW application_name"]) == [self.statements.tag]:
             await self.driver.execute([fill(sql.SET_APPLICATION, self._application or "")])
 
+    def remove_tag(self, shown: str) -> str:
+        """Returns the program's application_name for the name that the server shows."""
+        return self._application if self._application is not None and shown == self.statements.tag else shown
+
     async def _note_locks(self) -> None:
         if self.driver.allows_hidden_calls and self.keeps_snapshot:
             self._known_locks = await self.driver.fetch([sql.COUNT_LOCKS])
@@ -426,6 +435,8 @@ class PostgresBranch(Guard):
 
     async def finish_work(self) -> None:
         """Must come before `prepare` or `commit`. No statement of the program may run any longer."""
+        if self.settings:
+            await self.settings.apply_latest()
         if self.is_enclosed:
             return
         if (opening := self.opening) and self.driver.has_hidden_calls():
@@ -536,6 +547,8 @@ class PostgresBranch(Guard):
         self._ending_thread = threading.get_ident()
         try:
             await self.wait_until_idle()
+            if self.settings:
+                await self.settings.end_branch(committed=committed)
             if committed and self._is_reader:
                 await self._commit_reader()
             if not self.is_enclosed and (self.is_open or not self.driver.is_clean()):

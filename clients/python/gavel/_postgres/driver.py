@@ -47,6 +47,8 @@ class PostgresDriver(Driver):
     may_lose_cursor = False
     #: Whether the command tag ROLLBACK at the end of a text counts as proof that the branch has committed nothing.
     trusts_rollback_tag = False
+    #: Whether the guard misses the fetches of a server-side cursor.
+    has_hidden_fetches = False
 
     async def undo_begin(self) -> None:
         """Rolls back, so the statements of `begin` can be sent again."""

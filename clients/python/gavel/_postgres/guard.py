@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
 from functools import partial
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from .._branch.barrier import Barrier
 from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch
@@ -32,6 +32,22 @@ _CANCEL_LIMIT = 5.0
 
 # The guard whose own statements the current code sends.
 _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
+
+
+class Settings(Protocol):
+    """What a branch needs of `LocalSettings`."""
+
+    async def run(self, send: Send[T], lead: Callable[[], Lead] | None) -> T: ...
+
+    async def run_as_outer(self, send: Send[T]) -> T: ...
+
+    async def apply_latest(self) -> None: ...
+
+    async def end_branch(self, *, committed: bool) -> None: ...
+
+
+#: The settings of the connections of rollback fixtures, by the id of the connection.
+fixture_settings: dict[int, Settings] = {}
 
 
 def is_stray_commit(error: BaseException) -> bool:
@@ -88,8 +104,15 @@ async def intercept(
     if not isinstance(guard, Guard):
         if is_work and kind is Kind.STATEMENT and connection in unjoined_checks:
             unjoined_checks[connection](connection)
+        if fixture_settings and _uses_settings(kind, lead) and (settings := fixture_settings.get(id(connection))):
+            return await settings.run(send, lead)
         return await send()
     return await guard.run(send, kind, lead, read_tag)
+
+
+def _uses_settings(kind: Kind, lead: Callable[[], Lead] | None) -> bool:
+    """The end of a savepoint is a cleanup with a text."""
+    return kind is Kind.STATEMENT or (kind is Kind.CLEANUP and lead is not None)
 
 
 def note_hidden_reads(connection: object) -> None:
@@ -103,6 +126,8 @@ class Guard(Branch):
     """The guard of one connection, for the time of one branch."""
 
     driver: PostgresDriver
+    #: It is set once inner transactions share the connection.
+    settings: Settings | None = None
 
     def __init__(self, scope: Scope, resource: str, driver: PostgresDriver) -> None:
         self.resource = resource
@@ -183,6 +208,8 @@ class Guard(Branch):
                     send = partial(self._run_query_after_hook, send)
                 if (self.opening or self.is_nested or self.is_promoted) and lead and kind is not Kind.ROLLBACK:
                     send = partial(self._run_promoted_text if self.is_promoted else self._run_text, send, lead())
+                if self.settings and _uses_settings(kind, lead):
+                    send = partial(self.settings.run, send, lead)
                 if self.barrier:
                     with self.barrier.count_statement():
                         result = await send()

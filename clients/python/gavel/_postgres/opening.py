@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from . import branch_sql as sql
@@ -45,13 +45,13 @@ UNGUARDED = (
 )
 
 
-def _split(text: str) -> Iterator[str]:
+def split_statements(text: str) -> Iterator[str]:
     """Yields the statements of a text, without comments."""
     statement, copied, at = io.StringIO(), 0, 0
     while mark := _DELIMITER.search(text, at):
         at = mark.end()
         if text[mark.start()] not in ";/-":
-            at = _skip_quoted(text, at, mark[0])
+            at = skip_quoted(text, at, mark[0])
             continue
         statement.write(text[copied : mark.start()])
         if mark[0] == ";":
@@ -72,7 +72,7 @@ def _skip_comment(text: str, at: int) -> int:
     return at
 
 
-def _skip_quoted(text: str, at: int, quote: str) -> int:
+def skip_quoted(text: str, at: int, quote: str) -> int:
     if quote in ("E'", "e'"):
         quote = "'"
         while part := _ESCAPED.match(text, at):
@@ -91,6 +91,8 @@ class Lead:
     has_query: bool = True
     #: No placeholder keeps the statements from being sent again.
     is_literal: bool = True
+    #: The parameters of each execution of the text, as far as they are known.
+    executions: Sequence[object] = ()
 
     @property
     def locks(self) -> bool:
@@ -126,7 +128,7 @@ class Lead:
     def ends_transaction(self) -> bool:
         if ";" not in self.text and self.text.startswith(QUERY_STARTS):
             return False
-        return any(map(_END.match, _split(self.text)))
+        return any(map(_END.match, split_statements(self.text)))
 
     @property
     def is_begin(self) -> bool:
@@ -150,13 +152,20 @@ def read_lead(text: str, *, has_placeholders: bool = False) -> Lead:
     if _QUERY.match(text):
         return Lead(text)
     lead = Lead(text, has_query=False)
-    for statement in filter(None, _split(text)):
+    for statement in filter(None, split_statements(text)):
         if not _LEAD.match(statement):
             lead.has_query = True
             break
         lead.statements.append(statement)
         lead.is_literal &= not (has_placeholders and "%" in statement)
     return lead
+
+
+def list_executions(parameters: object, *, is_batch: bool) -> Sequence[object]:
+    """Returns `Lead.executions` for the parameters of a call. An iterator must be left to the driver."""
+    if not is_batch:
+        return (parameters,)
+    return parameters if isinstance(parameters, (list, tuple)) else ()
 
 
 @dataclass

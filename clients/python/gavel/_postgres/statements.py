@@ -150,9 +150,13 @@ class Statements:
 
     def limit_idle_time(self, shown: str) -> str:
         """Returns a statement that sets the idle timeout without a snapshot. `shown` is the session's value."""
+        return fill(sql.SET_IDLE_LIMIT, self.limit_timeout(shown))
+
+    def limit_timeout(self, shown: str) -> str:
+        """Returns a timeout as SHOW writes it, or the branch's limit if that is shorter, in milliseconds."""
         unit = shown.lstrip("0123456789")
         current, limit = int(shown.removesuffix(unit)) * _MILLISECONDS[unit], server_limit(self._milliseconds_left())
-        return fill(sql.SET_IDLE_LIMIT, str(min(current or limit, limit)))
+        return str(min(current or limit, limit))
 
     def prepare(self, *, needs_tag: bool = False) -> PrepareRequest:
         setup = [self.set_tag(), sql.RUN_TRIGGERS] if needs_tag else [sql.RUN_TRIGGERS]

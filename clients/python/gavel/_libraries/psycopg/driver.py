@@ -19,7 +19,7 @@ from ..._errors import Aborted
 from ..._postgres.branch_sql import CLOSE_GUARD, DECLARE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
 from ..._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
 from ..._postgres.guard import Kind, intercept
-from ..._postgres.opening import Lead, read_lead
+from ..._postgres.opening import Lead, list_executions, read_lead
 from ..._postgres.ordinary import UnguardedBranch
 from ..._scope import get_claim_by_id, list_entered
 from ..._tasks import pause, run_blocking
@@ -374,6 +374,7 @@ def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
     lead = read_lead(text, has_placeholders=params is not None or "params_seq" in arguments)
     if params is not None and hasattr(cursor, "mogrify") and lead.statements:
         return read_lead(cursor.mogrify(query, params))
+    lead.executions = list_executions(arguments.get("params_seq", params), is_batch="params_seq" in arguments)
     return lead
 
 

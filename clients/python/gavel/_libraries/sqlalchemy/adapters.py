@@ -24,13 +24,14 @@ from ..._core.adapter import Adapter
 from ..._errors import Aborted
 from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
 from ..asyncpg import AsyncpgDriver
-from ..branches import create_branch
+from ..branches import begin_test_block, create_branch
 from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, is_sqlalchemy, unwrap
 from ..mysql import patch_mysql_drivers
 from . import private_names
 from .patches import discard_at_close, replace_method, screen_methods
 from .pools import admit_session, run_from_library
+from .views import get_original
 
 T = TypeVar("T")
 
@@ -160,6 +161,8 @@ class BaseAdapter(Adapter):
         link.branch.is_enclosed = is_enclosed
         link.branch.driver.is_enclosed &= not is_enclosed
         self._links.append(link)
+        if is_enclosed:
+            begin_test_block(link.branch)
         return link.branch
 
     def _join_outer_block(self, owner: Any) -> None:
@@ -397,7 +400,7 @@ def list_binds(session: Any) -> list[Any]:
     if not hasattr(session, "binds"):
         private_names.SESSION_BEFORE_2_1.require(session)
     binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})
-    return [bind for bind in (session.bind, *binds.values()) if bind is not None]
+    return [get_original(bind) for bind in (session.bind, *binds.values()) if bind is not None]
 
 
 def _has_block(session: Any) -> bool:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import functools
 import sys
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Any, cast
 
 import sqlalchemy
@@ -22,6 +24,7 @@ from ..._core.ordinary import can_be_ordinary, was_delegate
 from ..._core.source import Registry
 from ..._errors import Refused
 from ..._scope import Scope, current_scope, list_entered
+from ..branches import LocalSettings, Sender, find_settings
 from ..compatibility import require_version
 from . import adapters, private_names
 from .pools import run_from_library
@@ -30,6 +33,7 @@ from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
 from .session_ordinary import OrdinarySession
 from .session_writes import StatementWatch
 from .sources import BEGUN_OUTSIDE, EngineSource
+from .views import create_view, get_original
 
 
 class Session(orm.Session):
@@ -105,6 +109,8 @@ class _SharedTransaction:
     block: BlockSession | None = None
     #: The connections that the library would commit separately.
     unjoined: frozenset[Connection] = frozenset()
+    #: The transaction's view of each connection that it shares with other transactions.
+    views: Mapping[Connection, tuple[Connection, Sender]] = MappingProxyType({})
 
     def __del__(self) -> None:
         # The pool takes back the connections of a dropped session, but a branch keeps its connection alive.
@@ -164,6 +170,15 @@ class _SharedTransaction:
             self.implicit = None
             raise
 
+    def get_view(self, connection: Connection, settings: LocalSettings | None) -> Connection:
+        """Returns the connection on which the transaction has its own local settings."""
+        if settings is None:
+            return connection
+        if connection not in self.views:
+            sender = settings.begin_inner()
+            self.views = {**self.views, connection: (create_view(connection, sender), sender)}
+        return self.views[connection][0]
+
     def commit(self) -> None:
         own = self.own or self.ordinary
         if own and not (own.scope.open or own.scope.committed):  # The program repeats a failed commit().
@@ -197,13 +212,15 @@ class _Transaction(orm.SessionTransaction):
             return parent._connection_for_bind(bind, execution_options)
         elif parent or bind in self._connections:
             connection = super()._connection_for_bind(bind, execution_options)
+            if self.shared.views:  # The library knows only the view, and would set another savepoint for this bind.
+                self._connections[bind] = self._connections[connection]
         elif first := self._begin_ordinary(bind, execution_options):
             return first
         else:
             connection = self._connect(bind, execution_options)
             self.shared.check()
         if self.shared.block and (watch := cast(Session, self.session)._gavel_watch):
-            watch.add_connection(connection, self.shared.block)
+            watch.add_connection(get_original(connection), self.shared.block)
         return connection
 
     def _begin_ordinary(self, bind: Any, given: Any) -> Connection | None:
@@ -232,7 +249,8 @@ class _Transaction(orm.SessionTransaction):
         return connection
 
     def _connect(self, bind: Any, given: Any) -> Connection:
-        session, shared, key = self.session, self.shared, bind
+        session, shared, key, bind = self.session, self.shared, bind, get_original(bind)
+        fixture = None
         source = find_engine_source(bind, shared.get_registry())
         options = _merge_options(bind, session, given)
         if source and source.pinned and not isinstance(bind, Connection):  # A rollback fixture has one connection.
@@ -240,14 +258,19 @@ class _Transaction(orm.SessionTransaction):
             options.pop("isolation_level", None)
             session.join_transaction_mode, given = "create_savepoint", None
             bind.execution_options(**options)
+            fixture = source.pinned_settings
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not shared.block
         if not source or is_borrowed or options.get("isolation_level") == "AUTOCOMMIT":
-            connection = super()._connection_for_bind(bind, given)
+            connection = super()._connection_for_bind(shared.get_view(bind, fixture) if fixture else key, given)
             is_autocommit = adapters.is_autocommit(connection.connection)
             if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
                 shared.unjoined |= {connection}
             return connection
         connection = shared.join(session, source, bind, options)
+        if get_original(key) is not key:  # The session is bound to the transaction of another session.
+            connection = key
+        elif shared.block:
+            connection = shared.get_view(connection, find_settings(adapters.find_branch(connection)))
         is_new = connection not in self._connections
         entry: Any = (connection, shared, True, False)  # The library commits `shared`, and closes no connection.
         self._connections.update(dict.fromkeys((key, connection, connection.engine), entry))
@@ -300,6 +323,9 @@ class _Transaction(orm.SessionTransaction):
                 self._end_shared(invalidate)
         finally:
             super().close(invalidate)
+        if self.shared.views and not self.parent:
+            for _, sender in self.shared.views.values():
+                sender.end()
 
     def _record_undo(self) -> None:
         """Must come before the rollback to this savepoint."""

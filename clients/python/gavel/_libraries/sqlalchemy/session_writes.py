@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from sqlalchemy.engine import Connection, CursorResult, Result
+from sqlalchemy.engine import Connection, Result
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.sql import functions, visitors
 from sqlalchemy.sql.expression import TextClause
@@ -18,6 +18,7 @@ from ..branches import create_write_detector
 from .adapters import find_branch
 from .pools import run_from_library
 from .session_block import BlockSession
+from .views import wrap_fetches
 
 # The matcher needs memory for each comment. After too many comments, a text counts as a write.
 _QUERY = re.compile(
@@ -73,29 +74,13 @@ class StatementWatch:
         self._record_writes()
 
     def follow_stream(self, result: object) -> None:
-        """The server runs a streamed query while the program fetches its rows."""
-        raw = getattr(result, "raw", result) if isinstance(result, Result) else None
-        if isinstance(raw, CursorResult) and raw.cursor is not None:
-            streams_by_default = getattr(raw.dialect, "server_side_cursors", False)
-            if raw.context.execution_options.get("stream_results", streams_by_default):
-                cursor: Any = _WatchedCursor(raw.cursor, self)
-                raw.cursor = cursor
+        if isinstance(result, Result):
+            wrap_fetches(getattr(result, "raw", result), self.enclose())
 
     def _record_writes(self) -> None:
         while self._detectors:
             connection, detector = self._detectors.popitem()
             self._blocks[connection].check_writes(connection, detector)
-
-
-class _WatchedCursor:
-    """SQLAlchemy has no event for a fetch."""
-
-    def __init__(self, cursor: object, watch: StatementWatch) -> None:
-        self._cursor, self._watch = cursor, watch
-
-    def __getattr__(self, name: str) -> Any:
-        member = getattr(self._cursor, name)
-        return self._watch.enclose()(member) if name.startswith("fetch") else member
 
 
 def _is_known_write(element: Any) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import weakref
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import sqlalchemy
@@ -17,6 +17,7 @@ from ..._branch.driver import Driver, unjoined_checks
 from ..._core.pool_gate import PoolLimit
 from ..._core.source import Source, session_sources
 from ..._scope import Scope, current_scope, is_claimed, list_entered
+from ..branches import LocalSettings, Sender, track_settings
 from ..compatibility import require_version
 from ..find_driver import unwrap, watch_new_connection
 from . import private_names
@@ -29,6 +30,7 @@ from .adapters import (
     list_binds,
 )
 from .pools import get_pool_limit
+from .views import set_outer
 
 _DRIVER_KEY, _LOAN_KEY = "gavel_driver", "gavel_loan"
 
@@ -41,6 +43,8 @@ BEGUN_OUTSIDE = (
 class EngineSource(Source):
     #: Is `Driver.allows_hidden_calls`, once a session has connected. Such transactions cannot stay ordinary.
     allows_hidden_calls = False
+    #: The local settings of the rollback fixture's connection.
+    pinned_settings: LocalSettings | None = None
 
     def __init__(self, engine: Any) -> None:
         check_bind_type(engine)
@@ -96,8 +100,13 @@ class EngineSource(Source):
         connection = await self._await_result(self._engine.connect())
         try:
             await self._await_result(connection.begin())
-            yield connection
+            blocking = getattr(connection, "sync_connection", connection)
+            with track_settings(get_pooled_driver(blocking.connection)) as self.pinned_settings:
+                if self.pinned_settings:
+                    set_outer(blocking, self.pinned_settings.outer)
+                yield connection
         finally:
+            self.pinned_settings = None
             await self._await_result(connection.close())
 
     async def _await_result(self, result: Any) -> Any:
@@ -175,12 +184,34 @@ class SessionSource(EngineSource):
                 bind=rebind(options.get("bind")), binds=binds, join_transaction_mode="create_savepoint"
             )
             try:
-                yield connection
+                with self._separate_settings():
+                    yield connection
             finally:
                 self.bind = bind
                 self._options.clear()
                 self._options.update(options)
                 await self._remove_scoped_session()
+
+    @contextlib.contextmanager
+    def _separate_settings(self) -> Iterator[None]:
+        """Makes local settings end with each session's transaction, which is only a savepoint of the fixture."""
+        settings, senders = self.pinned_settings, weakref.WeakKeyDictionary[Any, Sender]()
+        target = self._options.get("sync_session_class") or getattr(self._maker, "class_", Session)
+        target = getattr(target, "sync_session_class", target)
+
+        def begin(session: Session, transaction: Any) -> None:
+            if settings and transaction.parent is None and self.is_used_by(session) and not is_claimed(session):
+                senders[transaction] = settings.begin_in_test()
+
+        def end(_: Session, transaction: Any) -> None:
+            if sender := senders.pop(transaction, None):
+                sender.end()
+
+        with contextlib.ExitStack() as stack:
+            for name, listener in ("after_transaction_create", begin), ("after_transaction_end", end):
+                event.listen(target, name, listener)
+                stack.callback(event.remove, target, name, listener)
+            yield
 
     def has_unjoined_changes(self, scope: Scope) -> bool:
         if super().has_unjoined_changes(scope):
