@@ -54,7 +54,7 @@ func allMutants() []mutant {
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,
-		adoptionMutants, sessionMutants, restorePointMutants, moveMutants,
+		failoverMutants, adoptionMutants, sessionMutants, restorePointMutants, moveMutants,
 		ordinaryMutants)
 }
 
