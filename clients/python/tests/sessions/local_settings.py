@@ -314,6 +314,15 @@ class Sessions(Tenants):
             with self.open_session() as session:
                 self.assertEqual(send(session, STATE), [(2, "app", "public", "77s", "origin", "south")])
 
+    def test_mode_can_follow_a_setting(self) -> None:
+        self.connect()
+        name = "current_setting('application_name')"
+        with self.client.transaction(), gavel.sqlalchemy.Session(self.binds[Order]) as session:
+            send(session, STAFF, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", "SET LOCAL application_name = 'mine'")
+            state = f"SELECT ({COUNT}), current_setting('transaction_isolation'), {name}"
+            self.assertEqual(send(self.client.join("bank_a"), state), [(0, "serializable", "")])
+            self.assertEqual(send(session, state), [(4, "serializable", "mine")])
+
     def test_computed_name_causes_a_warning(self) -> None:
         self.connect()
         with self.client.transaction(), self.Session() as session, self.assertLogs("gavel", "WARNING") as logs:

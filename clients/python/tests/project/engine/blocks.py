@@ -31,6 +31,16 @@ class Blocks(SimpleTestCase):
             self.assertEqual(count_both(), (2, 2))
         self.assertEqual(count_both(), (1, 1))
 
+    def test_local_setting_outlives_an_inner_block(self) -> None:
+        if connections["billing"].vendor != "postgresql":
+            self.skipTest("only PostgreSQL has local settings")
+        with transaction.atomic(), connections["billing"].cursor() as cursor:
+            for value, inner in ("north", transaction.atomic("billing")), ("south", gavel.django.atomic()):
+                with inner:
+                    cursor.execute("SELECT set_config('app.tenant', %s, true)", [value])
+                cursor.execute("SHOW app.tenant")
+                self.assertEqual(cursor.fetchone(), (value,))
+
     def test_blocks_of_the_orm_cover_receivers(self) -> None:
         @gavel.django.atomic
         def bill(instance: Order, **_: object) -> None:
