@@ -51,7 +51,8 @@ const replaced = {
 };
 
 /** Runs a row on new objects, and returns the value that it has read. */
-async function runRow(t, [own, others, read], isOnGavel) {
+async function runRow(t, row, isOnGavel) {
+  const [own, others, read] = row;
   const schema = `sequences_${randomUUID().slice(0, 8)}`;
   const rename = (text) => text.replaceAll("archive", `${schema}_archive`);
   const grant = (name) => `GRANT ALL ON SCHEMA ${name} TO app; GRANT ALL ON ALL TABLES IN SCHEMA ${name} TO app; GRANT ALL ON ALL SEQUENCES IN SCHEMA ${name} TO app`;

@@ -6,8 +6,10 @@ import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
 import { connect } from "@gavel-tx/client";
+import { Kysely, PostgresDialect, sql } from "kysely";
+import Cursor from "pg-cursor";
 
-import { fail, openLibrary } from "./bank.js";
+import { fail, openLibrary, urls } from "./bank.js";
 import { closers, openPool } from "./libraries/common.js";
 import { createLog, createTenants, listPrograms } from "./tenants.js";
 
@@ -252,6 +254,24 @@ test("typeorm: a query runner's repositories, builders and subscribers belong to
     await manager.query(see("ended")).finally(() => runner.release());
     await db.transaction((own) => own.query(setTenant("bob")).then(() => save(db.manager, "root")).then(() => save(own, "callback")));
   }, { builder: "ann", repository: "ann", runner: "ann", saved: "ann", ended: "", root: "", callback: "bob" });
+});
+
+test("typeorm: an inner transaction's repository has the class of its entity", async (t) => {
+  const { transaction, db } = await open(t, "typeorm");
+  class Account { id = ""; }
+  await transaction(() => db.transaction(async (manager) => assert.equal(manager.getRepository(Account).target, Account)));
+});
+
+test("kysely: a stream belongs to its transaction", async (t) => {
+  const { visible, setTenant } = tenants;
+  const db = new Kysely({ dialect: new PostgresDialect({ pool: openPool(urls[0]), cursor: Cursor }) });
+  const gavel = connect({ bank_a: db });
+  t.after(() => Promise.all([gavel.close(), db.destroy()]));
+  const stream = async (handle) => {
+    for await (const { seen } of handle.selectNoFrom(sql.raw(visible).as("seen")).stream()) return seen;
+  };
+  const program = () => db.transaction().execute((trx) => sql.raw(setTenant("ann")).execute(trx).then(async () => [await stream(db), await stream(trx)]));
+  assert.deepEqual([await program(), await gavel.transaction(["bank_a"], program)], [["", "ann"], ["", "ann"]]);
 });
 
 test("sequelize: queries without a transaction belong to the transaction of useCLS", async (t) => {

@@ -51,7 +51,8 @@ export function bindCalls<T extends object>(handle: T, run: CallRunner, follow =
   return new Proxy(handle, {
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
-      if (typeof value !== "function" || key === "constructor") return follow(value);
+      // The target of TypeORM's repository is a class.
+      if (typeof value !== "function" || key === "constructor" || key === "target") return follow(value);
       return (...args: unknown[]) => follow(run((): unknown => value.apply(target, args)));
     },
   });

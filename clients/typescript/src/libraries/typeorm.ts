@@ -152,11 +152,12 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
     overrides.isTransactionActive = blocks.length > 0;
   };
   let id: number | undefined;
+  let manager: Manager | undefined;
   const run: CallRunner = (call) => (id === undefined ? runWith({ inner: undefined }, call) : loan.run(call, id, state.inner));
   const overrides = {
     connect,
     get manager(): Manager {
-      return bindManager(runner, run, view);
+      return (manager ??= bindManager(runner, run, view));
     },
     get broadcaster() {
       return bindCalls(runner.broadcaster, run);

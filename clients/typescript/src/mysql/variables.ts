@@ -3,7 +3,8 @@
 // of the session, so they keep their types.
 //
 // No statement can set ROW_COUNT(), FOUND_ROWS() or MariaDB's LASTVAL(). A statement that would read such a value after its
-// replacement fails instead. A variable that only a procedure names cannot be saved either, and causes a warning.
+// replacement fails instead. For the count of SQL_CALC_FOUND_ROWS, a saved copy shows whether it was really replaced. A variable
+// that only a procedure names cannot be saved, and causes a warning.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { createWarnOnce } from "../base/errors.js";
@@ -11,15 +12,18 @@ import { matchOutsideQuotes } from "../base/scanner.js";
 import { SessionValues } from "../core/borrowers.js";
 import type { Value } from "../core/borrowers.js";
 import type { Borrower } from "../core/context.js";
+import { errorNumber } from "./mysql2.js";
 import { findToken, isCall } from "./text.js";
 
 const [insertId, rowCount, foundRows] = ["LAST_INSERT_ID", "ROW_COUNT", "FOUND_ROWS"];
 // It stands for the user variables that only procedures have assigned.
 const hiddenVariables = "CALL";
 const insertStart = /^\s*(?:INSERT|REPLACE|LOAD)\b/i;
-// Without a subquery, these statements do not change FOUND_ROWS(). At MariaDB, the same holds for `changeStart`.
+// Without a subquery, these statements do not change FOUND_ROWS(). An UPDATE of one table keeps it only at MariaDB.
 const keepsFoundRows = /^\s*(?:INSERT|REPLACE|SET|SAVEPOINT|RELEASE|ROLLBACK)\b/i;
-const changeStart = /^\s*(?:UPDATE|DELETE)\b/i;
+const deletesFromOneTable = /^\s*DELETE(?:\s+(?:LOW_PRIORITY|QUICK|IGNORE))*\s+FROM\b(?![^=]{0,1024}\bUSING\b)/i;
+const updatesOneTable = /^\s*UPDATE\b(?![^=]{0,1024}(?:,|JOIN\b))/i;
+const outOfRange = 1690;
 // These statements assign each variable that they name, or may do so.
 const assignsAll = /^\s*(?:CALL|EXECUTE|BEGIN|LOAD)\b/i;
 const assignsWithEquals = /^\s*(?:SET|GET)\b/i;
@@ -69,7 +73,7 @@ export class SessionVariables {
       if (isCall(statement)) for (const name of [insertId, hiddenVariables, ...[...this.#current.keys()].filter(isRestorable)]) writes.add(name);
       isPlainInsert &&= !writes.has(insertId);
       if (insertStart.test(statement)) writes.add(insertId);
-      const keepsCount = keepsFoundRows.test(statement) || (isMariaDb && changeStart.test(statement));
+      const keepsCount = keepsFoundRows.test(statement) || deletesFromOneTable.test(statement) || (isMariaDb && updatesOneTable.test(statement));
       if (!keepsCount || /\bSELECT\b/i.test(statement)) writes.add(foundRows);
       writes.add(rowCount);
     }
@@ -78,7 +82,10 @@ export class SessionVariables {
   }
 
   /** Gets the session ready for a command. Returns the expression for a replaced value if the command would read one. */
-  async enter({ borrowers, reads }: Usage): Promise<string | undefined> {
+  async enter({ borrowers, reads, writes }: Usage): Promise<string | undefined> {
+    // The statement for the copy would replace ROW_COUNT().
+    if (writes.has(foundRows) && !reads.has(rowCount)) await this.#saveCalculatedCount(borrowers);
+    if (reads.has(foundRows)) await this.#recheckCalculatedCount(borrowers);
     if ([...this.#current.values()].some((value) => this.#mustSave(value, borrowers) || this.#findReplacement(value, borrowers))) {
       // A library releases the connection of a single query a moment after its result.
       await nextTurn();
@@ -110,6 +117,30 @@ export class SessionVariables {
     if (kind === "query") this.#current.delete(foundRows);
   }
 
+  /** Saves a count that another borrower is going to read. */
+  async #saveCalculatedCount(borrowers: readonly Borrower[]): Promise<void> {
+    const count = this.#hasCalculatedRows ? this.#current.get(foundRows) : undefined;
+    if (!count || this.#copies.has(count) || !this.#values.isNeededOutside(count, borrowers)) return;
+    this.#dropUnneededCopies();
+    this.recordOwnStatement("assignment");
+    await this.run(`SET ${this.#addCopy(count)} = FOUND_ROWS()`);
+  }
+
+  /** Makes the expected count the current count again if the server still has its value. */
+  async #recheckCalculatedCount(borrowers: readonly Borrower[]): Promise<void> {
+    const expected = this.#values.findExpected([foundRows], borrowers);
+    const copy = expected && expected !== this.#current.get(foundRows) && this.#copies.get(expected);
+    if (!copy) return;
+    this.recordOwnStatement("assignment");
+    try {
+      // A query would replace the count, so the answer is an error: the sum overflows if the values differ.
+      await this.run(`SET ${copy} = IF(~0 + (FOUND_ROWS() <> ${copy}), ${copy}, NULL)`);
+      this.#current.set(foundRows, expected);
+    } catch (error) {
+      if (errorNumber(error) !== outOfRange) throw error;
+    }
+  }
+
   /** Returns the value that the borrowers expect in place of a current value, if it is another value and can be restored. */
   #findReplacement({ name, number }: Value, borrowers: readonly Borrower[]): Value | undefined {
     const expected = isRestorable(name) ? this.#values.findExpected([name], borrowers) : undefined;
@@ -123,11 +154,9 @@ export class SessionVariables {
 
   async #switchTo(borrowers: readonly Borrower[]): Promise<void> {
     const [saves, restores] = [[] as string[], [] as string[]];
-    for (const value of this.#copies.keys()) if (!this.#values.isNeeded(value)) this.#dropCopy(value);
+    this.#dropUnneededCopies();
     for (const value of [...this.#current.values()].filter((current) => this.#mustSave(current, borrowers))) {
-      const copy = this.#spare.pop() ?? `@gavel_saved_${String(this.#copies.size)}`;
-      this.#copies.set(value, copy);
-      saves.push(`${copy} = ${value.name === insertId ? "LAST_INSERT_ID()" : value.name}`);
+      saves.push(`${this.#addCopy(value)} = ${value.name === insertId ? "LAST_INSERT_ID()" : value.name}`);
     }
     for (const value of [...this.#current.values()].flatMap((current) => this.#findReplacement(current, borrowers) ?? [])) {
       const copy = this.#copies.get(value);
@@ -140,6 +169,17 @@ export class SessionVariables {
     if (saves.length + restores.length === 0) return;
     this.recordOwnStatement("assignment");
     await this.run(`SET ${[...saves, ...restores].join(", ")}`);
+  }
+
+  /** Returns the variable for a new copy of a value. */
+  #addCopy(value: Value): string {
+    const copy = this.#spare.pop() ?? `@gavel_saved_${String(this.#copies.size)}`;
+    this.#copies.set(value, copy);
+    return copy;
+  }
+
+  #dropUnneededCopies(): void {
+    for (const value of this.#copies.keys()) if (!this.#values.isNeeded(value)) this.#dropCopy(value);
   }
 
   #dropCopy(value: Value): void {

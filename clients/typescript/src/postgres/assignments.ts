@@ -76,5 +76,5 @@ function* findCalls(statement: string): Generator<string[]> {
 function evaluateArgument(argument: string, parameters: readonly unknown[]): string {
   const [, string, word, number] = (argument.length <= maxArgumentLength ? simpleArgument.exec(argument) : undefined) ?? [];
   const value = string ?? word ?? parameters[Number(number) - 1];
-  return value === undefined ? "" : String(value as string);
+  return typeof value === "string" || typeof value === "boolean" || typeof value === "number" || value === null ? String(value) : "";
 }

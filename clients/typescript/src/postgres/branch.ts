@@ -106,7 +106,7 @@ export class Branch implements Owner {
       limitTimeout: (value) => sql.limitTimeout(value, state.left()),
       unmask: (name, shown) => (name === "application_name" && shown === sql.tagOf(state.id) ? (this.#application ?? shown) : shown),
     });
-    this.#sequences = new SequenceTracker((statements) => this.#tryStatements(statements), () => this.#settings.findBase("search_path"));
+    this.#sequences = new SequenceTracker((...statements) => this.#tryStatements(statements), () => this.#settings.findBase("search_path"));
   }
 
   /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */

@@ -54,20 +54,20 @@ const undo = [`ROLLBACK TO ${savepoint}`, `RELEASE ${savepoint}`];
 const unusedStates = ["55000", "42501", "42P01"];
 
 /** Runs statements of this package. The server's error is in the report. */
-export type TryStatements = (statements: string[]) => Promise<Report>;
+export type TryStatements = (...statements: string[]) => Promise<Report>;
 
 export async function findSources(run: TryStatements, { schema, name, path }: Relation): Promise<Source[]> {
   const query = fillText(listSources, schema, name);
-  const { rows, error } = await run(path === undefined ? [query] : [savepoint, fillText(setPath, path), query, ...undo]);
+  const { rows, error } = await (path === undefined ? run(query) : run(savepoint, fillText(setPath, path), query, ...undo));
   if (error) throw error;
   return rows.map(([oid, column = null, isFirst]) => ({ oid: oid ?? "", column, isFirstColumn: isFirst === "t" }));
 }
 
 /** Reports whether lastval() equals the session's value of a sequence. */
 export async function hasLastValue(run: TryStatements, oid: string): Promise<boolean> {
-  const { rows, error } = await run([savepoint, fillText(compareLast, oid), ...undo]);
+  const { rows, error } = await run(savepoint, fillText(compareLast, oid), ...undo);
   if (!error) return rows[0]?.[0] === "t";
-  const failure = unusedStates.includes(sqlstate(error)) ? (await run(undo)).error : error;
+  const failure = unusedStates.includes(sqlstate(error)) ? (await run(...undo)).error : error;
   if (failure) throw failure;
   return false;
 }
