@@ -186,6 +186,22 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- Libraries with their own transactions, for ../jtachecks/mappers. -->
+    <profile>
+      <id>mappers</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.jdbi</groupId>
+          <artifactId>jdbi3-sqlobject</artifactId>
+          <version>3.55.0</version>
+        </dependency>
+        <dependency>
+          <groupId>org.jooq</groupId>
+          <artifactId>jooq</artifactId>
+          <version>3.19.40</version>
+        </dependency>
+      </dependencies>
+    </profile>
     <!-- Pools and JDBC wrappers, for wrapperchecks. -->
     <profile>
       <id>wrappers</id>

@@ -42,6 +42,11 @@ abstract class Branch {
     T run() throws SQLException;
   }
 
+  /** Sends the client's own statements around a call. */
+  interface Wrapper {
+    <T> T run(Call<T> call) throws SQLException;
+  }
+
   /** A local slot is replaced when a second resource joins. */
   volatile Slot slot;
   /** The Connection or DataSource that has joined. */
@@ -152,6 +157,16 @@ abstract class Branch {
   /** Runs a call of the program, and fails the transaction if its texts have ended the branch. */
   abstract <T> T runStatement(List<String> texts, Call<T> call) throws SQLException;
 
+  /** Reports whether the local settings of an inner transaction must be kept from the others. */
+  boolean switchesSettings() {
+    return false;
+  }
+
+  /** Returns what gives a call its own local settings, or null if the call needs nothing. */
+  Wrapper planSettings(Sender.Texts call) {
+    return null;
+  }
+
   /** Reports whether a COMMIT that bypasses the client would succeed, until {@link #addGuard}. */
   boolean lacksGuard() {
     return false;
@@ -248,6 +263,14 @@ abstract class Branch {
     }
   }
 
+  /** Must come before the program gets such an object, so its calls have the right settings. */
+  void ensureSettings(String inner) throws SQLException {
+    if (switchesSettings() && transaction.isOpen()) {
+      Wrapper settings = planSettings(new Sender.Texts(inner, List.of(), List.of()));
+      runExclusively(true, () -> settings.run(() -> null));
+    }
+  }
+
   private void openIfDeferred() throws SQLException {
     try {
       if (isDeferred()) {
@@ -298,25 +321,26 @@ abstract class Branch {
     }
   }
 
-  /** Runs a call of the program, which sends the texts. */
-  <T> T execute(List<String> texts, Call<T> call) throws SQLException {
-    return runForProgram(() -> count(() -> openAndRun(texts, call)));
+  /** Runs a call of the program, which sends the texts. Takes the result of planSettings. */
+  <T> T execute(List<String> texts, Wrapper settings, Call<T> call) throws SQLException {
+    return runForProgram(() -> count(() -> openAndRun(texts, settings, call)));
   }
 
   /** Runs like {@link #execute}, in one round trip with the prefix if there still is one. */
   Object executeFirst(FirstStatement first, String method, List<String> texts, Call<Object> call)
       throws SQLException {
-    Call<Object> alone = () -> openAndRun(texts, call);
+    Call<Object> alone = () -> openAndRun(texts, null, call);
     return runForProgram(
         () -> count(() -> hasPrefix() ? runFirst(first, method, alone) : alone.run()));
   }
 
-  private <T> T openAndRun(List<String> texts, Call<T> call) throws SQLException {
+  private <T> T openAndRun(List<String> texts, Wrapper settings, Call<T> call) throws SQLException {
     if (lacksGuard() && !texts.stream().allMatch(FirstStatement::isQuery)) {
       addGuard();
     }
     openIfDeferred();
-    return runStatement(texts, call);
+    Call<T> statement = () -> runStatement(texts, call);
+    return settings == null ? statement.run() : settings.run(statement);
   }
 
   private <T> T runForProgram(Call<T> call) throws SQLException {

@@ -14,6 +14,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -46,6 +47,9 @@ final class Guard implements InvocationHandler {
 
   /** The JTA module sets this client info after a join. It never reaches the driver. */
   private static final String FRAMEWORK = "io.github.gaveltx.framework";
+  /** The JTA module sets this one around each call of an inner transaction on the connection. */
+  private static final String INNER = "io.github.gaveltx.inner";
+  private static final ThreadLocal<String> CALLING_INNER = ThreadLocal.withInitial(() -> "");
 
   private final Transaction transaction;
   private final Branch branch;
@@ -60,6 +64,8 @@ final class Guard implements InvocationHandler {
   private FirstStatement first;
   /** The statement has not run yet, and {@link #first} has all its parameters and settings. */
   private boolean isRecording;
+  /** It is null if local settings did not matter when the object was made. */
+  private Sender sender;
 
   private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
     this.transaction = transaction;
@@ -116,6 +122,10 @@ final class Guard implements InvocationHandler {
         }
         return null;
       case "setClientInfo":
+        if (INNER.equals(args[0])) {
+          CALLING_INNER.set((String) args[1]);
+          return null;
+        }
         if (!FRAMEWORK.equals(args[0])) {
           break;
         }
@@ -152,6 +162,9 @@ final class Guard implements InvocationHandler {
       } catch (SQLException e) {
         throw branch.noteError(e);
       }
+      if (sender != null) {
+        sender.record(method, args);
+      }
       if (result instanceof ResultSet && method.getName().equals("getObject")) {
         branch.count(() -> null); // The driver has fetched the rows of a refcursor.
       } else if (method.getName().equals("isValid") && Boolean.FALSE.equals(result)) {
@@ -168,15 +181,23 @@ final class Guard implements InvocationHandler {
       if (method.getName().equals("unwrap") || result instanceof ResultSet
           || result instanceof Array) {
         branch.ensureGuard();
+        branch.ensureSettings(findInner());
       }
       return result;
     }
     Guard guard = new Guard(transaction, branch, result, proxy, textOf(method, args));
+    String inner = findInner();
+    guard.sender = inner.isEmpty() && !branch.switchesSettings() ? null : new Sender(inner);
     if (type == PreparedStatement.class && branch.hasPrefix() && FirstStatement.canCombine(args)) {
       guard.first = new FirstStatement((PreparedStatement) result, guard.text);
       guard.isRecording = true;
     }
     return guard.newProxy(type);
+  }
+
+  /** Returns the inner transaction that a call belongs to, or "". */
+  private String findInner() {
+    return sender != null ? sender.inner : parent == null ? CALLING_INNER.get() : "";
   }
 
   private void checkOpen(Method method) throws GavelException {
@@ -207,11 +228,12 @@ final class Guard implements InvocationHandler {
         branch.passBarrier();
       }
       List<String> texts = takeTexts(method, args);
-      canCombine = isRecording && first.canRun(method, args);
+      Branch.Wrapper settings = branch.planSettings(describeCall(method, texts));
+      canCombine = settings == null && isRecording && first.canRun(method, args);
       isRecording = false;
       result = canCombine
           ? branch.executeFirst(first, method.getName(), texts, send)
-          : branch.execute(texts, () -> branch.runCancellably(target, send));
+          : branch.execute(texts, settings, () -> branch.runCancellably(target, send));
     } catch (SQLException e) {
       if (!isSent.get() && !(canCombine && first.hasRun())) {
         noteRefusal(method);
@@ -222,6 +244,12 @@ final class Guard implements InvocationHandler {
       branch.hasWritten = true;
     }
     return result;
+  }
+
+  private Sender.Texts describeCall(Method method, List<String> texts) {
+    return new Sender.Texts(findInner(),
+        method.getName().equals("setSchema") ? List.of("SET search_path") : texts,
+        sender == null ? List.of(Map.of()) : sender.takeRows(method));
   }
 
   private boolean hasChangedRows(Object result) throws SQLException {

@@ -99,6 +99,13 @@ final class Opening {
     return result;
   }
 
+  /** Records statements that have switched local settings, so a restart repeats them. */
+  void noteSettings(List<String> sent) {
+    if (!isOver) {
+      statements.addAll(sent);
+    }
+  }
+
   /** Throws or warns if a statement that bypassed the guard may have been a LOCK TABLE. */
   void checkUnseenLock() throws SQLException {
     if (hasGaps && keepsSnapshot && !isOver && !session.isIdle() && !session.hasFailed()) {

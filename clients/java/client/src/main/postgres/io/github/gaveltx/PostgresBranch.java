@@ -44,6 +44,7 @@ final class PostgresBranch extends Branch {
   private final Session session;
   /** Identifies the server's transaction. It stays when the branch gets another slot. */
   private final String marker;
+  private final LocalSettings settings;
 
   /** It is null if the branch has opened with its first statement, or on an imported snapshot. */
   private Opening opening;
@@ -61,6 +62,11 @@ final class PostgresBranch extends Branch {
     super(transaction, gavel.background, slot, source, session.wrapped);
     this.session = session;
     this.marker = slot.name();
+    this.settings = new LocalSettings(new SettingStatements(session, transaction.deadline, sent -> {
+      if (opening != null) {
+        opening.noteSettings(sent);
+      }
+    }));
     this.lacksGuard = gavel.plainCommit && !gavel.testMode && transaction.options.readOnly()
         && transaction.id().isEmpty();
     // A second guard would fail, and take the transaction of the first one along.
@@ -338,6 +344,46 @@ final class PostgresBranch extends Branch {
   }
 
   @Override
+  boolean switchesSettings() {
+    return settings.isTracking();
+  }
+
+  @Override
+  Wrapper planSettings(Sender.Texts sent) {
+    if (sent.inner().isEmpty() && !settings.isTracking()) {
+      return null;
+    }
+    List<Assignment> found = new ArrayList<>();
+    sent.texts().forEach(text -> found.addAll(Assignment.findAll(text, sent.rows())));
+    return found.isEmpty() && !settings.isTracking() ? null : new Wrapper() {
+      @Override
+      public <T> T run(Call<T> call) throws SQLException {
+        switchSettings(() -> settings.enter(sent.inner(), found));
+        T result = call.run();
+        switchSettings(() -> settings.leave(sent.inner(), found));
+        return result;
+      }
+    };
+  }
+
+  private interface Step {
+    void run() throws SQLException;
+  }
+
+  /** A failed transaction runs only ROLLBACK TO, and an ended one must not begin again. */
+  private void switchSettings(Step step) throws SQLException {
+    if (!session.hasFailed() && (isDeferred() || !session.isIdle()) && !session.isCopying()) {
+      try {
+        step.run();
+      } catch (SQLException e) {
+        throw failBy(e);
+      } finally {
+        noteBeginOfDriver();
+      }
+    }
+  }
+
+  @Override
   void sendTag() throws SQLException {
     if (needsTag()) {
       try {
@@ -380,6 +426,7 @@ final class PostgresBranch extends Branch {
   @Override
   Map<String, ?> vote() throws SQLException {
     checkCanCommit();
+    settings.useLatest();
     sendLateMarker();
     if (slot.readOnly()) {
       checkReadOnly();
@@ -484,6 +531,7 @@ final class PostgresBranch extends Branch {
   @Override
   void sendCommit() throws SQLException {
     checkCanCommit();
+    settings.useLatest();
     state = State.ENDED;
     try {
       String guarded = transaction.deadline.isStarted() ? Sql.TIMED_COMMIT : Sql.COMMIT;

@@ -155,7 +155,7 @@ final class Sql {
   }
 
   /** The form with E does not depend on standard_conforming_strings. */
-  private static String quoteLiteral(String text) {
+  static String quoteLiteral(String text) {
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'";
   }
 }

@@ -1,5 +1,6 @@
 package io.github.gaveltx;
 
+import java.util.Arrays;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -19,6 +20,23 @@ final class SqlSplitter {
   SqlSplitter(String text) {
     this.text = text;
     this.delimiter = DELIMITER.matcher(text);
+  }
+
+  /** Replaces comments and quoted parts by spaces, so all positions stay the same. */
+  static String blankQuotes(String text) {
+    SqlSplitter scanner = new SqlSplitter(text);
+    char[] code = text.toCharArray();
+    for (Matcher found = scanner.delimiter; found.find(scanner.at); ) {
+      String mark = found.group();
+      scanner.at = found.end();
+      if (mark.equals("/*")) {
+        scanner.skipComment();
+      } else if (!mark.equals(";") && !mark.startsWith("--")) {
+        scanner.skipQuoted(mark);
+      }
+      Arrays.fill(code, found.start(), scanner.at, ' ');
+    }
+    return new String(code);
   }
 
   /** Moves to the next statement that is not empty, and reports whether there is one. */

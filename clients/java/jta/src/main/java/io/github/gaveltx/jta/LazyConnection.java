@@ -12,9 +12,14 @@ import javax.sql.DataSource;
  * transaction begins, and a database that is not used must cost nothing and may be down.
  */
 final class LazyConnection implements InvocationHandler {
+  /** The client gives the JDBC calls of this thread to the inner transaction with this name. */
+  private static final String INNER = "io.github.gaveltx.inner";
+
   private final JtaTransaction transaction;
   private final EnlistingDataSource source;
   private final DataSource chosenTarget;
+  /** It is null for other borrowers. */
+  private final JdbiHandle jdbi = JdbiHandle.findBorrower();
   private volatile boolean closed;
 
   private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
@@ -39,6 +44,9 @@ final class LazyConnection implements InvocationHandler {
         // Hibernate closes it after doWork, and applications keep it for the transaction.
         return closed && !transaction.isOpen();
       case "getAutoCommit":
+        if (jdbi != null) {
+          jdbi.noteAutoCommitCheck();
+        }
         return false;
       case "getWarnings", "clearWarnings":
         return null;
@@ -56,14 +64,27 @@ final class LazyConnection implements InvocationHandler {
         }
         break;
       case "prepareStatement", "prepareCall":
-        return Proxies.forward(joinFor((String) args[0]), method, args);
+        return forwardCall(joinFor((String) args[0]), method, args);
       case "createStatement":
-        Object statement = Proxies.forward(joinFor("SELECT"), method, args);
+        Object statement = forwardCall(joinFor("SELECT"), method, args);
         return source.routes.hasSkippedCheck() ? checkTexts(statement) : statement;
       default:
         break;
     }
-    return Proxies.forward(transaction.connections.join(source), method, args);
+    return forwardCall(transaction.connections.join(source), method, args);
+  }
+
+  private Object forwardCall(Connection joined, Method method, Object[] args) throws Throwable {
+    String inner = jdbi == null ? "" : jdbi.findTransaction();
+    if (inner.isEmpty()) {
+      return Proxies.forward(joined, method, args);
+    }
+    joined.setClientInfo(INNER, inner);
+    try {
+      return Proxies.forward(joined, method, args);
+    } finally {
+      joined.setClientInfo(INNER, "");
+    }
   }
 
   private Connection joinFor(String sql) throws SQLException {

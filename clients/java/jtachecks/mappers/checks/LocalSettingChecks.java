@@ -1,0 +1,387 @@
+package checks;
+
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.springframework.transaction.TransactionDefinition.ISOLATION_REPEATABLE_READ;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NESTED;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
+import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;
+
+import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.jta.GavelJta;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.List;
+import javax.sql.DataSource;
+import org.jdbi.v3.core.Handle;
+import org.jdbi.v3.core.Jdbi;
+import org.jdbi.v3.core.JdbiException;
+import org.jdbi.v3.sqlobject.SqlObject;
+import org.jdbi.v3.sqlobject.SqlObjectPlugin;
+import org.jdbi.v3.sqlobject.transaction.Transaction;
+import org.jooq.SQLDialect;
+import org.jooq.impl.DSL;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import org.postgresql.jdbc.PgConnection;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.ApplicationContext;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
+import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** A local setting ends with the work that would be a separate transaction without gavel. */
+final class LocalSettingChecks extends Checks {
+  private static final String DOCS = System.getenv("SCHEMA") + ".docs";
+  private static final String SET = "SELECT set_config('app.tenant', '2', true)";
+  private static final String COUNT = "SELECT count(*) FROM " + DOCS;
+
+  private final HikariDataSource plain = new HikariDataSource();
+
+  /** An application's pool, with the manager of its outer transactions. */
+  private record App(DataSource pool, PlatformTransactionManager manager) {
+    Jdbi jdbi() {
+      return Jdbi.create(pool).installPlugin(new SqlObjectPlugin());
+    }
+
+    JdbcTemplate jdbc() {
+      return new JdbcTemplate(pool);
+    }
+
+    int countDocs() {
+      return jdbc().queryForObject(COUNT, Integer.class);
+    }
+
+    void inTransaction(Executable work) {
+      run(new TransactionTemplate(manager), work);
+    }
+  }
+
+  private interface Program {
+    void run(App app) throws Throwable;
+  }
+
+  /** Tenant 1 has one row, and tenant 2 has two. The trigger must see the row of its insert. */
+  @BeforeAll
+  void createDocs() {
+    plain.setJdbcUrl(B);
+    plain.setMinimumIdle(0);
+    new JdbcTemplate(plain).execute("""
+        CREATE TABLE docs (tenant text); INSERT INTO docs VALUES (1), (2), (2);
+        ALTER TABLE docs ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+        CREATE POLICY own ON docs USING (tenant = current_setting('app.tenant', true));
+        CREATE FUNCTION docs_check() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+          IF NOT EXISTS (SELECT FROM docs WHERE tenant = NEW.tenant) THEN
+            RAISE 'the trigger has lost its tenant'; END IF; RETURN NULL; END$$;
+        CREATE CONSTRAINT TRIGGER checked AFTER INSERT ON docs INITIALLY DEFERRED
+          FOR EACH ROW EXECUTE FUNCTION docs_check()""".replace("docs", DOCS));
+  }
+
+  @AfterAll
+  void closePool() {
+    plain.close();
+  }
+
+  private static void run(TransactionTemplate template, Executable work) {
+    template.executeWithoutResult(status -> {
+      try {
+        work.execute();
+      } catch (RuntimeException | Error e) {
+        throw e;
+      } catch (Throwable e) {
+        throw new IllegalStateException(e);
+      }
+    });
+  }
+
+  private static ApplicationContextRunner newRunner(boolean isJta) {
+    return new BootChecks().runner.withPropertyValues(
+        "gavel.jta=" + isJta, "gavel.strict-pools=" + isJta, "gavel.plain-commit=" + isJta);
+  }
+
+  private static App findApp(ApplicationContext context) {
+    return new App(context.getBean("bank_b", DataSource.class),
+        context.getBean(PlatformTransactionManager.class));
+  }
+
+  /** Runs a program within a transaction: without gavel, in both modes, and in test mode. */
+  private void compare(Program program) {
+    App without = new App(plain, new JdbcTransactionManager(plain));
+    without.inTransaction(() -> program.run(without));
+    for (var runner : List.of(newRunner(true), newRunner(false),
+        newRunner(true).withPropertyValues("gavel.test-mode=true"))) {
+      runner.run(context -> {
+        App app = findApp(context);
+        app.inTransaction(() -> program.run(app));
+        app.inTransaction(() -> {
+          BootChecks.writeBoth(context, entry + System.nanoTime());
+          program.run(app);
+        });
+      });
+    }
+  }
+
+  private static String query(Handle handle, String sql, Object... args) {
+    return handle.select(sql, args).mapTo(String.class).one();
+  }
+
+  private static void expectCount(int expected, Handle handle) {
+    assertEquals(Integer.toString(expected), query(handle, COUNT), "the visible rows");
+  }
+
+  @Test
+  void jdbiTransactionEndsItsSettings() {
+    compare(app -> {
+      Jdbi jdbi = app.jdbi();
+      String path = app.jdbc().queryForObject("SHOW search_path", String.class);
+      jdbi.useTransaction(handle -> {
+        query(handle, "SELECT set_config(?, ?, ?)", "app.tenant", "2", true);
+        handle.execute("SET LOCAL search_path = ''");
+        expectCount(2, handle);
+        assertEquals(0, app.countDocs());
+        assertTrue(handle.isInTransaction());
+        handle.useTransaction(nested -> expectCount(2, nested));
+        try (Handle other = jdbi.open()) {
+          other.useTransaction(second -> {
+            expectCount(0, second);
+            second.execute("SET LOCAL app.tenant = 1");
+            expectCount(2, handle);
+            expectCount(1, second);
+          });
+        }
+      });
+      jdbi.useTransaction(handle -> expectCount(0, handle));
+      assertEquals(0, app.countDocs());
+      assertEquals(path, app.jdbc().queryForObject("SHOW search_path", String.class));
+    });
+  }
+
+  @Test
+  void jdbiTransactionEndsItsRole() {
+    compare(app -> app.jdbi().useTransaction(handle -> {
+      String role = query(handle, "SELECT set_config('role', min(roleid::regrole::text), true) "
+          + "FROM pg_auth_members WHERE member = current_user::regrole");
+      assertNotEquals(role, app.jdbc().queryForObject("SELECT current_user", String.class));
+      assertEquals(role, query(handle, "SELECT current_user"));
+    }));
+  }
+
+  /** Jdbi implements this interface. */
+  public interface Docs extends SqlObject {
+    @Transaction
+    default String countForTenant() {
+      query(getHandle(), SET);
+      return query(getHandle(), COUNT);
+    }
+  }
+
+  @Test
+  void jdbiHandleOutlivesItsTransactions() {
+    compare(app -> {
+      try (Handle handle = app.jdbi().open()) {
+        handle.useTransaction(first -> query(first, SET));
+        handle.useTransaction(second -> expectCount(0, second));
+        assertEquals("2", handle.attach(Docs.class).countForTenant());
+        expectCount(0, handle);
+        handle.useTransaction(third -> third.prepareBatch("SELECT set_config(?, '2', true)")
+            .add("app.tenant").add("app.other").execute());
+        Connection driver = handle.getConnection().unwrap(PgConnection.class);
+        try (Statement hidden = driver.createStatement(); var rows = hidden.executeQuery(COUNT)) {
+          assertTrue(rows.next());
+          assertEquals(0, rows.getInt(1));
+        }
+      }
+    });
+  }
+
+  @Test
+  void jdbiSavepointRestoresSettings() {
+    compare(app -> app.jdbi().useTransaction(handle -> {
+      query(handle, SET);
+      handle.savepoint("s");
+      handle.execute("SET LOCAL app.tenant = 1");
+      assertEquals(0, app.countDocs());
+      JdbiException wrongName = assertThrows(JdbiException.class,
+          () -> query(handle, "SELECT set_config('unknown', '1', true)"));
+      assertEquals("42704", ((SQLException) wrongName.getCause()).getSQLState());
+      handle.rollbackToSavepoint("s");
+      expectCount(2, handle);
+      assertEquals(0, app.countDocs());
+    }));
+  }
+
+  @Test
+  void deferredTriggerKeepsTheLastSettings() {
+    assertDoesNotThrow(() -> compare(app -> {
+      app.jdbi().useTransaction(handle -> {
+        handle.execute("SET LOCAL app.tenant = 3");
+        handle.execute("INSERT INTO " + DOCS + " VALUES (3)");
+      });
+      assertEquals(0, app.countDocs());
+    }));
+  }
+
+  @Test
+  void jdbiTransactionStartsWithOuterValues() {
+    newRunner(true).run(context -> {
+      App app = findApp(context);
+      app.inTransaction(() -> {
+        app.jdbc().execute("SET LOCAL app.tenant = 1");
+        app.jdbi().useTransaction(handle -> {
+          expectCount(1, handle);
+          query(handle, SET);
+        });
+        assertEquals(1, app.countDocs());
+        app.jdbi().useTransaction(handle -> {
+          handle.execute("SET LOCAL app.tenant = 1");
+          handle.execute("SET app.tenant = 2");
+        });
+        assertEquals(2, app.countDocs());
+      });
+    });
+  }
+
+  @Test
+  void restoredTimeoutKeepsTheLimit() {
+    newRunner(true).run(context -> {
+      App app = findApp(context);
+      app.inTransaction(() -> {
+        app.jdbi().useTransaction(handle -> handle.execute("SET LOCAL statement_timeout = '20s'"));
+        new JdbcTemplate(context.getBean("bank_a", DataSource.class)).execute("SELECT 1");
+        String timeout = app.jdbc().queryForObject("SHOW statement_timeout", String.class);
+        assertNotEquals("0", timeout);
+        assertNotEquals("20s", timeout);
+      });
+    });
+  }
+
+  /** The lock restarts the branch, which must repeat the end of the first transaction. */
+  @Test
+  void lockStillPrecedesTheSnapshot() {
+    newRunner(true).run(context -> {
+      App app = findApp(context);
+      TransactionTemplate template = new TransactionTemplate(app.manager());
+      template.setIsolationLevel(ISOLATION_REPEATABLE_READ);
+      run(template, () -> {
+        app.jdbi().useTransaction(handle -> handle.execute("SET LOCAL app.tenant = 2"));
+        app.jdbi().useTransaction(handle -> {
+          handle.execute("SET LOCAL lock_timeout = '50s'");
+          handle.execute("LOCK TABLE " + DOCS + " IN SHARE MODE");
+          expectCount(0, handle);
+          assertEquals("50s", query(handle, "SHOW lock_timeout"));
+        });
+        assertEquals("0", app.jdbc().queryForObject("SHOW lock_timeout", String.class));
+      });
+    });
+  }
+
+  @Test
+  void joinedWorkKeepsItsSettings() {
+    compare(app -> {
+      for (int propagation : List.of(PROPAGATION_REQUIRED, PROPAGATION_NESTED)) {
+        TransactionTemplate template = new TransactionTemplate(app.manager());
+        template.setPropagationBehavior(propagation);
+        run(template, () -> app.jdbc().execute(SET));
+        assertEquals(2, app.countDocs());
+        app.jdbc().execute("SET LOCAL app.tenant = 1");
+      }
+      run(new TransactionTemplate(new JdbcTransactionManager(app.pool())),
+          () -> app.jdbc().execute(SET));
+      assertEquals(2, app.countDocs());
+      Jdbi.create(new TransactionAwareDataSourceProxy(app.pool()))
+          .useTransaction(handle -> handle.execute("SET LOCAL app.tenant = 1"));
+      assertEquals(1, app.countDocs());
+    });
+  }
+
+  @Test
+  void requiresNewHasItsOwnSession() {
+    compare(app -> {
+      for (var manager : List.of(app.manager(), new JdbcTransactionManager(app.pool()))) {
+        TransactionTemplate template = new TransactionTemplate(manager);
+        template.setPropagationBehavior(PROPAGATION_REQUIRES_NEW);
+        run(template, () -> app.jdbc().execute(SET));
+        assertEquals(0, app.countDocs());
+      }
+    });
+  }
+
+  @Test
+  void jtaTransactionsKeepSeparateSettings() {
+    newRunner(true).run(context -> {
+      App app = findApp(context);
+      GavelJta jta = context.getBean(GavelJta.class);
+      jta.begin();
+      app.jdbc().execute(SET);
+      var outer = jta.suspend();
+      jta.begin();
+      assertEquals(0, app.countDocs());
+      jta.commit();
+      jta.resume(outer);
+      app.jdbi().useTransaction(handle -> handle.execute("SET LOCAL app.tenant = 1"));
+      assertEquals(2, app.countDocs());
+      jta.commit();
+    });
+  }
+
+  /** These libraries call commit, so no statement can follow their settings. */
+  @Test
+  void otherTransactionsAreRefused() {
+    for (boolean isJta : List.of(true, false)) {
+      newRunner(isJta).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context -> {
+        App app = findApp(context);
+        expectRefusal(app, "COMMIT", () -> {
+          try (Connection borrowed = app.pool().getConnection();
+              Statement statement = borrowed.createStatement()) {
+            borrowed.setAutoCommit(false);
+            statement.execute(SET);
+            borrowed.commit();
+          }
+        });
+        expectRefusal(app, "COMMIT", () -> DSL.using(app.pool(), SQLDialect.POSTGRES)
+            .transaction(inner -> inner.dsl().execute(SET)));
+        expectRefusal(app, "COMMIT", () -> app.jdbi().useHandle(handle -> {
+          query(handle.begin(), SET);
+          handle.commit();
+        }));
+        if (!isJta) {
+          expectRefusal(app, "COMMIT", () -> setInOwnSession(context));
+        }
+      });
+    }
+  }
+
+  /** In JTA mode, Hibernate ignores begin and commit, and flushes at the outer commit. */
+  @Test
+  void sessionInJtaModeSharesItsSettings() {
+    newRunner(true).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context -> {
+      App app = findApp(context);
+      app.inTransaction(() -> {
+        setInOwnSession(context);
+        assertEquals(2, app.countDocs());
+      });
+    });
+  }
+
+  private static void setInOwnSession(ApplicationContext context) {
+    try (EntityManager own = context.getBean(EntityManagerFactory.class).createEntityManager()) {
+      own.getTransaction().begin();
+      own.createNativeQuery(SET).getSingleResult();
+      own.getTransaction().commit();
+    }
+  }
+
+  private static void expectRefusal(App app, String reason, Executable work) {
+    SpringChecks.expectAdvice(reason, () -> app.inTransaction(work));
+  }
+}

@@ -1,0 +1,31 @@
+//go:build soak
+
+package clients
+
+import "testing"
+
+// TestJavaSettingMutants gives each mutant a JVM that runs one check.
+func TestJavaSettingMutants(t *testing.T) {
+	t.Parallel()
+	s := newJTASuite(t)
+	path := s.mappers(t)
+	for _, m := range []struct{ class, old, new, check string }{
+		{"jta/JdbiHandle", "isJdbi ? new JdbiHandle() : null", "null",
+			"jdbiTransactionEndsItsSettings"},
+		{"jta/JdbiHandle", "!frame.getClassName().equals(SPRING)", "true",
+			"joinedWorkKeepsItsSettings"},
+		{"SettingStatements", " && deadline.isStarted()", " && false",
+			"restoredTimeoutKeepsTheLimit"},
+		{"Opening", "statements.addAll(sent);", "", "lockStillPrecedesTheSnapshot"},
+		{"LocalSettings", "switchTo(latest);", "", "deferredTriggerKeepsTheLastSettings"},
+	} {
+		t.Run(m.check, func(t *testing.T) {
+			classes := compileJavaMutant(t, path, m.class, m.old, m.new)
+			out, err := s.run(t, append([]string{classes}, path...),
+				append(junit(), "--select-method=checks.LocalSettingChecks#"+m.check)...)
+			if !hasFailedAssertion(out, m.check) {
+				t.Errorf("the check does not notice the loss of %q (%v)\n%s", m.old, err, out)
+			}
+		})
+	}
+}
