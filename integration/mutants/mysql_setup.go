@@ -27,8 +27,8 @@ var mysqlSetupMutants = []mutant{{
 	tests: []test{{"S1", unsafeSettings, `missing "binlog-do-db omits`}},
 }, {
 	name: "MARKER_SAFETY_UNCHECKED", fault: "leaves the unsafe settings out of doctor",
-	edits: []edit{{"participant/mysql/describe.go", `if known.IsDelegate && known.BinaryLog {`,
-		`if known.IsDelegate && known.BinaryLog && !mutant.On() {`}},
+	edits: []edit{{"participant/mysql/delegate_check.go", `|| !place.BinaryLog {`,
+		`|| !place.BinaryLog || mutant.On() {`}},
 	tests: []test{{"S1", unsafeSettings, `missing "binlog-ignore-db has`}},
 }, {
 	name: "MARKERS_USE_DATABASE", fault: "stops a filtered replica with the set-up of markers",

@@ -61,6 +61,9 @@ func checkDelegate(
 func checkMarkerSafety(
 	ctx context.Context, s *session, place xabranch.Place,
 ) (checks []participant.Check) {
+	if !place.IsDelegate || !place.BinaryLog {
+		return nil
+	}
 	risks, err := mybinlog.FindRisks(ctx, s.Conn, place.Version, place.Database)
 	for _, r := range risks {
 		checks = append(checks, check.Warn(r.Fix, "%s", r.What))

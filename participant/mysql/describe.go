@@ -109,9 +109,7 @@ func (r *Resource) describeServer(
 	if usesXA {
 		d.Checks = append(d.Checks, checkMigrations(ctx, s, known))
 	}
-	if known.IsDelegate && known.BinaryLog {
-		d.Checks = append(d.Checks, checkMarkerSafety(ctx, s, known)...)
-	}
+	d.Checks = append(d.Checks, checkMarkerSafety(ctx, s, known)...)
 	d.Checks = append(d.Checks, checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
 		checkEncryption(ctx, s, r.config))
 	// Checks that failed because the connection was lost say nothing about the set-up.
