@@ -172,6 +172,7 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
+	s.xa.RecordText(text)
 	if s.delegate != nil {
 		return s.admitToDelegate(ctx, text)
 	}

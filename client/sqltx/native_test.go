@@ -67,6 +67,7 @@ func testNative(t *testing.T, s nativeShop) {
 	t.Run("phases", func(t *testing.T) { s.open(t); s.testPhases() })
 	t.Run("procedures", func(t *testing.T) { s.open(t); s.testProcedures() })
 	s.runWithAndWithoutXA(t, "caught", s.testCaughtErrors)
+	s.runWithAndWithoutXA(t, "import", s.testImport)
 	s.runWithAndWithoutXA(t, "deadlock", s.testDeadlock)
 	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
 	s.runWithAndWithoutXA(t, "lost", s.testLostConnection)
@@ -171,6 +172,20 @@ func (s *nativeShop) testCaughtErrors() {
 		}
 	}
 	s.want(100, 40)
+}
+
+// testImport: without checks, MariaDB undoes all work at a duplicate key in an empty table.
+func (s *nativeShop) testImport() {
+	if err := s.server.Exec(s.t.Context(),
+		"CREATE TABLE IF NOT EXISTS stock.imported (id INT PRIMARY KEY)",
+		"TRUNCATE stock.imported"); err != nil {
+		s.t.Fatal(err)
+	}
+	s.setOnIdleConnection("unique_checks = 0, foreign_key_checks = 0")
+	err := s.ignoreErrorOf(s.run(`INSERT INTO imported VALUES (1), (1)`))
+	if isUndone := !s.server.MySQL(); (err != nil) != isUndone {
+		s.t.Errorf("the import has ended with %v, and its work was undone: %v", err, isUndone)
+	}
 }
 
 // ignoreErrorOf takes an apple before and after fail, and ignores all errors.

@@ -32,7 +32,7 @@ var needsXA = map[string]string{
 		evidence-of-rollback killed-after-prepare mysql-lost-prepare mysql-reuse-in-doubt
 		mysql-killed-after-decision failover in-doubt`,
 	"a row of markerBehaviours replaces it": `mysql-hidden-commit mysql-alone native-alone
-		native-no-coordinator`,
+		native-no-coordinator native-import`,
 	"the row imitates a read-only resource, which cannot be a delegate": "mysql-reader",
 
 	"the row needs Java without nativeMysql":             "mysql-savepoints",

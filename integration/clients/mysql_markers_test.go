@@ -61,6 +61,10 @@ func markerBehaviours() []behaviour {
 		markerRow("no-grant", "", markersNoGrant).withFront(),
 		markerRow("no-privilege", markerDrivers, markersNoPrivilege),
 		markerRow("undone", "", markersUndone),
+		markerRow("import", markerDrivers, importSkipsRows),
+		markerRow("import-with-xa", "pgx", importWithoutMarkers),
+		markerRow("import-before-join", "", importBeforeJoin),
+		markerRow("texts", markerDrivers, markersTexts),
 	}, markerOutcomeBehaviours(), markerFaultBehaviours())
 }
 
@@ -70,7 +74,8 @@ func TestSampledMarkers(t *testing.T) {
 	sample := strings.Fields(`markers-commits markers-alone markers-hidden-rollback
 		markers-hidden-commit markers-disguised-commit markers-other-server markers-aria
 		markers-switchover-before-commit markers-switchover-after-commit markers-unproven-refusal
-		markers-lost-connection-before-commit markers-lost-connection-after-commit`)
+		markers-lost-connection-before-commit markers-lost-connection-after-commit
+		markers-import markers-import-with-xa markers-import-before-join markers-texts`)
 	newMixedWorld(t, "mariadb-postgres+markers").runRows(t, markerBehaviours(),
 		func(l *library, b behaviour) bool {
 			return l.isIn("pgx jdbc pg pymysql") && l.can(b) && slices.Contains(sample, b.name)

@@ -27,6 +27,7 @@ func nativeBehaviours() []behaviour {
 		row("native-lost-session", mysqlDrivers, inEachMode(nativeLostSession)),
 		row("native-implicit-commit", mysqlDrivers, inEachMode(nativeImplicitCommit)),
 		row("native-hidden-error", mysqlDrivers, nativeHiddenError),
+		row("native-import", mysqlDrivers, importSkipsRows),
 		row("native-alone", "", nativeAlone),
 		row("native-names", mysqlDrivers, nativeNames),
 		row("native-no-coordinator", mysqlDrivers, nativeNoCoordinator),
@@ -222,23 +223,20 @@ func nativeNoCoordinator(c *trial, bank string) {
 	c.expect(alone(), "the first transaction", ok)
 	begins.Store(0)
 	o := alone(joinOther)
-	if c.library.isIn(rejectsHiddenCommits) {
-		c.expect(o, "a second database", aborted)
-		c.expect(alone(sql(bank, "DO 1; COMMIT")), "a second statement", aborted)
-	} else {
+	if c.library.isIn("jdbc") {
 		c.expect(o, "a second database", refused)
+	} else {
+		c.expect(o, "a second database", aborted)
 	}
+	c.expect(alone(sql(bank, "DO 1; COMMIT")), "a second statement", rolledBack...)
 	c.expectState(o, "08001", true)
 	c.expectSum(1)
 	if begins.Load() != 0 {
 		c.errorf("a later transaction has waited for the coordinator")
 	}
-	hidden := "DO 1; COMMIT"
-	if c.library.isIn(rejectsHiddenCommits) {
-		defer c.withMySQL(c.settings.Databases)
-		c.settings.Databases[bank] += "&sessionVariables=sql_mode=NO_BACKSLASH_ESCAPES"
-		hidden = `DO '\'; COMMIT`
-	}
+	defer c.withMySQL(c.settings.Databases)
+	c.settings.Databases[bank] += "&sessionVariables=sql_mode=NO_BACKSLASH_ESCAPES"
+	const hidden = `DO '\'; COMMIT`
 	c.expect(alone(sql(bank, hidden)), "a hidden commit", heuristic)
 	c.expect(alone(sql(bank, hidden+"; not SQL")), "an error after a commit", heuristic)
 	isUp.Store(true)

@@ -29,8 +29,6 @@ const (
 	mysqlSessions = "bare-jdbc pg pymysql mysqlclient"
 	// mysqlCallees serve calls with a pool of 10 connections.
 	mysqlCallees = oneOfEachStarter + " pg sqlalchemy-session django"
-	// rejectsHiddenCommits has the drivers that check each statement of a text.
-	rejectsHiddenCommits = "pg pymysql mysqlclient"
 )
 
 // postgresOnly has the rows that do not run at MySQL and MariaDB, by reason.
@@ -66,7 +64,8 @@ func TestSampledMySQL(t *testing.T) {
 	t.Parallel()
 	sample := strings.Fields(`commits error-ignored prepare-fails stray-commit ended-by-hand
 		deadlock mysql-refusals mysql-alone killed-after-prepare attached-metadata-lock
-		attached-no-release attached-lost-reply attached-migration aftermath native-caught-error`)
+		attached-no-release attached-lost-reply attached-migration aftermath native-caught-error
+		native-import`)
 	isChosen := func(l *library, b behaviour) bool {
 		return l.isIn(mysqlDrivers) && l.can(b) && slices.Contains(sample, b.name) ||
 			l.isIn(mysqlSessions) && b.name == "mysql-session"
@@ -79,7 +78,8 @@ func TestSampledMySQL(t *testing.T) {
 		languages.Output(t, python(sessionsAtMySQL)...)
 	})
 	t.Run("java", func(t *testing.T) {
-		checks := append(junit(".ReconnectChecks", ".StateChecks"), "--exclude-tag=soak")
+		checks := append(junit(".ReconnectChecks", ".StateChecks", ".ImportChecks"),
+			"--exclude-tag=soak")
 		languages.Output(t, w.javaSessionChecks(t, checks)...)
 	})
 	t.Run("node", func(t *testing.T) {
@@ -165,7 +165,7 @@ func nativeMutants() []mutant {
 		javaPooled("native-deadlock", branch, "!hasSurvived(error)", "false", conflict),
 		javaPooled("native-lock-timeout", "MysqlSession", "CHECK_IDLE);\n      return false;",
 			"CHECK_IDLE); return true;", conflict),
-		javaPooled("native-implicit-commit", ordinary, "!MysqlText.isPlain(text)", "false",
+		javaPooled("native-implicit-commit", ordinary, "text.effect > MysqlSql.PLAIN", "false",
 			"changed by +1"),
 		javaPooled("native-no-coordinator", ordinary,
 			"checkGuard();\n    commit", "commit", "a hidden commit"),

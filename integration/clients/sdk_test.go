@@ -123,7 +123,9 @@ func newGoApp(p program) (*goApp, error) {
 		mysql: map[string]*sqltx.DB{}}
 	for bank, address := range p.Databases {
 		if rest, isMySQL := strings.CutPrefix(address, "mysql://"); isMySQL {
-			source := strings.NewReplacer("@", "@tcp(", "/", ")/").Replace(rest)
+			// The driver takes each variable of the init_command as a parameter.
+			source := strings.NewReplacer("@", "@tcp(", "/", ")/", "init_command=SET+", "",
+				"%3D", "=", "%2C+", "&", "%2C", "&").Replace(rest)
 			pool, err := stdsql.Open("mysql", source)
 			if err != nil {
 				return nil, err

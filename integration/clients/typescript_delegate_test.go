@@ -48,7 +48,7 @@ func nodeDelegateMutants() []mutant {
 		m("a key commits", attempt, "delegate && !state.failure", "false", "PREPARE_TIMEOUT"),
 		m("keeps its state", session, "this.isIdle = false;", "", differs),
 		m("keeps its state", delegate, "await session.run(text.CHECK_IDLE)", "", commits),
-		m("is refused before", branch, "this.#delegate && statements", "false && statements",
+		m("is refused before", branch, "this.#delegate && effect", "false && effect",
 			"did not match"),
 		m("cannot commit work", delegate, "readsResult.test(statement)))", "false))", "FOUND_ROWS"),
 		m("another database", "mysql/server", "current.database === this.database", "true",

@@ -79,7 +79,7 @@ func nodeMySQLMutants() []mutant {
 
 		m("native-lock-timeout", branch, "if (await this.#session.tryRun(", "if (false && void (",
 			"want SQLSTATE 40001"),
-		m("native-implicit-commit", "mysql/text", "!plainStart.test(statement)", "false",
+		m("native-implicit-commit", "mysql/branch", "effect > text.PLAIN", "false",
 			"changed by +1"),
 		m("native-no-coordinator", xa, "await this.session.run(text.CHECK_GUARD);", "",
 			"a hidden commit"),
@@ -131,7 +131,7 @@ func nodeMySQLProgramMutants() []mutant {
 		m("level to SERIALIZABLE", "libraries/route", " ?? this.#sessionLevel", "", commits),
 		m("a procedure", "mysql/session", "text.COUNT_ENDS",
 			`text.COUNT_ENDS.replace("|analyze", "")`, commits),
-		m("a procedure", "mysql/text", "CALL|EXECUTE", "CALL", commits),
+		m("a procedure", "mysql/branch-sql", "CALL|EXECUTE", "CALL", commits),
 		m("has swallowed", branch, `"40001", hiddenDeadlock`, `"XAE07", hiddenDeadlock`,
 			"validation function"),
 		m("level to SERIALIZABLE", "mysql/text", "/isolation/i", "/other/i", commits),

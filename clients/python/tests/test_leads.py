@@ -9,7 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from gavel._mysql.text import SESSION_MODE, split_text
+from gavel._mysql import branch_sql
+from gavel._mysql.bulk import find_target
+from gavel._mysql.text import SESSION_MODE, find_effect, split_text
 from gavel._postgres.opening import read_lead
 
 T = TypeVar("T")
@@ -26,6 +28,18 @@ class LeadTest(unittest.TestCase):
                     [lead.has_query, lead.locks, lead.assigns_number, lead.sets_mode],
                     [vector.get(name, False) for name in ("hasQuery", "locks", "assignsNumber", "setsMode")],
                 )
+
+    def test_mysql_statements_match_the_vectors(self) -> None:
+        file = Path(__file__).resolve().parents[2] / "testdata" / "mysql_statements.json"
+        vectors = json.loads(file.read_bytes())["statements"]
+        self.assertTrue(vectors)
+        for vector in vectors:
+            for server in [vector["only"]] if "only" in vector else ["mariadb", "mysql"]:
+                with self.subTest(vector["text"], server=server):
+                    statements = split_text(vector["text"], server == "mariadb")
+                    self.assertEqual(find_effect(statements), getattr(branch_sql, vector["effect"]))
+                    if find_effect(statements) <= branch_sql.KEEPS:
+                        self.assertEqual("".join(map(find_target, statements)), vector.get("target", ""))
 
 
 class LongTextTest(unittest.TestCase):
@@ -53,11 +67,13 @@ class LongTextTest(unittest.TestCase):
             ("-- …\n", "';"), ("#…\n", "';"),
         ):  # fmt: skip
             with self.subTest(template):
-                self.assertEqual(self.scan(split_text, f"DO {template}; COMMIT", fill), ["DO", "COMMIT"])
+                first, second = self.scan(split_text, f"DO {template}; COMMIT", fill)
+                self.assertEqual([first[:2], second], ["DO", "COMMIT"])
 
     def test_mysql_pattern_does_not_rescan_white_space(self) -> None:
         """A quadratic pattern would need hours."""
         self.assertIsNone(SESSION_MODE.match("SET" + " " * 2_000_000 + "a = 1"))
+        self.assertEqual(find_effect(["SET" + " " * 2_000_000 + "a = 1"]), branch_sql.KEEPS)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { AbortedError, connect, HeuristicError, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
 import mysql from "mysql2";
 
-import { endsTransaction, mayHideCommit, split } from "../dist/mysql/text.js";
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 
 process.env.NODE_ENV = "test";
@@ -379,14 +378,4 @@ test("a coordinator that cannot grant leads to XA, until it can", async (t) => {
   await transfer();
   assert.equal(countXa(), 3);
   await expect(4, 4);
-});
-
-test("each statement has its class", () => {
-  const ends = ["rollback", "BEGIN WORK", "START TRANSACTION", "CREATE INDEX i ON t (n)", "ANALYZE TABLE t", "LOAD INDEX INTO CACHE t",
-    "SET @@session.autocommit := 1", "SET `autocommit` = 1", "SET PASSWORD = 'x'", "DROP /* TEMPORARY */ TABLE t"];
-  const hides = ["CALL p()", "EXECUTE s", "BEGIN NOT ATOMIC DO 1", "SET STATEMENT a = 1 FOR DROP TABLE t", "ANALYZE SELECT 1", "other"];
-  const plain = ["ROLLBACK TO s", "SET @autocommit = @@autocommit", "UPDATE t SET autocommit = 1", "CREATE OR REPLACE TEMPORARY TABLE t (n INT)",
-    "DROP PREPARE s", "LOAD DATA INFILE 'f' INTO TABLE t"];
-  const classify = (text) => (split(text).some(endsTransaction) ? ends : split(text).some(mayHideCommit) ? hides : plain);
-  for (const texts of [ends, hides, plain]) assert.deepEqual(texts.filter((text) => classify(text) !== texts), []);
 });

@@ -8,7 +8,6 @@ import { AbortedError, connect, Gavel, retryable, sqlstate } from "@gavel-tx/cli
 import knex from "knex";
 import mysql from "mysql2/promise";
 
-import { mayCommit, parseSavepoint, split } from "../dist/mysql/text.js";
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 
 process.env.NODE_ENV = "test";
@@ -304,11 +303,4 @@ test("a single connection and snapshots are refused", async (t) => {
   const connection = await pool.getConnection();
   await assert.rejects(gavel.transaction(banks, (tx) => tx.join("bank_b", connection)), /use a pool of mysql2/);
   await assert.rejects(gavel.transaction(banks, fail, { globalIsolation: "repeatable read" }), /MariaDB do not support globalIsolation/);
-});
-
-test("quotes and comments do not hide a statement", () => {
-  const plain = ["SELECT ';COMMIT'", "DO '\\';COMMIT'", "/* ; */ (SELECT 1);", "SELECT 1 # ;COMMIT", "rollback work to `;`", "-- x\nDO 1"];
-  const others = ["SELECT 1;COMMIT", "/*!50000 COMMIT */", "SELECT `\\`;COMMIT", "SELECT 1--1;COMMIT", "ROLLBACK", "CALL p()"];
-  assert.deepEqual([...plain, ...others].filter((text) => split(text).some(mayCommit)), others);
-  assert.deepEqual(parseSavepoint("release savepoint `A b`"), { tag: "RELEASE", name: "a b" });
 });

@@ -7,6 +7,7 @@ import { URL } from "node:url";
 import { isMainThread, Worker } from "node:worker_threads";
 
 import { BlockInterceptor } from "../dist/libraries/route.js";
+import { KEEPS, PLAIN } from "../dist/mysql/branch-sql.js";
 import * as mysql from "../dist/mysql/text.js";
 import { SessionVariables } from "../dist/mysql/variables.js";
 import * as postgres from "../dist/postgres/opening.js";
@@ -19,8 +20,9 @@ const json = String.raw`{\"a@b\": \"it\'s; \\\\ ROW_COUNT() lastval()\"}, `;
 function scanMysql(part) {
   const statements = mysql.split(`SAVEPOINT ${part} a; DO ROW_COUNT()`);
   assert.deepEqual(statements.map((statement) => mysql.parseSavepoint(statement)?.name), ["a", undefined]);
-  assert.ok(!statements.some(mysql.mayCommit) && !statements.some(mysql.maySetIsolation));
+  assert.ok(mysql.findEffect(statements) === PLAIN && !statements.some(mysql.maySetIsolation));
   const text = `SET @a = ${part} + FOUND_ROWS()`;
+  assert.equal(mysql.findEffect(mysql.split(text)), KEEPS);
   const { reads, writes } = new SessionVariables(assert.fail).describeUsage([text], [], false);
   assert.deepEqual([[...reads], [...writes]], [["FOUND_ROWS"], ["@`a`", "ROW_COUNT"]]);
   assert.equal(mysql.parseAutocommit(text) ?? new BlockInterceptor(Object()).intercept(text), undefined);
@@ -36,6 +38,9 @@ async function scanPostgres(part) {
 }
 
 if (isMainThread) {
+  test("the name of a savepoint may be quoted", () => {
+    assert.deepEqual(mysql.parseSavepoint("release savepoint `A b`"), { tag: "RELEASE", name: "a b" });
+  });
   test("the scanners take huge texts", async () => {
     const worker = new Worker(new URL(import.meta.url), { resourceLimits: { maxOldGenerationSizeMb: 160 } });
     assert.deepEqual(await once(worker, "exit"), [0]);

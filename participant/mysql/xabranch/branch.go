@@ -25,6 +25,7 @@ type Branch struct {
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
+	bulk   bulkInserts
 	// isOrdinary is true for a transaction without XA. A [Delegate] is unnamed until it has its
 	// user lock, and has passed its guard once that savepoint is released.
 	isOrdinary, isUnnamed, hasPassedGuard bool
@@ -83,6 +84,7 @@ func (b *Branch) FailIfEnded(ctx context.Context, err error) {
 	if !slices.Contains(branchsql.Fatal, Number(err)) {
 		probeErr := exec(ctx, b.conn, branchsql.CheckIdle)
 		if Number(probeErr) == numInTransaction {
+			b.failed = b.bulk.check(ctx, b.conn, err)
 			return
 		}
 		b.hasPendingLevel = true
@@ -101,7 +103,10 @@ func (b *Branch) Failed() error { return b.failed }
 
 // Restored clears the recorded failure. Call it after a rollback to a savepoint that precedes the
 // failure. An error that aborts the whole transaction, such as a deadlock, leaves no savepoints.
-func (b *Branch) Restored() { b.failed = nil }
+func (b *Branch) Restored() {
+	b.failed = nil
+	clear(b.bulk.isFilled)
+}
 
 // Rollback rolls the branch back. On success the connection remains usable. On error it is closed,
 // and the server rolls the branch back when it detects the disconnect. The error is [ErrMoved] or

@@ -243,17 +243,7 @@ func (d *Delegate) Kill(ctx context.Context, other *sql.Conn) error {
 
 // Inspect reports whether text shows a statement that ends the transaction, and whether it has a
 // statement that can hide such an end, as CALL can.
-func (*Delegate) Inspect(text string) (ends, mayHideEnd bool) {
-	if mayEnd, _ := Classify(text); !mayEnd {
-		return false, false
-	}
-	for _, words := range splitStatements(text) {
-		switch findEffect(words) {
-		case effectEnds:
-			return true, false
-		case effectUnknown:
-			mayHideEnd = true
-		}
-	}
-	return false, mayHideEnd
+func (d *Delegate) Inspect(text string) (ends, mayHideEnd bool) {
+	effect := d.place.scanText(text).effect
+	return effect >= branchsql.Ends, effect == branchsql.Hides || effect == branchsql.Calls
 }

@@ -1,6 +1,8 @@
 package xabranch
 
 import (
+	"bytes"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,46 +13,136 @@ import (
 // refused statement counts even if a procedure's handler has hidden its error.
 const CountEndsSQL = branchsql.CountEnds
 
-var plainWords = strings.Split(branchsql.PlainWords, "|")
+// maxPlainHead is the length after which the rest of a plain statement is not copied.
+const maxPlainHead = 1024
+
+var (
+	skippedByMariaDB = regexp.MustCompile(branchsql.SkippedByMariaDB)
+	skippedByMySQL   = regexp.MustCompile(branchsql.SkippedByMySQL)
+	prefix           = compilePattern(branchsql.Prefix)
+	conditional      = compilePattern(branchsql.Conditional)
+	keptQuote        = regexp.MustCompile("^(?:`|\"\\w+\"$)")
+	rules            = compileRules()
+)
+
+type rule struct {
+	effect  branchsql.Effect
+	pattern *regexp.Regexp
+}
+
+func compilePattern(pattern string) *regexp.Regexp {
+	return regexp.MustCompile(`(?is)^(?:` + pattern + `)`)
+}
+
+func compileRules() (rules []rule) {
+	for _, r := range branchsql.Rules() {
+		rules = append(rules, rule{r.Effect, compilePattern(r.Pattern)})
+	}
+	return rules
+}
 
 // Classify reports whether text may end an ordinary transaction, and whether it may leave a
 // variable, a user lock or a temporary table in its session. It cannot see into a stored function
 // or a trigger, neither of which can commit. An executable comment counts as SQL.
 func Classify(text string) (mayEnd, mayChangeSession bool) {
-	isFirstWord, isRollback := true, false
-	for text != "" {
-		token := text[:measureToken(text)]
-		text = text[len(token):]
-		is := func(word string) bool { return strings.EqualFold(token, word) }
-		switch {
-		case token == ";" && isRollback:
-			return true, true
-		case token == ";":
-			isFirstWord = true
-		case token == "@", is("GET_LOCK"):
-			mayChangeSession = true
-		case !isWordByte(token[0]):
-		case isFirstWord:
-			isFirstWord, isRollback = false, is("ROLLBACK")
-			if !isRollback && !slices.ContainsFunc(plainWords, is) {
-				return true, true
-			}
-		case is("TO"):
-			isRollback = false
-		}
-	}
-	return isRollback, mayChangeSession || isRollback
+	s := scanText(text)
+	mayEnd = s.effect != branchsql.Plain
+	return mayEnd, mayEnd || s.namesSessionState
 }
 
-// measureToken returns the length of the word, literal, comment or symbol that starts s.
-func measureToken(s string) int {
-	n := 1
+// scannedText is a text after the steps that package branchsql describes.
+type scannedText struct {
+	statements        []string
+	effect            branchsql.Effect
+	namesSessionState bool
+	// buffer is reused for each statement.
+	buffer []byte
+}
+
+// scanText ignores the comments that this server skips.
+func (p Place) scanText(text string) scannedText {
+	switch {
+	case !strings.Contains(text, "/*"):
+	case p.MariaDB():
+		text = skippedByMariaDB.ReplaceAllLiteralString(text, "/* ")
+	default:
+		text = skippedByMySQL.ReplaceAllLiteralString(text, "/* ")
+	}
+	return scanText(text)
+}
+
+func scanText(text string) (s scannedText) {
+	for limit := branchsql.XA; text != ""; {
+		var statement string
+		if statement, text = s.cutStatement(text); statement == "" {
+			continue
+		}
+		s.statements = append(s.statements, statement)
+		effect := findEffect(statement)
+		s.effect = max(s.effect, min(effect, limit))
+		if effect >= branchsql.Hides && conditional.MatchString(trimPrefix(statement)) {
+			limit = branchsql.Calls
+		}
+	}
+	return s
+}
+
+// cutStatement returns the first statement without comments and literals, and the rest of text.
+func (s *scannedText) cutStatement(text string) (statement, rest string) {
+	b := s.buffer[:0]
+	isLong, isComplete := false, false
+	for text != "" && text[0] != ';' {
+		n, isComment := measureToken(text)
+		token := text[:n]
+		text = text[n:]
+		if token == "@" || strings.EqualFold(token, "GET_LOCK") ||
+			strings.EqualFold(token, "foreign_key_checks") {
+			s.namesSessionState = true
+		}
+		if !isLong && len(b) > maxPlainHead {
+			isLong, isComplete = true, findEffect(string(b)) == branchsql.Plain
+			if !isComplete {
+				b = slices.Grow(b, n+len(text))
+			}
+		}
+		switch {
+		case isComplete, len(b) == 0 && (isComment || token[0] <= ' '):
+		case isComment:
+			b = append(b, ' ')
+		case isQuote(token[0]) && (token[0] == '\'' || !keptQuote.MatchString(token)):
+			b = append(bytes.TrimSuffix(b, []byte("''")), "''"...)
+		default:
+			b = append(b, token...)
+		}
+	}
+	s.buffer = b
+	return strings.TrimSpace(string(b)), strings.TrimPrefix(text, ";")
+}
+
+func trimPrefix(statement string) string {
+	return statement[len(prefix.FindString(statement)):]
+}
+
+func findEffect(statement string) branchsql.Effect {
+	statement = trimPrefix(statement)
+	for _, r := range rules {
+		if r.pattern.MatchString(statement) {
+			return r.effect
+		}
+	}
+	return branchsql.Hides
+}
+
+// measureToken returns the length of the word, literal, comment or symbol that starts s. The marks
+// around an executable comment count as comments.
+func measureToken(s string) (n int, isComment bool) {
+	n = 1
 	switch c := s[0]; {
 	case isWordByte(c):
 		for n < len(s) && (isWordByte(s[n]) || '0' <= s[n] && s[n] <= '9') {
 			n++
 		}
-	case c == '\'', c == '"', c == '`':
+	case isQuote(c):
 		for ; n < len(s) && s[n] != c; n++ {
 			if s[n] == '\\' && c != '`' {
 				n++
@@ -60,87 +152,22 @@ func measureToken(s string) int {
 	case strings.HasPrefix(s, "@@"):
 		n = 2
 	case strings.HasPrefix(s, "/*!"), strings.HasPrefix(s, "/*M!"):
-		n = 3
+		_, after, _ := strings.Cut(s, "!")
+		return len(s) - len(strings.TrimLeft(after, "0123456789")), true
+	case strings.HasPrefix(s, "*/") && !strings.HasPrefix(s, "*/*"):
+		return 2, true
 	case strings.HasPrefix(s, "/*"):
 		_, after, _ := strings.Cut(s[2:], "*/")
-		n = len(s) - len(after)
+		return len(s) - len(after), true
 	case c == '#', strings.HasPrefix(s, "--") && len(s) > 2 && s[2] <= ' ':
 		_, after, _ := strings.Cut(s, "\n")
-		n = len(s) - len(after)
+		return len(s) - len(after), true
 	}
-	return min(n, len(s))
+	return min(n, len(s)), false
 }
+
+func isQuote(c byte) bool { return c == '\'' || c == '"' || c == '`' }
 
 func isWordByte(c byte) bool {
 	return 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z' || c == '_' || c == '$' || c >= 0x80
-}
-
-// splitStatements returns the words of each statement in upper case. "@" and "=" count as words.
-func splitStatements(text string) [][]string {
-	all := [][]string{nil}
-	for text != "" {
-		token := text[:measureToken(text)]
-		text = text[len(token):]
-		if token == ";" {
-			all = append(all, nil)
-		} else if token == "@" || token == "=" || isWordByte(token[0]) {
-			all[len(all)-1] = append(all[len(all)-1], strings.ToUpper(token))
-		}
-	}
-	return all
-}
-
-// effect is what a statement does to an ordinary transaction.
-type effect uint8
-
-const (
-	effectNone effect = iota
-	effectEnds
-	effectUnknown
-)
-
-func findEffect(words []string) effect {
-	if len(words) == 0 || slices.Contains(plainWords, words[0]) {
-		return effectNone
-	}
-	follows := func(next ...string) bool {
-		return len(words) > len(next) && slices.Equal(words[1:1+len(next)], next)
-	}
-	isHarmless := false
-	switch words[0] {
-	case "USE", "GET", "PREPARE", "DEALLOCATE", "LOAD":
-		isHarmless = !follows("INDEX")
-	case "ROLLBACK":
-		isHarmless = slices.Contains(words, "TO")
-	case "CREATE", "DROP":
-		isHarmless = follows("TEMPORARY") || follows("OR", "REPLACE", "TEMPORARY") ||
-			follows("PREPARE")
-	case "SET":
-		if i := slices.Index(words, "FOR"); follows("STATEMENT") && i > 0 {
-			return findEffect(words[i+1:])
-		}
-		isHarmless = !setsAutocommit(words) && !follows("PASSWORD") && !follows("DEFAULT", "ROLE")
-	case "BEGIN", "ANALYZE": // MariaDB also has BEGIN NOT ATOMIC and ANALYZE SELECT.
-		if len(words) > 1 && !follows("WORK") && !follows("TABLE") {
-			return effectUnknown
-		}
-	case "COMMIT", "START", "XA", "ALTER", "RENAME", "TRUNCATE", "LOCK", "GRANT", "REVOKE", "FLUSH",
-		"CHECK", "OPTIMIZE", "REPAIR", "RESET", "INSTALL", "UNINSTALL", "CACHE", "STOP", "CHANGE",
-		"BACKUP":
-	default:
-		return effectUnknown
-	}
-	if isHarmless {
-		return effectNone
-	}
-	return effectEnds
-}
-
-func setsAutocommit(words []string) bool {
-	for i := 1; i+1 < len(words); i++ {
-		if words[i] == "AUTOCOMMIT" && words[i-1] != "@" && words[i+1] == "=" {
-			return true
-		}
-	}
-	return false
 }

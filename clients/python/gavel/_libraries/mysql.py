@@ -17,7 +17,7 @@ from .._errors import Aborted, log
 from .._mysql.driver import MysqlDriver, Session
 from .._mysql.guard import Guard
 from .._mysql.ordinary import UnguardedBranch
-from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, PLAIN, split_text, update_next_modes
+from .._mysql.text import BEGIN, DEFINES_PROGRAM, END, is_plain, split_text, update_next_modes
 from .._scope import find_claim, get_claim_by_id
 from .._tasks import run_blocking
 from .._threads import await_readable, has_greenlets
@@ -220,7 +220,7 @@ def _record_next_mode(base: Any) -> None:
             if "_gavel_session" not in fields:
                 modes = fields.pop("_gavel_next_modes", ())
                 text = args[0] if args else kwargs.get("sql", kwargs.get("query"))
-                if text and (modes or not PLAIN.match(_decode_text(text[:_MAX_HEAD]))):
+                if text and (modes or not is_plain(_decode_text(text[:_MAX_HEAD]))):
                     text = _decode_text(text[:_MAX_UNGUARDED_TEXT])
                     fields["_gavel_next_modes"] = update_next_modes(modes, text, split_text(text))
             return result

@@ -78,6 +78,7 @@ class MysqlBranch(Guard):
         if isinstance(earlier, UnguardedBranch) and earlier.transaction:
             self._transaction = self.delegate = earlier.transaction
             self._state, self._last_statements = _State.OPEN, list(earlier.last_statements)
+            self.bulk = earlier.transaction.bulk
             self.is_delegate = self.has_begun = True
 
     async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
@@ -175,6 +176,8 @@ class MysqlBranch(Guard):
         if self.is_enclosed or self.is_unchecked():
             return
         self.discard_results()
+        if self.bulk.cause:
+            raise self.fail_by_bulk_insert()
         if self.delegate:
             self._finish_delegate(self.delegate)
             return

@@ -160,10 +160,89 @@ COUNT_ENDS = (
     "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */"
 )
 
-#: The first words of statements that cannot commit.
-PLAIN_WORDS = (
-    "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
-    "SAVEPOINT|RELEASE"
+#: Starts a comment that only MySQL executes, or no server. It is case-sensitive, and
+#: matches anywhere.
+SKIPPED_BY_MARIADB = (
+    "/\\*(?:!(?:5[7-9]|[6-9]\\d)\\d{3}|M?![2-9]\\d{5})"
+)
+
+#: Is SKIPPED_BY_MARIADB for MySQL.
+SKIPPED_BY_MYSQL = (
+    "/\\*(?:M!|!99999)"
+)
+
+#: Precedes the first keyword. SET STATEMENT can run any statement.
+PREFIX = (
+    "[(\\s]*(?:SET\\s+STATEMENT\\b.*?\\bFOR\\b[(\\s]*)*"
+)
+
+#: The statements after this statement may never run, so their effect is at most CALLS.
+CONDITIONAL = (
+    "(?:BEGIN\\s+(?:NOT\\s+ATOMIC\\s+)?)?(?:IF|CASE|WHILE|FOR)\\b"
+)
+
+#: Rolls back to a savepoint.
+ROLLBACK_TO = (
+    "ROLLBACK\\s+(?:WORK\\s+)?TO\\b"
+)
+
+#: Matches a statement that can begin or continue a bulk insert. The group is its target.
+#: Without the group, and for a text with at least the effect HIDES, the target is
+#: UNKNOWN_TARGET.
+BULK_TARGET = (
+    "(?:INSERT|LOAD)\\b(?:[^(]*?\\bINTO\\b\\s*(?:TABLE\\b\\s*)?((?:`[^`'\"\\\\.]+`|\"\\w+\"|"
+    "[^\\s`'\"\\\\.(/]+)(?:\\.(?:`[^`'\"\\\\.]+`|\"\\w+\"|[^\\s`'\"\\\\.(/]+))?)(?:\\s*\\(|\\s+\\w|\\s*$))?"
+)
+
+#: Stands for all tables of the current database.
+UNKNOWN_TARGET = (
+    "<unknown>"
+)
+
+#: A transaction with only such statements has no work that an error could undo.
+WRITES_NOTHING = (
+    "(?:SET|SAVEPOINT)\\b"
+)
+
+#: CHECK_NO_BULK proves nothing for this statement.
+OVERRIDES_CHECKS = (
+    "SET\\s+STATEMENT\\b.*\\b(?:unique|foreign_key)_checks\\b"
+)
+
+#: Fails with CHECK_FAILED if the session allows bulk inserts.
+CHECK_NO_BULK = (
+    "IF 0 /*M!100600 OR NOT (@@unique_checks OR @@foreign_key_checks) */ THEN SIGNAL "
+    "SQLSTATE '22003' SET MYSQL_ERRNO = 1690; END IF"
+)
+
+#: Takes a target, and the number of rows written since the error. Fails with CHECK_FAILED
+#: if the table, one of its partitions, or a table that its triggers name has no other
+#: rows.
+CHECK_FILLED = (
+    "BEGIN NOT ATOMIC DECLARE path, db, name VARCHAR(255) CHARSET utf8mb3 COLLATE "
+    "utf8mb3_general_ci DEFAULT REPLACE(REPLACE('$1', '`', SPACE(0)), '\"', SPACE(0)); "
+    "DECLARE code LONGTEXT CHARSET utf8mb3 COLLATE utf8mb3_general_ci; SET db = "
+    "IF(LOCATE('.', path), SUBSTRING_INDEX(path, '.', 1), DATABASE()), name = "
+    "SUBSTRING_INDEX(path, '.', -1); SET code = IF(name = '<unknown>', name, (SELECT "
+    "GROUP_CONCAT(IF(LENGTH(action_statement), action_statement, '<unknown>')) FROM "
+    "information_schema.triggers WHERE event_object_schema = db AND event_object_table = "
+    "name AND event_manipulation = 'INSERT')); FOR t IN (SELECT table_name, "
+    "COALESCE(subpartition_name, partition_name) AS part FROM information_schema.partitions "
+    "WHERE table_schema = db AND table_name = name UNION ALL SELECT table_name, NULL FROM "
+    "information_schema.tables WHERE table_schema = db AND table_name = name AND table_type "
+    "= 'VIEW' UNION ALL SELECT table_name, NULL FROM information_schema.tables WHERE code IS "
+    "NOT NULL AND table_schema = db AND engine = 'InnoDB' AND (LOCATE('<unknown>', code) OR "
+    "LOCATE(table_name, code))) DO EXECUTE IMMEDIATE CONCAT('IF (SELECT 1 FROM `', "
+    "REPLACE(db, '`', '``'), '`.`', REPLACE(t.table_name, '`', '``'), IF(t.part IS NULL, "
+    "'`', CONCAT('` PARTITION (`', REPLACE(t.part, '`', '``'), '`)')), ' LIMIT $2, 1) IS "
+    "NULL THEN SIGNAL SQLSTATE ''22003'' SET MYSQL_ERRNO = 1690; END IF'); END FOR; END"
+)
+
+#: Is the message after CHECK_FILLED has failed.
+BULK_UNDONE = (
+    "MariaDB may have undone earlier statements of the transaction, as it does after an "
+    "error while an empty table is filled with unique_checks and foreign_key_checks off: "
+    "leave unique_checks on"
 )
 
 #: The formatID of gavel's XIDs.
@@ -225,3 +304,45 @@ BAD_SETTINGS = {1290, 1665, 1690}
 #: another error of the server, the transaction is whole only if CHECK_IDLE fails with
 #: IN_TRANSACTION.
 FATAL = {1020, 1053, 1206, 1213, 1317, 1402, 1613, 1614, 1927}
+
+#: InnoDB has not seen the row, so only a bulk insert of an earlier statement can be
+#: undone.
+BAD_ROWS = {1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025}
+
+#: The statement cannot commit, and may run without a branch name.
+PLAIN = 0
+
+#: The statement cannot commit, but may change its session.
+KEEPS = 1
+
+#: The text does not show whether the statement commits.
+HIDES = 2
+
+#: Is HIDES for a statement that may run a handler for errors.
+CALLS = 3
+
+#: The statement commits or rolls back. XA refuses it.
+ENDS = 4
+
+#: The statement could end even an XA branch.
+XA = 5
+
+#: The first pattern that matches a statement after its PREFIX gives the effect.
+RULES = [
+    (PLAIN, "(?:SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
+    "SAVEPOINT|RELEASE)\\b|ROLLBACK\\s+(?:WORK\\s+)?TO\\b"),
+    (PLAIN, "SET foreign_key_checks=[01]$"),
+    (ENDS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=.*\\bautocommit[`\"]?\\s*:?="),
+    (KEEPS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=\\s*(?:0|OFF|FALSE)\\s*(?:,|$)"),
+    (ENDS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=|SET\\s+(?:PASSWORD|"
+    "DEFAULT\\s+ROLE)\\b"),
+    (KEEPS, "(?:SET|USE|PREPARE|DEALLOCATE|DROP\\s+PREPARE|GET|SIGNAL|KILL|HELP|LOAD\\s+(?:DATA|XML)|"
+    "DROP\\s+TEMPORARY|CREATE\\s+(?:OR\\s+REPLACE\\s+)?TEMPORARY\\s+TABLE)\\b"),
+    (ENDS, "BEGIN(?:\\s+WORK)?$|(?:COMMIT|ROLLBACK|START|STOP|LOCK|CREATE|ALTER|DROP|RENAME|TRUNCATE|"
+    "IMPORT|GRANT|REVOKE|CHECK|OPTIMIZE|REPAIR|FLUSH|RESET|INSTALL|UNINSTALL|"
+    "ANALYZE\\s+(?:(?:LOCAL|NO_WRITE_TO_BINLOG)\\s+)?TABLES?|CACHE|LOAD\\s+INDEX|CHANGE|BACKUP|"
+    "SHUTDOWN)\\b"),
+    (XA, "XA\\b"),
+    (CALLS, ".*\\b(?:CALL|EXECUTE|BEGIN)\\b"),
+    (HIDES, ""),
+]

@@ -108,6 +108,10 @@ class MysqlDriver(Driver):
         assert self.session.server
         return self.session.server
 
+    def is_mariadb(self) -> bool | None:
+        """Returns None until the server is identified."""
+        return self.session.server.is_mariadb if self.session.server else None
+
     async def begin(self) -> list[str]:
         return ["START TRANSACTION"]
 

@@ -16,22 +16,22 @@ from .._errors import Error, log, sqlstate
 from .._scope import Scope
 from .._tasks import run_blocking, run_in_thread
 from . import branch_sql as sql
+from .bulk import BulkInserts
 from .driver import MysqlDriver, get_error_number
 from .ordinary import DelegateTransaction
 from .text import (
     BEGIN,
-    COMMITS,
     END,
     NEXT_MODE,
     PASSES_COUNT,
-    PLAIN,
-    PROGRAM,
+    READS_COUNT,
     READS_DIAGNOSTICS,
     ROLLBACK_TO,
     SESSION_MODE,
     SET,
-    XA,
     fill_text,
+    find_effect,
+    is_plain,
     split_text,
 )
 
@@ -78,6 +78,7 @@ class Guard(Branch):
         self.call_mutex = threading.RLock()
         #: They run before each statement of the program.
         self.statement_hooks: dict[object, Callable[[], None]] = {}
+        self.bulk = BulkInserts()
         self._last_statements: list[str] = []
         self._has_called = False
         # With XA, the result of _count_ends before the first stored program.
@@ -104,29 +105,34 @@ class Guard(Branch):
             if not self.has_begun:
                 raise self.scope.refuse("a statement came before the end of the join")
             is_checked = not self.is_unchecked()
+            statements = split_text(text, self.driver.is_mariadb())
+            effect = find_effect(statements)
             try:
-                self._last_statements = self._admit_text(text) if is_checked else split_text(text)
+                if is_checked:
+                    self._admit_text(text, statements, effect)
             except Error:
                 self.scope.has_refused_work = True
                 raise
+            self._last_statements = statements
             if self.barrier:
                 run_blocking(self.barrier.wait())
             self._end_stream()
             if is_checked:
-                self._watch_programs(self._last_statements)
+                self._watch_programs(statements, effect)
             if self.delegate:
-                self.delegate.record_text(text, self._last_statements)
+                self.delegate.record_text(text, effect)
+            self.bulk.record(statements, effect)
             return self.continue_text(send)
 
-    def _watch_programs(self, statements: list[str]) -> None:
+    def _watch_programs(self, statements: list[str], effect: int) -> None:
         """Runs the checks around stored programs that are due before the statements."""
-        delegate, calls = self.delegate, any(map(PROGRAM.match, statements))
-        self._has_called |= calls
+        delegate = self.delegate
+        self._has_called |= effect == sql.CALLS
         if not delegate:
-            if calls and not self._end_counts:
+            if effect == sql.CALLS and not self._end_counts:
                 self._end_counts = self._count_ends()
-        elif calls:
-            if not (delegate.counts or delegate.may_have_committed or PASSES_COUNT.match(statements[0])):
+        elif effect >= sql.HIDES:
+            if not (delegate.counts or delegate.may_have_committed or READS_COUNT.search(statements[0])):
                 self.continue_text(delegate.watch_calls)
         elif delegate.counts:
             first = statements[0] if statements else ""
@@ -168,7 +174,7 @@ class Guard(Branch):
     def may_have_results(self) -> bool:
         """Reports whether another statement could discard results that the program has yet to read."""
         statements = self._last_statements
-        has_one_result = len(statements) <= 1 and all(PLAIN.match(text) or SET.match(text) for text in statements)
+        has_one_result = len(statements) <= 1 and all(is_plain(text) or SET.match(text) for text in statements)
         return self.driver.session.is_streaming or not has_one_result
 
     def discard_results(self) -> None:
@@ -198,6 +204,9 @@ class Guard(Branch):
 
     def fail(self, why: str, cause: BaseException | None = None) -> Error:
         return self.scope.fail(why, resource=self.resource, cause=cause)
+
+    def fail_by_bulk_insert(self) -> Error:
+        return self.fail(f"{sql.BULK_UNDONE}; the error was: {self.bulk.cause}", self.bulk.cause)
 
     def record_error(self, error: BaseException) -> None:
         if self.delegate:
@@ -247,29 +256,24 @@ class Guard(Branch):
             log.warning("a statement at %s was not cancelled, so its rows may stay locked: %r", self.resource, error)
             self.driver.disconnect()
 
-    def _admit_text(self, text: str) -> list[str]:
-        statements = split_text(text)
-        for statement in statements:
-            if PLAIN.match(statement):
-                continue
-            if XA.match(statement):
-                raise self.fail("the block has sent an XA statement, but only its end may end the transaction")
-            if END.match(statement):
-                raise self.fail(STRAY_COMMIT if statement[0] in "Cc" else STRAY_ROLLBACK)
-            if BEGIN.match(statement):
+    def _admit_text(self, text: str, statements: list[str], effect: int) -> None:
+        if effect == sql.XA:
+            raise self.fail("the block has sent an XA statement, but only its end may end the transaction")
+        if effect == sql.ENDS:
+            if end := next(filter(END.match, statements), None):
+                raise self.fail(STRAY_COMMIT if end[0] in "Cc" else STRAY_ROLLBACK)
+            if self.delegate or any(map(BEGIN.match, statements)):
                 raise self.fail(_IMPLICIT_COMMIT)
-            if SESSION_MODE.match(statement):  # Without the branch, it could still apply to this transaction.
+        if effect > sql.PLAIN:
+            if any(map(SESSION_MODE.match, statements)):  # Without the branch, it could apply to this transaction.
                 raise self.fail(_LATE_MODE)
-            if self.delegate and COMMITS.match(statement):
-                raise self.fail(_IMPLICIT_COMMIT)
-            if self.delegate and self.barrier and NEXT_MODE.match(statement):  # The server would accept it at first.
+            if self.delegate and self.barrier and any(map(NEXT_MODE.match, statements)):  # The server would accept it.
                 raise self.fail(OTHER_LEVEL)
             if self.is_unnamed:
                 raise fail_without_name(self.scope, "run a statement that might commit")
         if statements and not self._has_called and PASSES_COUNT.match(statements[0]):
             raise self.fail(_REPLACED_COUNT)
         self.may_have_committed |= self.is_unnamed and ";" in text and "\\" in text
-        return statements
 
     def _check_failure(self, error: BaseException) -> None:
         """Fails the transaction unless it is still whole. Raises the transaction's error if that says more."""
@@ -284,7 +288,11 @@ class Guard(Branch):
         self.record_error(error)
         if number and not had_failed and (self.is_unchecked() or self._has_survived(number)):
             self.may_be_rolled_back = was_rolled_back
-            scope.database_errors.record_success(self.resource)
+            self.watch_call(lambda: self.bulk.check(self.driver, error))
+            if self.bulk.cause and not self.is_unchecked():
+                self.fail_by_bulk_insert()
+            else:
+                scope.database_errors.record_success(self.resource)
             return
         failure = self.fail(str(error) or repr(error), error)
         if not number:

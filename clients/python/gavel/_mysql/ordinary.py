@@ -21,9 +21,10 @@ from .._errors import Error, sqlstate
 from .._scope import Scope
 from .._tasks import run_blocking
 from . import branch_sql as sql
+from .bulk import BulkInserts
 from .driver import MysqlDriver, get_error_number
 from .server import OTHER_DATABASE, CheckError
-from .text import CANNOT_COMMIT, PROGRAM, split_text
+from .text import find_effect, split_text
 from .transactions import BranchName, UnnamedTransaction
 
 T = TypeVar("T")
@@ -44,6 +45,11 @@ class DelegateTransaction(UnnamedTransaction):
     _restores_autocommit = False
     # A step has failed that relies on the cached facts about the server.
     _doubts_server = False
+
+    def __init__(self, driver: MysqlDriver) -> None:
+        super().__init__(driver)
+        #: It is for an UnguardedBranch, and for the Guard that adopts it.
+        self.bulk = BulkInserts()
 
     def start(self, modes: Sequence[str]) -> None:
         """The connection must have passed `MysqlDriver.may_delegate`."""
@@ -68,11 +74,9 @@ class DelegateTransaction(UnnamedTransaction):
             driver.set_modes(modes)
         driver.run_command(sql.SET_GUARD)
 
-    def record_text(self, text: str, statements: list[str]) -> None:
+    def record_text(self, text: str, effect: int) -> None:
         """Must precede the text. If backslash escapes are off, the server may split it into other statements."""
-        for statement in statements:
-            if not (CANNOT_COMMIT.match(statement) or (self.counts and PROGRAM.match(statement))):
-                self.may_have_committed = True
+        self.may_have_committed |= effect > (sql.CALLS if self.counts else sql.KEEPS)
         self.may_have_committed |= ";" in text and "\\" in text and not self._driver.has_backslash_escapes()
 
     def watch_calls(self) -> None:
@@ -183,8 +187,10 @@ class UnguardedBranch(OrdinaryBranch):
         with self.mutex:
             try:
                 if scope.is_ordinary and (transaction := self.transaction or self._try_start()):
-                    driver.session.is_streaming, self.last_statements = False, split_text(text)
-                    transaction.record_text(text, self.last_statements)
+                    driver.session.is_streaming, self.last_statements = False, split_text(text, driver.is_mariadb())
+                    effect = find_effect(self.last_statements)
+                    transaction.record_text(text, effect)
+                    transaction.bulk.record(self.last_statements, effect)
                     result = driver.call_unguarded(send)
                     transaction.record_success()
                     if scope.last_sqlstate:
@@ -216,6 +222,7 @@ class UnguardedBranch(OrdinaryBranch):
             scope.database_errors.record(self.resource, scope.last_sqlstate)
         if get_error_number(error) and self.transaction:
             self.transaction.record_error(error)
+            self.transaction.bulk.check(self.driver, error)
         else:
             self.fail(str(error) or repr(error), error)
             self.driver.close()

@@ -4,25 +4,31 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from .branch_sql import PLAIN_WORDS
+from . import branch_sql as sql
 
-_ROLLBACK_TO = r"ROLLBACK(?:\s+WORK)?\s+TO"
+
+def compile_pattern(pattern: str) -> re.Pattern[str]:
+    """Takes a generated pattern."""
+    return re.compile(pattern, re.I | re.S)
+
+
+_PREFIX, _CONDITIONAL, ROLLBACK_TO = map(compile_pattern, (sql.PREFIX, sql.CONDITIONAL, sql.ROLLBACK_TO))
+_RULES = [(effect, compile_pattern(pattern)) for effect, pattern in sql.RULES]
+_SKIPPED = {True: re.compile(sql.SKIPPED_BY_MARIADB), False: re.compile(sql.SKIPPED_BY_MYSQL)}
 _SIMPLE_START = re.compile(r"\s*(?:SELECT|INSERT|UPDATE|DELETE)\b", re.I)
 # The content of an executable comment counts as SQL.
-_DELIMITER = re.compile(r""";|'[^'\\]*'(?!')|'|"|`[^`]*`|/\*M?!\d*|/\*.*?(?:\*/|$)|#[^\n]*|--(?=\s)[^\n]*""", re.S)
+_DELIMITER = re.compile(
+    r""";|'[^'\\]*'(?!')|'|"\w+"(?!")|"|`[^`]*`|/\*M?!\d*|\*/(?!\*)|/\*.*?(?:\*/|$)|#[^\n]*|--(?=\s)[^\n]*""", re.S
+)
 # The matcher needs memory for each repetition of a group, so a literal with escapes is read in pieces.
 _LITERAL_PIECES = {quote: re.compile(rf"(?:[^{quote}\\]+|\\.?|{quote}{quote}){{1,256}}", re.S) for quote in "'\""}
 
-#: The statement cannot commit. Django's loaddata sends the SET.
-PLAIN = re.compile(rf"[(\s]*(?:{PLAIN_WORDS}|{_ROLLBACK_TO})\b|SET foreign_key_checks=[01]$", re.I)
-ROLLBACK_TO = re.compile(rf"{_ROLLBACK_TO}\b", re.I)
 BEGIN = re.compile(r"BEGIN(?:\s+WORK)?$|START\s+TRANSACTION\b", re.I)
-END = re.compile(rf"(?!{_ROLLBACK_TO}\b)(?:COMMIT|ROLLBACK)\b", re.I)
-#: The statement may run a handler for errors.
-PROGRAM = re.compile(r"(?:CALL|EXECUTE|BEGIN)\b", re.I)
-PASSES_COUNT = re.compile(r"(?:CALL|EXECUTE)\b.*\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I | re.S)
+END = re.compile(rf"(?!{sql.ROLLBACK_TO})(?:COMMIT|ROLLBACK)\b", re.I)
+READS_COUNT = re.compile(r"\b(?:ROW_COUNT|FOUND_ROWS)\s*\(\s*\)", re.I)
+PASSES_COUNT = re.compile(rf"(?:CALL|EXECUTE)\b.*{READS_COUNT.pattern}", re.I | re.S)
 #: The statement reads facts about the previous statement, which a statement of gavel would replace.
 READS_DIAGNOSTICS = re.compile(
     r"\bROW_COUNT\s*\(|^GET\b|^SHOW\b.*\b(?:WARNINGS|ERRORS)\b|@@[\w.]*(?:warning|error)_count", re.I
@@ -34,40 +40,45 @@ _KEEPS_NEXT_MODE = re.compile(r"(?:SET|USE)\b", re.I)
 SESSION_MODE = re.compile(
     r"SET\s(?:\s*(?:SESSION|LOCAL)\s+TRANSACTION|.*\b(?:tx|transaction)_isolation\s*:?=)", re.I | re.S
 )
-XA = re.compile(r"XA\b", re.I)
-
-_WITH_SETTINGS = r"(?:SET\s+STATEMENT\b.*?\bFOR\s+)?"
-_COMMITTING_SET = r"SET\b(?:\s+(?:PASSWORD|DEFAULT\s+ROLE)\b|.*(?<![\w$])autocommit\s*:?=(?!\s*(?:0|OFF)\b))"
-_SESSION_ONLY = (
-    rf"(?!{_COMMITTING_SET})SET\b(?!\s+STATEMENT\b)"
-    rf"|(?:USE|PREPARE|DEALLOCATE|DROP\s+PREPARE|GET|KILL|{_ROLLBACK_TO})\b"
-)
-_TEMPORARY_DDL = r"(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?\b"
-CANNOT_COMMIT = re.compile(
-    rf"{_WITH_SETTINGS}(?:[(\s]*(?:{PLAIN_WORDS}|LOAD\s+(?:DATA|XML))\b|{_SESSION_ONLY}|{_TEMPORARY_DDL})", re.I | re.S
-)
-#: Outside XA, the server runs the statement, and commits first.
-COMMITS = re.compile(
-    rf"{_WITH_SETTINGS}(?:{_COMMITTING_SET}|(?!{_TEMPORARY_DDL}|DROP\s+PREPARE\b)(?:ALTER|CREATE|DROP|RENAME|TRUNCATE"
-    r"|GRANT|REVOKE|LOCK|FLUSH|RESET|CHECK|OPTIMIZE|REPAIR|ANALYZE(?:\s+\w+)?\s+TABLES?|(?:UN)?INSTALL|CACHE"
-    r"|LOAD\s+INDEX|BACKUP|CHANGE|START|STOP)\b)",
-    re.I | re.S,
-)
 #: The semicolons after it may belong to the body of a stored program.
 DEFINES_PROGRAM = re.compile(r"(?:CREATE|ALTER)\b[^(]*\b(?:PROCEDURE|FUNCTION|TRIGGER|EVENT|PACKAGE)\b", re.I)
 
 
-def split_text(text: str) -> list[str]:
-    """Returns the statements of a text. Quotes and comments are removed if they could hide a statement's kind."""
+def split_text(text: str, is_mariadb: bool | None = None) -> list[str]:
+    """Returns the statements of a text. Literals and comments are removed if they could hide a statement's kind."""
     if ";" not in text and _SIMPLE_START.match(text):
         return [text]
+    if is_mariadb is not None:
+        text = _SKIPPED[is_mariadb].sub("/* ", text)
     return list(filter(None, _scan_statements(text)))
+
+
+def trim_prefix(statement: str) -> str:
+    prefix = _PREFIX.match(statement)
+    return statement[prefix.end() :] if prefix else statement
+
+
+def find_effect(statements: Iterable[str]) -> int:
+    """Returns the greatest effect of the statements, such as `sql.ENDS`."""
+    greatest, limit = sql.PLAIN, sql.XA
+    for statement in map(trim_prefix, statements):
+        for effect, pattern in _RULES:
+            if pattern.match(statement):
+                greatest = max(greatest, min(effect, limit))
+                break
+        if greatest >= sql.HIDES and _CONDITIONAL.match(statement):
+            limit = sql.CALLS
+    return greatest
+
+
+def is_plain(statement: str) -> bool:
+    return find_effect([statement]) == sql.PLAIN
 
 
 def _scan_statements(text: str) -> Iterator[str]:
     statement, at = io.StringIO(), 0
     while mark := _DELIMITER.search(text, at):
-        statement.write(f"{text[at : mark.start()]} ")
+        statement.write(text[at : mark.start()])
         at, token = mark.end(), mark[0]
         if token == ";":
             yield statement.getvalue().strip()
@@ -76,6 +87,9 @@ def _scan_statements(text: str) -> Iterator[str]:
             while piece := pieces.match(text, at):
                 at = piece.end()
             at += 1
+            statement.write("''")
+        else:
+            statement.write(token if token[0] in '`"' else "''" if token[0] == "'" else " ")
     statement.write(text[at:])
     yield statement.getvalue().strip()
 

@@ -16,6 +16,7 @@ import type { State } from "../core/state.js";
 import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
 import type { DelegateVote } from "../transport/service.js";
 import * as text from "./branch-sql.js";
+import { BulkInserts } from "./bulk.js";
 import { DelegateTransaction } from "./delegate.js";
 import { endCommand, errorNumber, hasText, isSkipped, isStatementClose, overrideMembers, textOf } from "./mysql2.js";
 import type { Callback, Command, Connection } from "./mysql2.js";
@@ -23,7 +24,7 @@ import { ReadAhead } from "./read-ahead.js";
 import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { endsTransaction, isCall, mayCommit, mayHideStatement, maySetIsolation, parseSavepoint, split } from "./text.js";
+import { findEffect, isCall, mayHideStatement, maySetIsolation, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 import { SessionVariables } from "./variables.js";
 
@@ -59,6 +60,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   readonly #state: State;
   readonly #savepoints = new SavepointTracker();
   readonly #variables = new SessionVariables((statement) => this.#session.run(statement));
+  readonly #bulk = new BulkInserts();
   readonly #view: Connection;
   #status: "clean" | "open" | "attached" | "unknown" = "clean";
   #answer: BranchAnswer | undefined;
@@ -394,13 +396,15 @@ export class MysqlBranch implements Branch, Delegate, Owner {
 
   async #executeCommand(command: Command, borrowers: readonly Borrower[]): Promise<void> {
     const state = this.#state;
-    const statements = split(textOf(command) ?? "");
-    const usage = this.#variables.describeUsage(statements, borrowers, !state.failure && this.#session.server.isMariaDb);
+    const isMariaDb = !state.failure && this.#session.server.isMariaDb;
+    const statements = split(textOf(command) ?? "", isMariaDb);
+    const effect = findEffect(statements);
+    const usage = this.#variables.describeUsage(statements, borrowers, isMariaDb);
     try {
-      this.#checkCommand(command, statements);
+      this.#checkCommand(command, statements, effect);
       // The branch keeps its level when the session's level changes, and the server shows only the session's level.
       if (statements.some((statement) => isCall(statement) || maySetIsolation(statement))) await this.#loadIsolation();
-      if (!state.failure && (await this.#watchProcedures(statements))) this.#variables.recordOwnStatement("query");
+      if (!state.failure && (await this.#watchProcedures(statements, effect))) this.#variables.recordOwnStatement("query");
       const replaced = !state.failure && statements.length > 0 && (await this.#variables.enter(usage));
       if (replaced) state.failByReplacedValue(this.resource, replaced);
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
@@ -417,6 +421,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     if (this.#barrier) command.once("end", () => this.#barrier?.endStatement());
     this.statementError = undefined;
+    if (isMariaDb) this.#bulk.record(statements, effect);
     this.#variables.leave(usage, await this.#sendCommand(command, statements));
     await this.#checkResult(statements);
   }
@@ -433,20 +438,20 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   /** Reports whether its queries have replaced a result that the program may read. */
-  async #watchProcedures(statements: string[]): Promise<boolean> {
-    if (this.#delegate) return await this.#delegate.watchStatements(statements, this.lease.connection as Connection);
-    if (this.#boundariesBeforeCall !== undefined || !statements.some(isCall)) return false;
+  async #watchProcedures(statements: string[], effect: number): Promise<boolean> {
+    if (this.#delegate) return await this.#delegate.watchStatements(statements, effect, this.lease.connection as Connection);
+    if (this.#boundariesBeforeCall !== undefined || effect !== text.CALLS) return false;
     this.#boundariesBeforeCall = await this.#session.countBoundaries();
     return true;
   }
 
   /** Fails the transaction for a command that could end the branch. */
-  #checkCommand(command: Command, statements: string[]): void {
+  #checkCommand(command: Command, statements: string[], effect: number): void {
     if (!hasText(command) && !isStatementClose(command) && !("pingResponse" in command)) this.#failByStray("changeUser or reset");
-    if (statements.some((statement) => /^XA\b/i.test(statement))) this.#failByStray("an XA statement");
-    if (this.#delegate && statements.some(endsTransaction)) this.#failByStray(strayEnd);
+    if (effect === text.XA) this.#failByStray("an XA statement");
+    if (this.#delegate && effect === text.ENDS) this.#failByStray(strayEnd);
     if (this.#xa || this.#delegate) return;
-    if (statements.some(mayCommit)) this.#state.failWithoutName("run a statement that might commit");
+    if (effect > text.PLAIN) this.#state.failWithoutName("run a statement that might commit");
     this.#mayHaveCommitted ||= statements.some(mayHideStatement);
   }
 
@@ -471,7 +476,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   /** Returns the error for the program, which can react before `#checkResult` has run. */
   #recordError(error: Error, statements: string[]): Error {
     const [state, number] = [this.#state, errorNumber(error)];
-    if (!statements.some(mayCommit)) this.#checkHiddenDeadlock(error);
+    if (findEffect(statements) === text.PLAIN) this.#checkHiddenDeadlock(error);
     if (number === text.WRONG_XA_STATE) this.#failByStray(strayEnd);
     if (number === text.IN_TRANSACTION) state.failWithAdvice(this.#barrier ? otherLevel : lateMode);
     const result = state.copyFailure() ?? error;
@@ -494,6 +499,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
       if (commands.some((command) => command?.tag === "ROLLBACK")) throw error;
       if (await this.#session.tryRun(text.CHECK_IDLE, text.IN_TRANSACTION).catch(() => true)) throw error;
       this.#mayBeRolledBack = false;
+      await this.#state.watch(this.resource, this.#bulk.check(this.#session, error));
     }
     if (!this.#state.policy.ignoresSavepoints) for (const command of commands) this.#savepoints.record(error ? undefined : command);
   }

@@ -17,7 +17,7 @@ import { allowsSeveralStatements, errorNumber, serverStatus } from "./mysql2.js"
 import type { Connection } from "./mysql2.js";
 import { createError } from "./server.js";
 import type { Session } from "./session.js";
-import { mayHideCommit, mayHideStatement } from "./text.js";
+import { mayHideStatement } from "./text.js";
 import { NamedBranch, OrdinaryTransaction } from "./transactions.js";
 
 const lostGuard = "the server has ended the transaction, for a ROLLBACK or a caught deadlock in a stored procedure";
@@ -67,8 +67,8 @@ export class DelegateTransaction extends OrdinaryTransaction {
   }
 
   /** Comes before each command of the program. Reports whether it has replaced a needed result, and throws if the transaction has ended. */
-  async watchStatements(statements: string[], connection: Connection): Promise<boolean> {
-    if (statements.some(mayHideCommit) || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
+  async watchStatements(statements: string[], effect: number, connection: Connection): Promise<boolean> {
+    if (effect >= text.HIDES || (allowsSeveralStatements(connection) && statements.some(mayHideStatement))) {
       if (this.#countBefore !== undefined) return false;
       await this.session.tryRun(text.SET_CALL_GUARD, text.NO_SAVEPOINTS);
       this.#countBefore = await this.session.countCommits();

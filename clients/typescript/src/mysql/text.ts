@@ -2,32 +2,54 @@
 import { splitStatements } from "../base/scanner.js";
 import type { Token } from "../base/scanner.js";
 import type { SavepointCommand } from "../core/savepoints.js";
-import { PLAIN_WORDS } from "./branch-sql.js";
+import * as sql from "./branch-sql.js";
 
+const [prefix, conditional] = [compilePattern(sql.PREFIX), compilePattern(sql.CONDITIONAL)];
+const rules = sql.RULES.map(([effect, pattern]) => ({ effect, pattern: compilePattern(pattern) }));
+const [skippedByMariaDb, skippedByMysql] = [new RegExp(sql.SKIPPED_BY_MARIADB, "g"), new RegExp(sql.SKIPPED_BY_MYSQL, "g")];
 const simpleStart = /^\s*(?:SELECT|INSERT|UPDATE|DELETE)\b/i;
-const plainStart = new RegExp(`^[(\\s]*(?:${PLAIN_WORDS})\\b`, "i");
+const keptQuote = /^(?:`|"\w+"$)/;
 const savepoint = /^(SAVEPOINT|RELEASE|ROLLBACK(?=(?:\s+WORK)?\s+TO\b))\b/i;
 const savepointName = /[^`"]+(?=[`"]$)|[^\s`"]+$/;
 // The search for the name takes quadratic time, so it sees only the end of the statement.
 const maxNameLength = 1024;
 const autocommit = /^\s*SET\s+(?:(?:SESSION|LOCAL)\s+|@@(?:SESSION\.|LOCAL\.)?)?autocommit\s*:?=\s*(?:(1|ON|'ON'|TRUE)|0|OFF|'OFF'|FALSE)[\s;]*$/i;
-// The manuals of both servers list the statements that commit implicitly.
-const endingStart = new RegExp(
-  String.raw`^(?:COMMIT|ROLLBACK|BEGIN(?!\s+NOT\b)|START|STOP|XA|LOCK|CREATE|ALTER|DROP|RENAME|TRUNCATE|IMPORT|GRANT|REVOKE|CHECK|OPTIMIZE|` +
-    String.raw`REPAIR|ANALYZE\s+(?:TABLES?|LOCAL|NO_WRITE_TO_BINLOG)|FLUSH|RESET|(?:UN)?INSTALL|CACHE|LOAD\s+INDEX|CHANGE|BACKUP|SHUTDOWN|` +
-    String.raw`SET\s+(?:PASSWORD|DEFAULT\s+ROLE))\b`,
-  "i",
-);
-const autocommitAssignment = /(?<![\w$@])(?:@@)?autocommit[`"]?\s*:?=/i;
-const temporaryStart = /^(?:(?:CREATE(?:\s+OR\s+REPLACE)?|DROP)\s+TEMPORARY\s+TABLES?|DROP\s+PREPARE)\b/i;
-// These statements run no other statement. MariaDB's SET STATEMENT does.
-const directStart = /^(?:SET(?!\s+STATEMENT\b)|USE|PREPARE|DEALLOCATE|GET|LOAD)\b/i;
 // The content of an executable comment counts as SQL.
-const delimiter = /[;'"`]|\/\*M?!\d*|\/\*.*?(?:\*\/|$)|(?:#|--(?=\s))[^\n]*|$/gs;
+const delimiter = /[;'"`]|\/\*M?!\d*|\*\/(?!\*)|\/\*.*?(?:\*\/|$)|(?:#|--(?=\s))[^\n]*|$/gs;
+
+/** Takes a generated pattern. */
+export function compilePattern(pattern: string): RegExp {
+  return new RegExp(`^(?:${pattern})`, "is");
+}
 
 /** Returns the statements of a text. Comments are removed wherever they could hide the kind of a statement. */
-export function split(text: string): string[] {
-  return simpleStart.test(text) && !text.includes(";") ? [text] : [...splitStatements(text, findToken)];
+export function split(text: string, isMariaDb?: boolean): string[] {
+  if (simpleStart.test(text) && !text.includes(";")) return [text];
+  return [...splitStatements(isMariaDb === undefined ? text : text.replace(isMariaDb ? skippedByMariaDb : skippedByMysql, "/* "), findToken)];
+}
+
+/** Returns the greatest effect of the statements, such as `sql.ENDS`. */
+export function findEffect(statements: string[]): number {
+  let [greatest, limit] = [sql.PLAIN, sql.XA] as [number, number];
+  for (const statement of statements.map(normalize)) {
+    const effect = rules.find(({ pattern }) => pattern.test(statement))?.effect ?? sql.HIDES;
+    greatest = Math.max(greatest, Math.min(effect, limit));
+    if (conditional.test(statement)) limit = sql.CALLS;
+  }
+  return greatest;
+}
+
+/** Returns a statement as the generated patterns expect it: without its prefix, and without literals that could mislead them. */
+export function normalize(statement: string): string {
+  if (simpleStart.test(statement)) return statement;
+  let result = "";
+  for (let at = 0; at < statement.length; ) {
+    const { start, end } = findToken(statement, at);
+    const token = statement.slice(start, end);
+    result += statement.slice(at, start) + (token === "" || keptQuote.test(token) ? token : "''");
+    at = end;
+  }
+  return result.replace(prefix, "");
 }
 
 export function findToken(text: string, at: number): Token {
@@ -63,21 +85,6 @@ export function maySetIsolation(statement: string): boolean {
 export function parseAutocommit(text: string): boolean | undefined {
   const match = autocommit.exec(text);
   return match ? match[1] !== undefined : undefined;
-}
-
-export function mayCommit(statement: string): boolean {
-  return !plainStart.test(statement) && !parseSavepoint(statement);
-}
-
-/** Reports whether the text of a statement shows that it ends an ordinary transaction. */
-export function endsTransaction(statement: string): boolean {
-  if (!mayCommit(statement) || temporaryStart.test(statement)) return false;
-  return endingStart.test(statement) || (/^SET\b/i.test(statement) && autocommitAssignment.test(statement));
-}
-
-/** Reports whether a statement may end the transaction although its text does not show that, as a CALL may. */
-export function mayHideCommit(statement: string): boolean {
-  return mayCommit(statement) && !temporaryStart.test(statement) && !directStart.test(statement);
 }
 
 /** With NO_BACKSLASH_ESCAPES, a text can hide a second statement from `split`. */

@@ -164,11 +164,6 @@ const (
 	CheckCallGuard = `RELEASE SAVEPOINT gavel_call`
 )
 
-// PlainWords start the statements that cannot commit, separated by "|". ROLLBACK TO is also such a
-// statement.
-const PlainWords = "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|" +
-	"DESCRIBE|DESC|SAVEPOINT|RELEASE"
-
 // Constant is a value that every client gets under the same name.
 type Constant[T any] struct {
 	// Name is in upper case, with underscores.
@@ -178,7 +173,7 @@ type Constant[T any] struct {
 	Doc string
 }
 
-// Texts returns the clients' statements and keywords.
+// Texts returns the clients' statements.
 func Texts() []Constant[string] {
 	return []Constant[string]{
 		{"CHECK_IDLE", CheckIdle, "Fails with IN_TRANSACTION if a transaction is open. " +
@@ -213,7 +208,6 @@ func Texts() []Constant[string] {
 		{"KILL_SESSION", KillSession, "Takes server_id, session and the mark of the server's " +
 			"run. It fails with UNKNOWN_SESSION at another server, and after a restart."},
 		{"COUNT_ENDS", CountEnds, "Counts statements that XA refuses, even within a procedure."},
-		{"PLAIN_WORDS", PlainWords, "The first words of statements that cannot commit."},
 	}
 }
 

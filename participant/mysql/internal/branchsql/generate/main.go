@@ -36,6 +36,8 @@ type syntax struct {
 	comment func(lines []string) string
 	// text, number and set are the formats of declarations. Each takes a name and a value.
 	text, number, set string
+	// rules is the format of the table of effects, and rule is the format of one of its rows.
+	rules, rule string
 	// plus joins the literals of a long text.
 	plus string
 	// unused names the constants that the file omits, because its client does not use them.
@@ -44,13 +46,16 @@ type syntax struct {
 
 var syntaxes = []syntax{{
 	path: "clients/java/client/src/main/mysql/io/github/gaveltx/MysqlSql.java",
-	start: "// " + header + "\npackage io.github.gaveltx;\n\nimport java.util.Set;\n\n/** " +
+	start: "// " + header + "\npackage io.github.gaveltx;\n\nimport java.util.List;\n" +
+		"import java.util.Map;\nimport java.util.Set;\n\n/** " +
 		summary + " */\nfinal class MysqlSql {\n  private MysqlSql() {}\n",
 	end:     "}\n",
 	comment: func(lines []string) string { return formatBlockComment("  ", lines) },
 	text:    "  static final String %s =\n      %s;",
 	number:  "  static final int %s = %s;",
 	set:     "  static final Set<Integer> %s = Set.of(%s);",
+	rules:   "  static final List<Map.Entry<Integer, String>> %s = List.of(\n%s);",
+	rule:    "      Map.entry(%s, %s)",
 	plus:    "\n      + ",
 	unused:  []string{"KILL_SESSION", "DUPLICATE_XID", "UNKNOWN_SESSION", "BAD_SETTINGS"},
 }, {
@@ -60,6 +65,8 @@ var syntaxes = []syntax{{
 	text:    "export const %s =\n  %s;",
 	number:  "export const %s = %s;",
 	set:     "export const %s = [%s];",
+	rules:   "export const %s: [number, string][] = [\n%s,\n];",
+	rule:    "  [%s, %s]",
 	plus:    " +\n  ",
 	unused:  []string{"DUPLICATE_XID"},
 }, {
@@ -69,6 +76,8 @@ var syntaxes = []syntax{{
 	text:    "%s = (\n    %s\n)",
 	number:  "%s = %s",
 	set:     "%s = {%s}",
+	rules:   "%s = [\n%s,\n]",
+	rule:    "    (%s, %s)",
 	plus:    "\n    ",
 	unused:  []string{"DUPLICATE_XID", "UNKNOWN_SESSION"},
 }}
@@ -85,25 +94,40 @@ func (s syntax) renderFile() string {
 		}
 		fmt.Fprintf(&b, "\n%s\n"+format+"\n", s.comment(lines), name, value)
 	}
-	for _, c := range branchsql.Texts() {
+	for _, c := range slices.Concat(branchsql.Texts(), branchsql.Patterns(), branchsql.BulkTexts()) {
 		value, prefix := c.Value, ""
 		if rest, ok := strings.CutPrefix(value, branchsql.ReadServer); ok && rest != "" {
 			value, prefix = rest, "READ_SERVER + "
 		}
-		lines := splitLines(value)
-		for i, line := range lines {
-			lines[i] = strconv.Quote(line)
-		}
-		declare(c.Doc, s.text, c.Name, prefix+strings.Join(lines, s.plus))
+		declare(c.Doc, s.text, c.Name, prefix+s.quoteText(value))
 	}
 	for _, c := range branchsql.Numbers() {
 		declare(c.Doc, s.number, c.Name, strconv.Itoa(c.Value))
 	}
-	for _, c := range branchsql.Classes() {
+	for _, c := range slices.Concat(branchsql.Classes(), branchsql.BulkClasses()) {
 		list := strings.ReplaceAll(strings.Trim(fmt.Sprint(c.Value), "[]"), " ", ", ")
 		declare(c.Doc, s.set, c.Name, list)
 	}
+	names := map[branchsql.Effect]string{}
+	for _, c := range branchsql.Effects() {
+		names[c.Value] = c.Name
+		declare(c.Doc, s.number, c.Name, strconv.Itoa(int(c.Value)))
+	}
+	var rules []string
+	for _, r := range branchsql.Rules() {
+		rules = append(rules, fmt.Sprintf(s.rule, names[r.Effect], s.quoteText(r.Pattern)))
+	}
+	declare("The first pattern that matches a statement after its PREFIX gives the effect.",
+		s.rules, "RULES", strings.Join(rules, ",\n"))
 	return s.start + b.String() + s.end
+}
+
+func (s syntax) quoteText(text string) string {
+	lines := splitLines(text)
+	for i, line := range lines {
+		lines[i] = strconv.Quote(line)
+	}
+	return strings.Join(lines, s.plus)
 }
 
 func formatBlockComment(indent string, lines []string) string {

@@ -113,36 +113,35 @@ final class DelegateBranch extends OrdinaryBranch {
     isInFramework = true;
   }
 
-  /** Reports whether the transaction must behave as it does without gavel. */
-  private boolean isUnchecked() {
+  @Override
+  boolean isUnchecked() {
     return isInFramework && isAlone;
   }
 
   @Override
-  void admitText(String text) throws SQLException {
+  void admitText(MysqlText text) throws SQLException {
     if (firstError != null) {
       return; // The text will not be sent.
     }
-    if (!isUnchecked() && MysqlText.endsTransaction(text)) {
+    if (!isUnchecked() && text.effect == MysqlSql.ENDS) {
       throw failByStray("COMMIT, ROLLBACK or a statement that commits implicitly (such as CREATE, "
           + "TRUNCATE or LOCK TABLES)", null);
     }
-    mayHaveCommitted |= !needsWatch(text)
-        && (!MysqlText.keepsTransaction(text) || MysqlText.mayHaveSecondStatement(text));
+    mayHaveCommitted |= !needsWatch(text) && (text.effect > MysqlSql.KEEPS || text.isAmbiguous);
   }
 
   /** The check would drop a savepoint of the text. */
-  private boolean needsWatch(String text) {
-    return !isUnchecked() && (MysqlText.mayCall(text) || MysqlText.mayHaveSecondStatement(text))
-        && !MysqlText.mentionsSavepoint(text);
+  private boolean needsWatch(MysqlText text) {
+    return !isUnchecked() && (text.effect >= MysqlSql.HIDES || text.isAmbiguous)
+        && !text.mentionsSavepoint();
   }
 
   /** The client's statements would replace a value such as ROW_COUNT(), so none precedes it. */
   @Override
-  void watchProcedures(List<String> texts) throws SQLException {
+  void watchProcedures(List<MysqlText> texts) throws SQLException {
     if (texts.stream().noneMatch(this::needsWatch)) {
       if (countsBeforeCall != null && texts.stream().noneMatch(
-          text -> MysqlText.mayReadLastResult(text) || MysqlText.mayReadDiagnostics(text))) {
+          text -> text.mayReadLastResult() || text.mayReadDiagnostics())) {
         checkCalls();
       }
     } else if (countsBeforeCall == null) {
@@ -207,6 +206,7 @@ final class DelegateBranch extends OrdinaryBranch {
   @Override
   void leaveOnePhase() throws SQLException {
     isAlone = false;
+    failIfUndone();
     checkNoFailure();
   }
 

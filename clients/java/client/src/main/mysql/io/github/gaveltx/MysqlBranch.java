@@ -4,6 +4,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -41,6 +42,9 @@ abstract class MysqlBranch extends Branch {
 
   /** It is null until the first statement that may call a procedure. */
   private Map<String, String> boundariesBeforeCall;
+  private final BulkInserts bulk = new BulkInserts();
+  /** An error may have undone earlier statements, although the transaction is still open. */
+  private SQLException undoError;
   private final long joinedAt = System.nanoTime();
   private final PoolStalls poolStalls;
   /** It is null unless the driver replays transactions. */
@@ -241,20 +245,30 @@ abstract class MysqlBranch extends Branch {
   }
 
   @Override
-  <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
-    if (texts.stream().anyMatch(MysqlText::isXa)) {
-      throw failByStray("an XA statement", null);
+  <T> T runStatement(List<String> sources, Call<T> call) throws SQLException {
+    List<MysqlText> texts = new ArrayList<>();
+    for (String source : sources) {
+      MysqlText text = new MysqlText(source, isMariaDb(), source.contains(";")
+          && source.contains("\\") && session.mayHaveStatus(MysqlSession.NO_BACKSLASH_ESCAPES));
+      if (text.effect == MysqlSql.XA) {
+        throw failByStray("an XA statement", null);
+      }
+      admitText(text);
+      texts.add(text);
     }
     SQLException earlier = firstError;
     if (earlier != null && isFatal(earlier)) {
       throw failBy(earlier);
     }
-    if (earlier != null && (texts.isEmpty() || !MysqlText.isRollbackToSavepoint(texts.get(0)))) {
+    if (earlier != null && (texts.isEmpty() || !texts.get(0).isRollbackToSavepoint())) {
       throw new SQLException("an earlier statement at " + slot.resource() + " has failed: roll "
           + "back to a savepoint, or end the transaction", "25P02", earlier);
     }
     try {
       watchProcedures(texts);
+      if (isNative && isMariaDb()) {
+        bulk.record(texts);
+      }
       T result = call.run();
       firstError = null;
       return result;
@@ -267,8 +281,22 @@ abstract class MysqlBranch extends Branch {
     }
   }
 
+  /** Refuses a text of the program, or records whether it may commit. XA needs neither. */
+  void admitText(MysqlText text) throws SQLException {}
+
+  /** Reports whether the transaction must behave as it does without gavel. */
+  boolean isUnchecked() {
+    return false;
+  }
+
+  /** An ordinary transaction does not identify its server. The drivers cache the version. */
+  private boolean isMariaDb() throws SQLException {
+    return session.server() != null ? session.server().isMariaDb()
+        : connection.getMetaData().getDatabaseProductVersion().contains("MariaDB");
+  }
+
   /** Precedes each statement of the program, so a later check can see what a procedure has run. */
-  void watchProcedures(List<String> texts) throws SQLException {
+  void watchProcedures(List<MysqlText> texts) throws SQLException {
     // The count would change an argument such as ROW_COUNT().
     if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
         && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
@@ -319,8 +347,22 @@ abstract class MysqlBranch extends Branch {
     if (!isNative || !hasSurvived(error) || mayHaveReplayed(error)) {
       firstError = error;
       transaction.recordError(this, error);
+    } else if (undoError == null) {
+      try {
+        bulk.check(session, error);
+      } catch (SQLException e) {
+        undoError = e;
+        failIfUndone();
+      }
     }
     return error;
+  }
+
+  void failIfUndone() {
+    if (undoError != null && firstError == null && !isUnchecked()) {
+      firstError = undoError;
+      transaction.recordError(this, undoError);
+    }
   }
 
   /** The error may come from a replayed statement. The driver has skipped the later ones then. */

@@ -19,6 +19,7 @@ final class MysqlSession {
   /** Flags of the server's status. */
   static final int IN_TRANSACTION = 1;
   static final int AUTOCOMMIT = 2;
+  static final int NO_BACKSLASH_ESCAPES = 512;
 
   /** How the first branch of a transaction may run on the connection. */
   private enum Mode { UNKNOWN, XA, DELEGATE }

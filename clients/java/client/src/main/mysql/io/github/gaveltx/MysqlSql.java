@@ -1,6 +1,8 @@
 // Code generated from participant/mysql/internal/branchsql. DO NOT EDIT.
 package io.github.gaveltx;
 
+import java.util.List;
+import java.util.Map;
 import java.util.Set;
 
 /** The SQL, the error numbers and the limits of a branch at MySQL and MariaDB. */
@@ -155,10 +157,84 @@ final class MysqlSql {
       + "uninstall).*)$' AND Variable_name NOT RLIKE 'temporary' /*!80029 AND "
       + "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */";
 
-  /** The first words of statements that cannot commit. */
-  static final String PLAIN_WORDS =
-      "SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
-      + "SAVEPOINT|RELEASE";
+  /**
+   * Starts a comment that only MySQL executes, or no server. It is case-sensitive, and
+   * matches anywhere.
+   */
+  static final String SKIPPED_BY_MARIADB =
+      "/\\*(?:!(?:5[7-9]|[6-9]\\d)\\d{3}|M?![2-9]\\d{5})";
+
+  /** Is SKIPPED_BY_MARIADB for MySQL. */
+  static final String SKIPPED_BY_MYSQL =
+      "/\\*(?:M!|!99999)";
+
+  /** Precedes the first keyword. SET STATEMENT can run any statement. */
+  static final String PREFIX =
+      "[(\\s]*(?:SET\\s+STATEMENT\\b.*?\\bFOR\\b[(\\s]*)*";
+
+  /** The statements after this statement may never run, so their effect is at most CALLS. */
+  static final String CONDITIONAL =
+      "(?:BEGIN\\s+(?:NOT\\s+ATOMIC\\s+)?)?(?:IF|CASE|WHILE|FOR)\\b";
+
+  /** Rolls back to a savepoint. */
+  static final String ROLLBACK_TO =
+      "ROLLBACK\\s+(?:WORK\\s+)?TO\\b";
+
+  /**
+   * Matches a statement that can begin or continue a bulk insert. The group is its target.
+   * Without the group, and for a text with at least the effect HIDES, the target is
+   * UNKNOWN_TARGET.
+   */
+  static final String BULK_TARGET =
+      "(?:INSERT|LOAD)\\b(?:[^(]*?\\bINTO\\b\\s*(?:TABLE\\b\\s*)?((?:`[^`'\"\\\\.]+`|\"\\w+\"|"
+      + "[^\\s`'\"\\\\.(/]+)(?:\\.(?:`[^`'\"\\\\.]+`|\"\\w+\"|[^\\s`'\"\\\\.(/]+))?)(?:\\s*\\(|\\s+\\w|\\s*$))?";
+
+  /** Stands for all tables of the current database. */
+  static final String UNKNOWN_TARGET =
+      "<unknown>";
+
+  /** A transaction with only such statements has no work that an error could undo. */
+  static final String WRITES_NOTHING =
+      "(?:SET|SAVEPOINT)\\b";
+
+  /** CHECK_NO_BULK proves nothing for this statement. */
+  static final String OVERRIDES_CHECKS =
+      "SET\\s+STATEMENT\\b.*\\b(?:unique|foreign_key)_checks\\b";
+
+  /** Fails with CHECK_FAILED if the session allows bulk inserts. */
+  static final String CHECK_NO_BULK =
+      "IF 0 /*M!100600 OR NOT (@@unique_checks OR @@foreign_key_checks) */ THEN SIGNAL "
+      + "SQLSTATE '22003' SET MYSQL_ERRNO = 1690; END IF";
+
+  /**
+   * Takes a target, and the number of rows written since the error. Fails with CHECK_FAILED
+   * if the table, one of its partitions, or a table that its triggers name has no other
+   * rows.
+   */
+  static final String CHECK_FILLED =
+      "BEGIN NOT ATOMIC DECLARE path, db, name VARCHAR(255) CHARSET utf8mb3 COLLATE "
+      + "utf8mb3_general_ci DEFAULT REPLACE(REPLACE('$1', '`', SPACE(0)), '\"', SPACE(0)); "
+      + "DECLARE code LONGTEXT CHARSET utf8mb3 COLLATE utf8mb3_general_ci; SET db = "
+      + "IF(LOCATE('.', path), SUBSTRING_INDEX(path, '.', 1), DATABASE()), name = "
+      + "SUBSTRING_INDEX(path, '.', -1); SET code = IF(name = '<unknown>', name, (SELECT "
+      + "GROUP_CONCAT(IF(LENGTH(action_statement), action_statement, '<unknown>')) FROM "
+      + "information_schema.triggers WHERE event_object_schema = db AND event_object_table = "
+      + "name AND event_manipulation = 'INSERT')); FOR t IN (SELECT table_name, "
+      + "COALESCE(subpartition_name, partition_name) AS part FROM information_schema.partitions "
+      + "WHERE table_schema = db AND table_name = name UNION ALL SELECT table_name, NULL FROM "
+      + "information_schema.tables WHERE table_schema = db AND table_name = name AND table_type "
+      + "= 'VIEW' UNION ALL SELECT table_name, NULL FROM information_schema.tables WHERE code IS "
+      + "NOT NULL AND table_schema = db AND engine = 'InnoDB' AND (LOCATE('<unknown>', code) OR "
+      + "LOCATE(table_name, code))) DO EXECUTE IMMEDIATE CONCAT('IF (SELECT 1 FROM `', "
+      + "REPLACE(db, '`', '``'), '`.`', REPLACE(t.table_name, '`', '``'), IF(t.part IS NULL, "
+      + "'`', CONCAT('` PARTITION (`', REPLACE(t.part, '`', '``'), '`)')), ' LIMIT $2, 1) IS "
+      + "NULL THEN SIGNAL SQLSTATE ''22003'' SET MYSQL_ERRNO = 1690; END IF'); END FOR; END";
+
+  /** Is the message after CHECK_FILLED has failed. */
+  static final String BULK_UNDONE =
+      "MariaDB may have undone earlier statements of the transaction, as it does after an "
+      + "error while an empty table is filled with unique_checks and foreign_key_checks off: "
+      + "leave unique_checks on";
 
   /** The formatID of gavel's XIDs. */
   static final int XID_FORMAT = 1196837937;
@@ -226,4 +302,47 @@ final class MysqlSql {
    * IN_TRANSACTION.
    */
   static final Set<Integer> FATAL = Set.of(1020, 1053, 1206, 1213, 1317, 1402, 1613, 1614, 1927);
+
+  /**
+   * InnoDB has not seen the row, so only a bulk insert of an earlier statement can be
+   * undone.
+   */
+  static final Set<Integer> BAD_ROWS = Set.of(1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025);
+
+  /** The statement cannot commit, and may run without a branch name. */
+  static final int PLAIN = 0;
+
+  /** The statement cannot commit, but may change its session. */
+  static final int KEEPS = 1;
+
+  /** The text does not show whether the statement commits. */
+  static final int HIDES = 2;
+
+  /** Is HIDES for a statement that may run a handler for errors. */
+  static final int CALLS = 3;
+
+  /** The statement commits or rolls back. XA refuses it. */
+  static final int ENDS = 4;
+
+  /** The statement could end even an XA branch. */
+  static final int XA = 5;
+
+  /** The first pattern that matches a statement after its PREFIX gives the effect. */
+  static final List<Map.Entry<Integer, String>> RULES = List.of(
+      Map.entry(PLAIN, "(?:SELECT|INSERT|UPDATE|DELETE|REPLACE|WITH|VALUES|TABLE|DO|SHOW|EXPLAIN|DESCRIBE|DESC|"
+      + "SAVEPOINT|RELEASE)\\b|ROLLBACK\\s+(?:WORK\\s+)?TO\\b"),
+      Map.entry(PLAIN, "SET foreign_key_checks=[01]$"),
+      Map.entry(ENDS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=.*\\bautocommit[`\"]?\\s*:?="),
+      Map.entry(KEEPS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=\\s*(?:0|OFF|FALSE)\\s*(?:,|$)"),
+      Map.entry(ENDS, "SET(?:\\b.*(?:[^\\w$@`\"]|@@))?[`\"]?autocommit[`\"]?\\s*:?=|SET\\s+(?:PASSWORD|"
+      + "DEFAULT\\s+ROLE)\\b"),
+      Map.entry(KEEPS, "(?:SET|USE|PREPARE|DEALLOCATE|DROP\\s+PREPARE|GET|SIGNAL|KILL|HELP|LOAD\\s+(?:DATA|XML)|"
+      + "DROP\\s+TEMPORARY|CREATE\\s+(?:OR\\s+REPLACE\\s+)?TEMPORARY\\s+TABLE)\\b"),
+      Map.entry(ENDS, "BEGIN(?:\\s+WORK)?$|(?:COMMIT|ROLLBACK|START|STOP|LOCK|CREATE|ALTER|DROP|RENAME|TRUNCATE|"
+      + "IMPORT|GRANT|REVOKE|CHECK|OPTIMIZE|REPAIR|FLUSH|RESET|INSTALL|UNINSTALL|"
+      + "ANALYZE\\s+(?:(?:LOCAL|NO_WRITE_TO_BINLOG)\\s+)?TABLES?|CACHE|LOAD\\s+INDEX|CHANGE|BACKUP|"
+      + "SHUTDOWN)\\b"),
+      Map.entry(XA, "XA\\b"),
+      Map.entry(CALLS, ".*\\b(?:CALL|EXECUTE|BEGIN)\\b"),
+      Map.entry(HIDES, ""));
 }

@@ -1,120 +1,146 @@
 package io.github.gaveltx;
 
-import java.util.BitSet;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Classifies the program's SQL for MySQL and MariaDB, in linear time and without recursion. */
+/** A text of the program for MySQL or MariaDB. The Go package branchsql explains the scan. */
 final class MysqlText {
-  /** The space and the comments before the first word of a statement. */
-  private static final String START = "(?is)(?:\\s++|/\\*.*?\\*/|(?:#|--\\s)[^\\n]*+)*+";
-  private static final Pattern XA = Pattern.compile(START + "XA\\b");
-  private static final Pattern ROLLBACK_TO =
-      Pattern.compile(START + "ROLLBACK\\s+(?:WORK\\s+)?TO\\b");
-  private static final Pattern PLAIN =
-      Pattern.compile(START + "[(\\s]*+(?:" + MysqlSql.PLAIN_WORDS + ")\\b");
-  private static final String TEMPORARY = "\\s++(?:OR\\s++REPLACE\\s++)?TEMPORARY\\b";
-  private static final Pattern ENDING = Pattern.compile(START + "(?:ALTER|BACKUP|CACHE|CHANGE|CHECK"
-      + "|COMMIT|FLUSH|GRANT|INSTALL|LOCK|OPTIMIZE|RENAME|REPAIR|RESET|REVOKE|START|STOP|TRUNCATE"
-      + "|UNINSTALL|ANALYZE\\s++(?:\\w++\\s++)?TABLES?|BEGIN(?!\\s++NOT\\b)|LOAD\\s++INDEX"
-      + "|ROLLBACK(?!\\s++(?:WORK\\s++)?TO\\b)|SET\\s++PASSWORD"
-      + "|(?:CREATE|DROP)(?!" + TEMPORARY + "|\\s++PREPARE\\b))\\b");
-  private static final Pattern SET =
-      Pattern.compile(START + "SET\\b(?!\\s++(?:PASSWORD|STATEMENT|DEFAULT)\\b)");
-  /** A single "@" marks a user variable. */
-  private static final Pattern AUTOCOMMIT =
-      Pattern.compile("(?i)autocommit(?<!\\wautocommit|[^@]@autocommit)`?\\s*+:?=");
-  private static final Pattern HARMLESS = Pattern.compile(START + "(?:(?:CREATE|DROP)" + TEMPORARY
-      + "|(?:USE|PREPARE|DEALLOCATE|GET|LOAD\\s++(?:DATA|XML))\\b)");
-  private static final Pattern DIAGNOSTICS = Pattern.compile(START + "(?:SHOW|GET)\\b");
+  private static final Pattern PREFIX = compile(MysqlSql.PREFIX);
+  private static final Pattern CONDITIONAL = compile(MysqlSql.CONDITIONAL);
+  private static final Pattern ROLLBACK_TO = compile(MysqlSql.ROLLBACK_TO);
+  private static final List<Map.Entry<Integer, Pattern>> RULES = MysqlSql.RULES.stream()
+      .map(rule -> Map.entry(rule.getKey(), compile(rule.getValue()))).toList();
+  private static final Pattern SKIPPED_BY_MARIADB = Pattern.compile(MysqlSql.SKIPPED_BY_MARIADB);
+  private static final Pattern SKIPPED_BY_MYSQL = Pattern.compile(MysqlSql.SKIPPED_BY_MYSQL);
+  /** A comment, or a mark around an executable comment, whose content counts as SQL. */
+  private static final Pattern COMMENT =
+      Pattern.compile("(?s)/\\*M?!\\d*|\\*/(?!\\*)|/\\*.*?(?:\\*/|\\z)|(?:#|--(?=\\s))[^\\n]*");
+  private static final Pattern KEPT_QUOTE = Pattern.compile("`|\"\\w+\"");
+  private static final Pattern DIAGNOSTICS = compile("(?:SHOW|GET)\\b");
   private static final Pattern SAVEPOINT = Pattern.compile("(?i)\\bSAVEPOINT\\s");
-  private static final Pattern SECOND_STATEMENT = Pattern.compile(";\\s*+\\S");
-  private static final Pattern CALL = Pattern.compile("(?i)(?:CALL|EXECUTE|BEGIN)\\b");
   private static final Pattern LAST_RESULT =
       Pattern.compile("(?i)(?:FOUND_ROWS|ROW_COUNT)\\s*+\\(|@@(?:SESSION\\.)?WARNING_COUNT");
+  /** The length after which the rest of a plain statement is not copied. */
+  private static final int MAX_PLAIN_HEAD = 1024;
 
-  private MysqlText() {}
+  /** They have no comments and no literals. */
+  final List<String> statements = new ArrayList<>();
+  /** The greatest effect, such as {@link MysqlSql#ENDS}. */
+  final int effect;
+  /** The server may split the text differently, so only the first statement has counted. */
+  final boolean isAmbiguous;
+  private final String text;
 
-  static boolean isXa(String text) {
-    return XA.matcher(text).lookingAt();
+  MysqlText(String text, boolean isMariaDb, boolean isAmbiguous) {
+    Pattern skipped = isMariaDb ? SKIPPED_BY_MARIADB : SKIPPED_BY_MYSQL;
+    this.text = text.contains("/*") ? skipped.matcher(text).replaceAll("/* ") : text;
+    this.isAmbiguous = isAmbiguous;
+    for (int at = 0; at < this.text.length(); ) {
+      at = addStatement(at) + 1;
+    }
+    int greatest = MysqlSql.PLAIN;
+    int limit = MysqlSql.XA;
+    for (String statement : statements) {
+      greatest = Math.max(greatest, Math.min(findEffect(statement), limit));
+      if (isAmbiguous) {
+        break;
+      }
+      if (greatest >= MysqlSql.HIDES && CONDITIONAL.matcher(trimPrefix(statement)).lookingAt()) {
+        limit = MysqlSql.CALLS;
+      }
+    }
+    this.effect = greatest;
   }
 
-  static boolean isRollbackToSavepoint(String text) {
-    return ROLLBACK_TO.matcher(text).lookingAt();
+  /** Takes a generated pattern. */
+  static Pattern compile(String pattern) {
+    return Pattern.compile(pattern, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
   }
 
-  /** Reports whether the first statement cannot commit. */
-  static boolean isPlain(String text) {
-    return PLAIN.matcher(text).lookingAt() || isRollbackToSavepoint(text);
+  static String trimPrefix(String statement) {
+    Matcher prefix = PREFIX.matcher(statement);
+    return prefix.lookingAt() ? statement.substring(prefix.end()) : statement;
   }
 
-  /** Reports whether the first statement is known to commit or to end the transaction. */
-  static boolean endsTransaction(String text) {
-    return ENDING.matcher(text).lookingAt()
-        || SET.matcher(text).lookingAt() && setsAutoCommit(text);
+  boolean isRollbackToSavepoint() {
+    return startsWith(ROLLBACK_TO);
   }
 
-  /** Is like {@link #isPlain}, and also knows statements such as SET and temporary-table DDL. */
-  static boolean keepsTransaction(String text) {
-    return isPlain(text) || HARMLESS.matcher(text).lookingAt()
-        || SET.matcher(text).lookingAt() && !setsAutoCommit(text);
+  /** Reports whether the text may run a handler for errors. */
+  boolean mayCall() {
+    return effect == MysqlSql.CALLS || isAmbiguous;
   }
 
-  static boolean mentionsSavepoint(String text) {
+  boolean mentionsSavepoint() {
     return SAVEPOINT.matcher(text).find();
   }
 
-  static boolean mayReadDiagnostics(String text) {
-    return DIAGNOSTICS.matcher(text).lookingAt();
+  boolean mayReadDiagnostics() {
+    return startsWith(DIAGNOSTICS);
   }
 
-  /** Reports whether any statement of the text may assign autocommit. */
-  private static boolean setsAutoCommit(String text) {
-    return AUTOCOMMIT.matcher(text).find();
-  }
-
-  static boolean mayHaveSecondStatement(String text) {
-    return SECOND_STATEMENT.matcher(text).find();
-  }
-
-  /** Reports whether a text may read a value that each statement of the client would replace. */
-  static boolean mayReadLastResult(String text) {
+  /** Reports whether the text may read a value that each statement of the client would replace. */
+  boolean mayReadLastResult() {
     return LAST_RESULT.matcher(text).find();
   }
 
-  /**
-   * Reports whether a text may run a handler for errors. Quoting depends on the session's sql_mode,
-   * so a statement may start after every semicolon, and after every brace of a JDBC escape.
-   */
-  static boolean mayCall(String text) {
-    Matcher call = CALL.matcher(text);
-    BitSet starts = new BitSet();
-    starts.set(0);
-    // Many possible comments can share one end, which is searched only once.
-    int commentEnd = -1;
-    int lineEnd = -1;
-    for (int at = 0; at < text.length(); at++) {
-      char c = text.charAt(at);
-      if (c == ';' || c == '{' || starts.get(at) && c <= ' ') {
-        starts.set(at + 1);
-      } else if (!starts.get(at)) {
-        continue;
-      } else if (text.startsWith("/*", at)) {
-        commentEnd = commentEnd < at + 2 ? find(text, "*/", at + 2) : commentEnd;
-        starts.set(commentEnd + 2);
-      } else if (c == '#' || text.startsWith("--", at)) {
-        lineEnd = lineEnd < at ? find(text, "\n", at) : lineEnd;
-        starts.set(lineEnd);
-      } else if (call.region(at, text.length()).lookingAt()) {
-        return true;
-      }
-    }
-    return false;
+  private boolean startsWith(Pattern pattern) {
+    return !statements.isEmpty() && pattern.matcher(statements.get(0)).lookingAt();
   }
 
-  /** Returns the length of the text if the mark is missing. */
-  private static int find(String text, String mark, int from) {
-    int at = text.indexOf(mark, from);
-    return at < 0 ? text.length() : at;
+  private static int findEffect(String statement) {
+    String trimmed = trimPrefix(statement);
+    for (Map.Entry<Integer, Pattern> rule : RULES) {
+      if (rule.getValue().matcher(trimmed).lookingAt()) {
+        return rule.getKey();
+      }
+    }
+    return MysqlSql.HIDES;
+  }
+
+  /** Adds the statement that starts at a position, and returns its end. */
+  private int addStatement(int start) {
+    StringBuilder statement = new StringBuilder();
+    Matcher comment = COMMENT.matcher(text);
+    Matcher kept = KEPT_QUOTE.matcher(text);
+    boolean isLong = false;
+    boolean isComplete = false;
+    int at = start;
+    for (int end; at < text.length() && text.charAt(at) != ';'; at = end) {
+      char c = text.charAt(at);
+      boolean isQuote = c == '\'' || c == '"' || c == '`';
+      boolean isComment = "/*#-".indexOf(c) >= 0 && comment.region(at, text.length()).lookingAt();
+      end = isQuote ? skipQuoted(at) : isComment ? comment.end() : at + 1;
+      if (!isLong && statement.length() > MAX_PLAIN_HEAD) {
+        isLong = true;
+        isComplete = findEffect(statement.toString()) == MysqlSql.PLAIN;
+      }
+      if (isComplete) {
+        continue;
+      } else if (isComment) {
+        statement.append(' ');
+      } else if (isQuote && !kept.region(at, end).lookingAt()) {
+        statement.append("''");
+      } else {
+        statement.append(text, at, end);
+      }
+    }
+    String result = statement.toString().strip();
+    if (!result.isEmpty()) {
+      statements.add(result);
+    }
+    return at;
+  }
+
+  private int skipQuoted(int start) {
+    char quote = text.charAt(start);
+    int at = start + 1;
+    while (at < text.length() && text.charAt(at) != quote) {
+      at += text.charAt(at) == '\\' && quote != '`' ? 2 : 1;
+    }
+    return Math.min(at + 1, text.length());
   }
 }

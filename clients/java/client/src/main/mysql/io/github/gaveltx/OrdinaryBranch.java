@@ -1,7 +1,6 @@
 package io.github.gaveltx;
 
 import java.sql.SQLException;
-import java.util.List;
 import java.util.Map;
 
 /**
@@ -29,19 +28,11 @@ class OrdinaryBranch extends MysqlBranch {
   }
 
   @Override
-  <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
-    for (String text : texts) {
-      admitText(text);
-    }
-    return super.runStatement(texts, call);
-  }
-
-  /** Refuses a text of the program, or records whether it may commit. */
-  void admitText(String text) throws SQLException {
-    if (!MysqlText.isPlain(text)) {
+  void admitText(MysqlText text) throws SQLException {
+    if (text.effect > MysqlSql.PLAIN) {
       throw failBy(Reservations.refuseWithoutName("run a statement that might commit"));
     }
-    mayHaveCommitted |= MysqlText.mayHaveSecondStatement(text);
+    mayHaveCommitted |= text.isAmbiguous;
   }
 
   @Override

@@ -30,6 +30,25 @@ class LeadTest {
   }
 
   @Test
+  void mysqlStatementsMatchTheVectors() throws IOException, ReflectiveOperationException {
+    Path file = Path.of(System.getProperty("testdata", "../../testdata"), "mysql_statements.json");
+    List<Json> vectors = Json.parse(Files.readString(file)).list("statements");
+    assertFalse(vectors.isEmpty());
+    for (Json v : vectors) {
+      for (String server : v.has("only") ? List.of(v.text("only")) : List.of("mariadb", "mysql")) {
+        MysqlText text = new MysqlText(v.text("text"), server.equals("mariadb"), false);
+        assertEquals(MysqlSql.class.getDeclaredField(v.text("effect")).getInt(null), text.effect,
+            v.text("text") + " at " + server);
+        if (text.effect <= MysqlSql.KEEPS) {
+          assertEquals(v.has("target") ? v.text("target") : "",
+              String.join("", text.statements.stream().map(BulkInserts::findTarget).toList()),
+              v.text("text"));
+        }
+      }
+    }
+  }
+
+  @Test
   void allocationIsLinearInLocks() {
     assertTrue(measureAllocation(20_000) < 3 * measureAllocation(10_000));
   }

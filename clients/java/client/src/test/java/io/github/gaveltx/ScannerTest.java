@@ -26,59 +26,37 @@ class ScannerTest {
     assertTrue(threads.getCurrentThreadAllocatedBytes() - before < text.length());
   }
 
-  @Test
-  void callsAreFoundAtTheStartOfAStatement() {
-    for (String text : List.of("CALL p()", " {call p()}", "DO 1;\nexecute s", "# a\n-- b\nCALL p",
-        "/* a */ /**/BEGIN NOT ATOMIC END", "DO '{#'; CALL p", "DO ';/*'; /*/ a */ CALL p")) {
-      assertTrue(MysqlText.mayCall(text), text);
-    }
-    for (String text : List.of("", "SELECT\nbegin FROM t", "SELECT /**/ call", "CALLS", "/* CALL",
-        "# CALL", "DO 1; /*/ CALL")) {
-      assertFalse(MysqlText.mayCall(text), text);
-    }
+  private static int findEffect(String text) {
+    return new MysqlText(text, true, false).effect;
   }
 
   @Test
-  void statementsAreClassifiedByTheirEffectOnTheTransaction() {
-    for (String text : List.of("commit", "# a\nBEGIN WORK", "ROLLBACK AND CHAIN", "DROP TABLE t",
-        "CREATE TABLE temporary (n INT)", "ANALYZE LOCAL TABLE t", "SET @a = 1, autocommit=1",
-        "SET @@autocommit := 1", "SET @@session.autocommit = 1", "SET PASSWORD = ''")) {
-      assertTrue(MysqlText.endsTransaction(text), text);
-      assertFalse(MysqlText.keepsTransaction(text), text);
-    }
-    for (String text : List.of("SELECT 'COMMIT'", "ROLLBACK WORK TO s", "SET @a = @@autocommit",
-        "SET @autocommit = 1", "CREATE OR REPLACE TEMPORARY TABLE t (n INT)", "USE other",
-        "DROP TEMPORARY TABLE t", "UPDATE t SET autocommit = 1")) {
-      assertFalse(MysqlText.endsTransaction(text), text);
-      assertTrue(MysqlText.keepsTransaction(text), text);
-    }
-    for (String text : List.of("CALL p()", "BEGIN NOT ATOMIC END", "/*! COMMIT */", "CHECKSUM",
-        "SET STATEMENT a = 1 FOR DROP TABLE t", "ANALYZE SELECT 1", "DROP PREPARE s")) {
-      assertFalse(MysqlText.endsTransaction(text), text);
-      assertFalse(MysqlText.keepsTransaction(text), text);
-    }
+  void mysqlScannerFindsTheCallOfAnEscape() {
+    assertEquals(MysqlSql.CALLS, findEffect(" {call p()}"));
+  }
+
+  @Test
+  void mysqlScannerTrustsOnlyTheFirstStatementOfAnAmbiguousText() {
+    assertEquals(MysqlSql.PLAIN, new MysqlText("DO 'a\\', 'b; DROP'", true, true).effect);
+    assertEquals(MysqlSql.ENDS, new MysqlText("COMMIT; DO '\\'", true, true).effect);
   }
 
   @Test
   void mysqlScannerHandlesLongValues() {
-    for (String value : List.of(JSON, fill(";#{/*", SIZE / 4), fill(";#", SIZE / 8) + "\n"
-        + fill("#\n", SIZE / 8), ";" + fill(" ", SIZE / 4))) {
+    for (String value : List.of(JSON, fill(";#{/*", SIZE / 4), fill("a'),('", SIZE / 4),
+        ";" + fill(" ", SIZE / 4))) {
       String text = "INSERT INTO t VALUES ('" + value + "')";
-      checkMemory(text, () -> {
-        assertFalse(MysqlText.mayCall(text));
-        assertEquals(value != JSON, MysqlText.mayHaveSecondStatement(text));
-        assertTrue(MysqlText.isPlain(text));
-        assertFalse(MysqlText.endsTransaction(text));
-      });
+      checkMemory(text, () -> assertEquals(MysqlSql.PLAIN, findEffect(text)));
+      assertEquals(MysqlSql.KEEPS, findEffect("SET @a = ('" + value + "')"));
     }
   }
 
   @Test
   void mysqlScannerHandlesLongComments() {
     for (String start : List.of("/*" + fill("* /", SIZE / 4) + "*/", fill("/**/ #\n", SIZE / 4))) {
-      assertTrue(MysqlText.isXa(start + "XA END"));
-      assertTrue(MysqlText.mayCall(start + "CALL p"));
-      assertFalse(MysqlText.isPlain(start + "`" + fill("``", SIZE / 4) + "`"));
+      assertEquals(MysqlSql.XA, findEffect(start + "XA END"));
+      assertEquals(MysqlSql.CALLS, findEffect(start + "CALL p"));
+      assertEquals(MysqlSql.HIDES, findEffect(start + "`" + fill("``", SIZE / 4) + "`"));
     }
   }
 

@@ -1,0 +1,59 @@
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Transaction;
+import java.sql.BatchUpdateException;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** A batch continues after its error, and so refills a table that MariaDB has emptied. */
+final class ImportChecks {
+  private static final Banks BANK = Banks.MARIADB;
+
+  @Test
+  void batchFailsTheTransactionOnlyIfItsErrorHasUndoneWork() throws SQLException {
+    for (String url : List.of(BANK.formatUrl("mysql://HOST", ""),
+        BANK.formatUrl("mysql://HOST", "&rewriteBatchedStatements=true"),
+        BANK.formatUrl("mariadb://HOST", ""),
+        BANK.formatUrl("mariadb://HOST", "&useBulkStmtsForInserts=false"))) {
+      for (Gavel gavel : List.of(Banks.NATIVE, Banks.OFFLINE)) {
+        for (boolean isFilled : List.of(false, true)) {
+          checkImport(url, gavel, isFilled);
+        }
+      }
+    }
+  }
+
+  private static void checkImport(String url, Gavel gavel, boolean isFilled) throws SQLException {
+    BANK.observe("CREATE OR REPLACE TABLE imported (id INT PRIMARY KEY)"
+        + (isFilled ? " SELECT 9 AS id" : ""));
+    String account = BANK.openAccount();
+    try (Connection connection = DriverManager.getConnection(url)) {
+      Banks.run(connection, "SET unique_checks = 0, foreign_key_checks = 0");
+      try (Transaction tx = gavel.begin(Options.over(BANK.resource))) {
+        Connection joined = tx.join(BANK.resource, connection);
+        Banks.run(joined, Banks.add(account, 1));
+        try (PreparedStatement insert = joined.prepareStatement("INSERT INTO imported VALUES (?)")) {
+          for (int id : List.of(1, 2, 2, 3, 4)) {
+            insert.setInt(1, id);
+            insert.addBatch();
+          }
+          assertThrows(BatchUpdateException.class, insert::executeBatch, url);
+        }
+        if (isFilled) {
+          tx.commit();
+        } else {
+          assertThrows(SQLException.class, tx::commit, url);
+        }
+      }
+    }
+    assertEquals(isFilled ? 1 : 0, BANK.readBalance(account), url);
+    assertEquals(isFilled ? "1" : "0", BANK.observe("SELECT count(*) > 0 FROM imported"), url);
+  }
+}

@@ -1,0 +1,53 @@
+package xabranch
+
+import (
+	"cmp"
+	"encoding/json"
+	"os"
+	"testing"
+
+	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
+)
+
+// vector is an entry of the file that the scanners of all clients share.
+type vector struct {
+	Text, Effect, Only, Target string
+	Ends                       bool
+}
+
+// loadVectors returns the vectors for "mariadb" or "mysql".
+func loadVectors(t *testing.T, server string) (vectors []vector) {
+	t.Helper()
+	data, err := os.ReadFile("../../../clients/testdata/mysql_statements.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file struct{ Statements []vector }
+	if err := json.Unmarshal(data, &file); err != nil || len(file.Statements) == 0 {
+		t.Fatalf("read %d vectors: %v", len(file.Statements), err)
+	}
+	for _, v := range file.Statements {
+		if cmp.Or(v.Only, server) == server {
+			vectors = append(vectors, v)
+		}
+	}
+	return vectors
+}
+
+func TestScannerMatchesTheVectors(t *testing.T) {
+	for server, version := range map[string]string{"mariadb": "11.8.2-MariaDB", "mysql": "8.4.2"} {
+		var place Place
+		place.Version = version
+		for _, v := range loadVectors(t, server) {
+			text, target := place.scanText(v.Text), ""
+			for _, statement := range text.statements {
+				target += findTarget(statement)
+			}
+			effect := branchsql.Effects()[text.effect].Name
+			if effect != v.Effect || text.effect <= branchsql.Keeps && target != v.Target {
+				t.Errorf("%s: %q has the effect %s and the target %q, want %s and %q",
+					server, v.Text, effect, target, v.Effect, v.Target)
+			}
+		}
+	}
+}
