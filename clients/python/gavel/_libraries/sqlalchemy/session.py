@@ -250,6 +250,7 @@ class _Transaction(orm.SessionTransaction):
 
     def _connect(self, bind: Any, given: Any) -> Connection:
         session, shared, key, bind = self.session, self.shared, bind, get_original(bind)
+        is_view = key is not bind  # The session is bound to the transaction of another session.
         fixture = None
         source = find_engine_source(bind, shared.get_registry())
         options = _merge_options(bind, session, given)
@@ -261,13 +262,13 @@ class _Transaction(orm.SessionTransaction):
             fixture = source.pinned_settings
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not shared.block
         if not source or is_borrowed or options.get("isolation_level") == "AUTOCOMMIT":
-            connection = super()._connection_for_bind(shared.get_view(bind, fixture) if fixture else key, given)
+            connection = super()._connection_for_bind(key if is_view else shared.get_view(bind, fixture), given)
             is_autocommit = adapters.is_autocommit(connection.connection)
             if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
                 shared.unjoined |= {connection}
             return connection
         connection = shared.join(session, source, bind, options)
-        if get_original(key) is not key:  # The session is bound to the transaction of another session.
+        if is_view:
             connection = key
         elif shared.block:
             connection = shared.get_view(connection, find_settings(adapters.find_branch(connection)))
