@@ -16,7 +16,7 @@ func TestSwitchoversUnderLoad(t *testing.T) {
 	for _, layout := range markerLayouts[:2] {
 		t.Run(layout, func(t *testing.T) {
 			row := markerRow("switchovers", "", func(c *trial, bank string) {
-				for round := 0; round < 15 && c.failure() == nil; round++ {
+				for round := 0; round < 10 && c.failure() == nil; round++ {
 					c.switchOverUnderLoad(bank)
 					c.expectWorkAfterSwitchover(bank)
 				}

@@ -170,6 +170,7 @@ final class MarkerChecks {
         c -> c.unwrap(findDriverType()).commit(), c -> {
           runAll(c, "CALL keeps()", "DO 1");
           c.unwrap(findDriverType()).setAutoCommit(true);
+          Banks.run(c, "SELECT refuse('40001')"); // The conflict would explain the lost guard.
         }, c -> {
           runAll(c, "CALL keeps()", "DO 1");
           c.unwrap(findDriverType()).commit();

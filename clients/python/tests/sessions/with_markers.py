@@ -148,6 +148,7 @@ class Markers(Shop):
 
         alone, calls = contextlib.nullcontext, ["CALL try_statement('DROP TABLE IF EXISTS scratch')"]
         cases = [(alone, calls, []), (alone, [], calls), (self.client.transaction, calls, []), (alone, ["COMMIT"], [])]
+        cases.append((alone, ["COMMIT"], ["SELECT refuse('40001')"]))  # The conflict would explain the lost guard.
         for choose_path in self.list_paths():
             for case in cases:
                 for raises in False, True:
