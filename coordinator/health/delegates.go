@@ -32,9 +32,10 @@ func (e *evaluation) checkLostMarkers() (count int) {
 	return count
 }
 
-// awaitsDelegate reports whether all votes are requested or known, and only a marker can decide t.
-func awaitsDelegate(t txn.Result) bool {
-	return t.Delegate != "" && (t.State == txn.StatePreparing || t.State == txn.StateInDoubt)
+// isDelegateOverdue reports whether t has waited too long for the marker that decides it.
+func isDelegateOverdue(t txn.Result, waited time.Duration) bool {
+	return t.Delegate != "" && waited >= maxDelegateWait &&
+		(t.State == txn.StatePreparing || t.State == txn.StateInDoubt)
 }
 
 // checkDelegateWaits reports the transactions that wait for a delegate, also if another incident
@@ -45,7 +46,7 @@ func (e *evaluation) checkDelegateWaits() {
 		var age time.Duration
 		for _, t := range e.Transactions {
 			at, waited := e.measureWait(t)
-			if !awaitsDelegate(t) || t.Delegate != r.Name || waited < maxDelegateWait {
+			if t.Delegate != r.Name || !isDelegateOverdue(t, waited) {
 				continue
 			}
 			i.addTransaction(t)

@@ -166,6 +166,10 @@ func causes() map[string]func(*Facts) {
 		"warning InDoubtOld[a b]: a delegate does not answer": func(f *Facts) {
 			addStuck(f, txn.StateInDoubt, maxDelegateWait).Delegate = "a"
 		},
+		"warning InDoubtOld[a b]: a delegate after a restart": func(f *Facts) {
+			t := addStuck(f, txn.StateInDoubt, time.Hour)
+			t.Delegate, t.Age = "a", maxDelegateWait
+		},
 		"critical InDoubtOld[a b]: a delegate does not commit": func(f *Facts) {
 			addStuck(f, txn.StatePreparing, CriticalAge).Delegate = "a"
 		},

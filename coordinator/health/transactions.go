@@ -116,15 +116,14 @@ func (e *evaluation) checkWaiting() {
 	var explained []string
 	for _, t := range e.Transactions {
 		at, waited := e.measureWait(t)
-		if t.LacksMarker {
+		if t.LacksMarker || isDelegateOverdue(t, waited) { // Another incident reports t.
 			explained = append(explained, t.Pending()...)
+			continue
 		}
 		if waited < WarnAge {
 			continue
 		}
-		if explained = append(explained, at...); awaitsDelegate(t) {
-			continue
-		}
+		explained = append(explained, at...)
 		if cause := e.findBlocker(t); cause != nil {
 			if cause.Alert != ManualAction {
 				cause.addDetail("%s", describeTransaction(t))

@@ -29,12 +29,12 @@ func (t *transaction) hasLostMarker() bool {
 
 // canAbortAfterFailover reports whether t lacks its marker, and nothing else speaks against a
 // rollback. The original of an adopted log may have committed t.
-func (m *Machine) canAbortAfterFailover(t *transaction) bool {
-	if t.state != txn.StateHeuristic || !t.hasLostMarker() || t.id.Log() != m.state.Log {
+func (s *State) canAbortAfterFailover(t *transaction) bool {
+	if !t.hasLostMarker() || t.id.Log() != s.Log {
 		return false
 	}
 	for _, b := range t.branches {
-		o := m.state.findOrder(t.id, b.no, b.rm)
+		o := s.findOrder(t.id, b.no, b.rm)
 		switch {
 		case b.no == t.delegateNo:
 		case b.state == txn.BranchCommitted, o != nil && o.Order == OrderCommit:
@@ -45,6 +45,18 @@ func (m *Machine) canAbortAfterFailover(t *transaction) bool {
 		}
 	}
 	return true
+}
+
+// ListLostMarkers returns the delegate of each transaction for which a coordinator on this log
+// would set [txn.Result.LacksMarker].
+func (s *State) ListLostMarkers() map[txn.ID]string {
+	delegates := map[txn.ID]string{}
+	for id, d := range s.open {
+		if t := d.toTransaction(0); s.canAbortAfterFailover(t) {
+			delegates[id] = s.resources[t.branch(t.delegateNo).rm-1].Name
+		}
+	}
+	return delegates
 }
 
 // isAbortAfterFailover reports whether o rolls back a branch without a recorded vote, in an open or

@@ -263,7 +263,7 @@ func (m *Machine) buildResult(t *transaction) *txn.Result {
 		SQLState: t.abortReason.sqlState,
 	}
 	if d := t.branch(t.delegateNo); d != nil && t.plan == txn.PlanDelegate {
-		r.Delegate, r.LacksMarker = m.Name(d.rm), m.canAbortAfterFailover(t)
+		r.Delegate, r.LacksMarker = m.Name(d.rm), m.state.canAbortAfterFailover(t)
 	}
 	for _, b := range t.branches {
 		if b.rm == 0 {

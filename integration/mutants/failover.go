@@ -21,8 +21,8 @@ var failoverMutants = []mutant{{
 	tests: lostMarkerHistory("S16", "pending [a] lacks its marker"),
 }, {
 	name: "ADOPTED_LACKS_MARKER", fault: "offers to roll back a hazard of an adopted log",
-	edits: []edit{{lostMarkerFile, `t.id.Log() != m.state.Log`,
-		`t.id.Log() != m.state.Log && !mutant.On()`}},
+	edits: []edit{{lostMarkerFile, `t.id.Log() != s.Log`,
+		`t.id.Log() != s.Log && !mutant.On()`}},
 	tests: []test{{"S13", "TestOnlyTheOwnLogAbortsAfterAFailover", "LacksMarker is true"}},
 }, {
 	name: "HALF_LACKS_MARKER", fault: "offers to close a hazard with a committed branch",
@@ -63,8 +63,8 @@ var failoverMutants = []mutant{{
 	tests: failoverCommandTest("S16", "promises a statement at the delegate"),
 }, {
 	name: "DELEGATE_WAIT_UNREPORTED", fault: "calls a long wait for a delegate healthy",
-	edits: []edit{{"coordinator/health/delegates.go", `waited < maxDelegateWait {`,
-		`waited < maxDelegateWait || mutant.On() {`}},
+	edits: []edit{{"coordinator/health/delegates.go", `waited >= maxDelegateWait &&`,
+		`waited >= maxDelegateWait && !mutant.On() &&`}},
 	tests: []test{{"L1", "TestIncidentsOfADelegateHaveTheNextCommand", "the incidents are []"}},
 }, {
 	name: "DELEGATE_UNNAMED", fault: "blames a healthy database for the wait for a delegate",

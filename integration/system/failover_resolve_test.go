@@ -101,10 +101,12 @@ func TestOneCommandEndsTheHazardsOfAFailover(t *testing.T) {
 
 	process.Kill()
 	must(t, a.Promote(t.Context()))
-	must(t, process.Restart(t.Context()))
 	const resolve = "tx resolve --delegate a --abort "
+	o.expect("recover --apply", 1, "gavel "+resolve+"--dry-run")
+	must(t, process.Restart(t.Context()))
 	o.awaitMatch("tx ls --state HEURISTIC", `(?s)(HEURISTIC .*){3}`)
 	o.awaitMatch("status", "run: gavel "+resolve+"--dry-run")
+	o.expect("recover", 1, "gavel "+resolve+"--dry-run")
 	o.expect("tx show "+committing, 1, "gavel "+resolve+"--dry-run")
 	o.expect(resolve+"--dry-run", 0, half, unprepared, committing, "fenced", "relay log", "filtered")
 	o.expect("tx resolve --delegate b --abort --dry-run", 0, "No transaction")

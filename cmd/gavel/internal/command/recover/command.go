@@ -253,7 +253,7 @@ func (o options) inspectOnce(
 	rep := o.newReport(log.ID, rows, err)
 	rep.Running, rep.Copy = log.running, log.Copy
 	rep.Heuristic = append(rep.Heuristic, log.state.Contradictions()...)
-	rep.Lost = log.state.DescribeLosses()
+	rep.Lost, rep.lostMarkers = log.state.DescribeLosses(), log.state.ListLostMarkers()
 	rep.findUnlisted(log.state, o.refs)
 	if err != nil {
 		return rep, planError{err}
@@ -323,7 +323,7 @@ func (o options) applyRecovery(
 	if err != nil {
 		return explainInterruption(err)
 	}
-	result.Lost = now.state.DescribeLosses()
+	result.Lost, result.lostMarkers = now.state.DescribeLosses(), now.state.ListLostMarkers()
 	result.findUnlisted(now.state, o.refs)
 	return o.writeReport(io, result)
 }

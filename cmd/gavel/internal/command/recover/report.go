@@ -3,6 +3,7 @@ package recover
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -39,6 +41,8 @@ type report struct {
 
 	// place is that of the log.
 	place string
+	// lostMarkers has the delegate of each heuristic transaction that only lacks its marker.
+	lostMarkers map[txn.ID]string
 }
 
 type branchRow struct {
@@ -192,8 +196,16 @@ func (r report) print(io ui.IO) {
 
 // printManualActions prints each heuristic transaction and each loss with its command.
 func (r report) printManualActions(out io.Writer) {
+	for _, name := range slices.Compact(slices.Sorted(maps.Values(r.lostMarkers))) {
+		fmt.Fprintf(out, "manual action required  after a failover, the delegate %s has no marker "+
+			"for some transactions\n  While the coordinator runs: %s\n", name,
+			shell.Join(shell.AbortAfterFailover(name)...))
+	}
 	for _, h := range r.Heuristic {
 		id, _, _ := strings.Cut(h, ": ")
+		if parsed, err := txn.ParseID(id); err == nil && r.lostMarkers[parsed] != "" {
+			continue
+		}
 		fmt.Fprintf(out, "manual action required  %s\n  After the repair of the data, and while "+
 			"the coordinator runs: gavel tx forget %s --reason TEXT\n", ui.SanitizeLine(h), id)
 	}
@@ -245,7 +257,8 @@ func (r report) describeRemaining() string {
 		one, more, need string
 	}{
 		{len(r.Rows) - r.countRemaining(), "ended branch", "ended branches", "acknowledged"},
-		{len(r.Heuristic), "transaction", "transactions", "repaired by hand"},
+		{len(r.Heuristic) - len(r.lostMarkers), "transaction", "transactions", "repaired by hand"},
+		{len(r.lostMarkers), "transaction", "transactions", "rolled back by an operator"},
 		{len(r.Lost), "loss of commits", "losses of commits", "acknowledged"},
 		{len(r.Unlisted), "resource", "resources", "added with --resource"},
 		{len(r.Unreachable), "unreachable resource", "unreachable resources", "checked"},
