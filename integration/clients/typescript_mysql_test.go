@@ -26,7 +26,8 @@ func (w *world) mysqlNodeCommand(t *testing.T, dir string, flags ...string) []st
 	languages.LinkNodeLibraries(t, root, dir)
 	return slices.Concat([]string{"env"}, w.listMySQLEnv(), []string{"node"}, flags,
 		[]string{"--test", "--test-reporter=spec", dir + "/driver/mysql.test.js",
-			dir + "/driver/borrowers.test.js", dir + "/driver/cleanup.test.js"})
+			dir + "/driver/borrowers.test.js", dir + "/driver/cleanup.test.js",
+			dir + "/driver/counts.test.js"})
 }
 
 func nodeMutant(behaviour, file, old, new, says string) mutant {
@@ -112,6 +113,10 @@ func nodeMySQLProgramMutants() []mutant {
 		m("only a procedure assigns", variables, "if (unassigned && ", "if (false && ",
 			"no warning about the variable"),
 		m("LASTVAL", variables, "if (sequence)", "if (false)", commits),
+		m("ROWS.. at bank_b", variables, "this.#current.set(foundRows, expected);", "",
+			"would return the result of another statement"),
+		m("ROWS.. at bank_b", variables, "~0 + ", "1 + ", commits),
+		m("ROWS.. at bank_a", variables, " && updatesOneTable.test(statement)", "", commits),
 		m("a count is right", branch, "if (replaced)", "if (false)", commits),
 		m("the client has replaced", variables, "this.#current.delete(rowCount);", "", commits),
 		m("the client has replaced", variables, "usage.isCall && ", "false && ", commits),

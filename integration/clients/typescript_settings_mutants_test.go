@@ -16,9 +16,11 @@ func nodeSettingsMutants() []mutant {
 	m := nodeMutant
 	return []mutant{
 		m("^pg: each transaction", settings, "await this.#switchTo(owns);", "", lacksTable),
-		m("several transactions", "libraries/route", "this.id = this.inner =", "this.id =", differs),
+		m("several transactions", "libraries/route", "this.id = this.inner =", "this.id =",
+			differs),
 		m("several transactions", "postgres/pg", "? found : []", "? [] : []", differs),
-		m("^pg: a rollback", "postgres/assignments", "rollbackTo.test(statement)", "false", differs),
+		m("^pg: a rollback", "postgres/assignments", "rollbackTo.test(statement)", "false",
+			differs),
 		m("^pg: a test's", "testing", "isInFixture = true", "isInFixture = false", "has seen"),
 		m("each kind", settings, "listSetting.test(name)", "false", differs),
 		m("starts with the values", settings, "own.delete(name)", "void 0", differs),
@@ -28,7 +30,8 @@ func nodeSettingsMutants() []mutant {
 		m("before a lock", branch, "this.#restart?.push(...statements);", "", lacksTable),
 		m("restored timeout", settings, "timeoutSetting.test(name)", "false", "the timeout is 0"),
 		m("deferred triggers", branch, "await this.#settings.enterTriggers();", "", differs),
-		m("deferred triggers", branch, "{ inner: this.#settings.triggers }", "{}", "Missing expected"),
+		m("deferred triggers", branch, "{ inner: this.#settings.triggers }", "{}",
+			"Missing expected"),
 		m("each batch", prisma, "query.requestTransaction?.(transaction) ?? ", "", differs),
 		m("^prisma: a rollback", prisma, "{ inner }, () => proceed", "{}, () => proceed", differs),
 		m("query runner's", typeorm, "?.queryRunner === runner", " === runner", differs),
@@ -43,7 +46,8 @@ func nodeSequenceMutants() []mutant {
 	return []mutant{
 		m("keyword DEFAULT", sequences, "hasDefaults = true", "void 0", commits),
 		m("second place", sequences, " && source.isFirstColumn", "", commits),
-		m("same table on another", "postgres/sequence-catalog", "path === undefined", "true", commits),
+		m("same table on another", "postgres/sequence-catalog", "path === undefined", "true",
+			commits),
 		m("another value", sequences, "if (!isSuspect)", "if (true)", commits),
 	}
 }

@@ -10,6 +10,7 @@ import { BlockInterceptor } from "../dist/libraries/route.js";
 import { KEEPS, PLAIN } from "../dist/mysql/branch-sql.js";
 import * as mysql from "../dist/mysql/text.js";
 import { SessionVariables } from "../dist/mysql/variables.js";
+import { findAssignments } from "../dist/postgres/assignments.js";
 import * as postgres from "../dist/postgres/opening.js";
 import { SequenceTracker } from "../dist/postgres/sequences.js";
 import { trackSavepoints } from "../dist/postgres/tags.js";
@@ -34,6 +35,7 @@ async function scanPostgres(part) {
   const commands = [];
   trackSavepoints(Object({ record: (command) => commands.push(command) }), ["SAVEPOINT"], `SAVEPOINT ${part} a`);
   assert.deepEqual(commands, [{ tag: "SAVEPOINT", name: "a" }]);
+  assert.deepEqual(findAssignments(`SET LOCAL a.b = ${part}; SELECT set_config('a.c', ${part}, true)`, []).map(({ name }) => name), ["a.b", "a.c"]);
   assert.equal(await new SequenceTracker(assert.fail).record(`INSERT INTO t VALUES (${part})`, [{ holds: 1 }]), undefined);
 }
 
