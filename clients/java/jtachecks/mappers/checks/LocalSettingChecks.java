@@ -12,6 +12,7 @@ import static org.springframework.transaction.TransactionDefinition.PROPAGATION_
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.spring.GavelAutoConfiguration;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
@@ -104,9 +105,13 @@ final class LocalSettingChecks extends Checks {
     });
   }
 
+  /** The older prefix selects the older modes. */
   private static ApplicationContextRunner newRunner(boolean isJta) {
-    return new BootChecks().runner.withPropertyValues(
-        "gavel.jta=" + isJta, "gavel.strict-pools=" + isJta, "gavel.plain-commit=" + isJta);
+    return !isJta ? new BootChecks().runner : new ApplicationContextRunner()
+        .withUserConfiguration(GavelAutoConfiguration.class)
+        .withPropertyValues("gavel.databases.bank_a.url=" + A, "gavel.databases.bank_b.url=" + B,
+            "gavel.databases.bank_a.hikari.minimum-idle=0",
+            "gavel.databases.bank_b.hikari.minimum-idle=0");
   }
 
   private static App findApp(ApplicationContext context) {
@@ -251,6 +256,23 @@ final class LocalSettingChecks extends Checks {
     });
   }
 
+  /** Such a branch has no opening, so the client's read begins the server's transaction. */
+  @Test
+  void readOnlyTransactionSwitchesSettings() {
+    newRunner(true).run(context -> {
+      App app = findApp(context);
+      TransactionTemplate template = new TransactionTemplate(app.manager());
+      template.setReadOnly(true);
+      run(template, () -> {
+        app.jdbi().useTransaction(handle -> {
+          query(handle, SET);
+          expectCount(2, handle);
+        });
+        assertEquals(0, app.countDocs());
+      });
+    });
+  }
+
   @Test
   void restoredTimeoutKeepsTheLimit() {
     newRunner(true).run(context -> {
@@ -288,6 +310,9 @@ final class LocalSettingChecks extends Checks {
   @Test
   void joinedWorkKeepsItsSettings() {
     compare(app -> {
+      Jdbi.create(new TransactionAwareDataSourceProxy(app.pool()))
+          .useTransaction(handle -> handle.execute("SET LOCAL app.tenant = 1"));
+      assertEquals(1, app.countDocs());
       for (int propagation : List.of(PROPAGATION_REQUIRED, PROPAGATION_NESTED)) {
         TransactionTemplate template = new TransactionTemplate(app.manager());
         template.setPropagationBehavior(propagation);
@@ -298,9 +323,6 @@ final class LocalSettingChecks extends Checks {
       run(new TransactionTemplate(new JdbcTransactionManager(app.pool())),
           () -> app.jdbc().execute(SET));
       assertEquals(2, app.countDocs());
-      Jdbi.create(new TransactionAwareDataSourceProxy(app.pool()))
-          .useTransaction(handle -> handle.execute("SET LOCAL app.tenant = 1"));
-      assertEquals(1, app.countDocs());
     });
   }
 

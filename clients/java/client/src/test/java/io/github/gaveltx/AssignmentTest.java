@@ -23,10 +23,11 @@ class AssignmentTest {
       if (v.has("style") && !v.text("style").equals("qmark")) {
         continue;
       }
-      String filler = v.has("times") ? v.text("fill").repeat(Integer.parseInt(v.text("times"))) : "";
+      int times = v.has("times") ? Integer.parseInt(v.text("times")) : 0;
+      String text = v.text("text").replace("…", v.text("fill").repeat(times));
       Map<Integer, Object> parameters = new HashMap<>();
       v.list("parameters").forEach(value -> parameters.put(parameters.size() + 1, value.value()));
-      List<Json> found = Assignment.findAll(v.text("text").replace("…", filler), List.of(parameters))
+      List<Json> found = Assignment.findAll(text, List.of(parameters))
           .stream().map(AssignmentTest::toJson).toList();
       assertEquals(v.list("want"), found, v.text("text"));
     }

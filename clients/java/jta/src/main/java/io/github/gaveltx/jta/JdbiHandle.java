@@ -52,7 +52,8 @@ final class JdbiHandle {
       long depth = countTransactions(Long.MAX_VALUE);
       Open outer = open;
       if (outer == null || depth <= outer.depth) {
-        open = new Open(Long.toString(LAST_NUMBER.incrementAndGet()), Thread.currentThread(), depth);
+        String name = Long.toString(LAST_NUMBER.incrementAndGet());
+        open = new Open(name, Thread.currentThread(), depth);
       }
     }
   }
