@@ -303,7 +303,8 @@ func TestLocalSettingsEndWithTheirTx(t *testing.T) {
 		}
 	}
 	t.Run("watched trigger", func(t *testing.T) {
-		check(t, plainScripts["deferred trigger"], true, client.GlobalIsolation(client.Serializable))
+		check(t, plainScripts["deferred trigger"], true,
+			client.GlobalIsolation(client.Serializable))
 	})
 }
 
@@ -405,8 +406,10 @@ func (c countedConn) Write(packet []byte) (int, error) {
 func TestTxWithoutLocalSettingsSendsNothingMore(t *testing.T) {
 	var writes atomic.Int32
 	b := newBank(t, func(config *pgxpool.Config) {
-		config.ConnConfig.DialFunc = func(ctx context.Context, kind, addr string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, kind, addr)
+		config.ConnConfig.DialFunc = func(
+			ctx context.Context, network, addr string,
+		) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 			return countedConn{conn, &writes}, err
 		}
 	})

@@ -122,8 +122,9 @@ func scanCalls(tokens []string, parameters []any) (found []Assignment) {
 			open[top] = append(open[top], i)
 		case mark == ")" || mark == "]":
 			if at := open[top]; len(at) == 3 {
-				// An unknown is_local counts as true, so the value cannot reach another transaction.
-				a := Assignment{local, foldCase(evaluateArgument(tokens[at[0]+1:at[1]], parameters))}
+				name := evaluateArgument(tokens[at[0]+1:at[1]], parameters)
+				// An unknown is_local counts as true, so the value reaches no other transaction.
+				a := Assignment{local, foldCase(name)}
 				if falseValue.MatchString(evaluateArgument(tokens[at[2]+1:i], parameters)) {
 					a.scope = session
 				}

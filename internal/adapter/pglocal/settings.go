@@ -1,9 +1,9 @@
 // Package pglocal ends a local setting at PostgreSQL with the inner transaction that has set it.
 //
-// An inner transaction would be a separate transaction without gavel, but is only a savepoint of its
-// branch. The server would keep its SET LOCAL until the end of the branch. So [Settings] finds such
-// assignments in the texts, and gives each statement the values of its own transaction. "Local
-// settings" in docs/internals/clients.md has the algorithm.
+// An inner transaction would be a separate transaction without gavel, but is only a savepoint of
+// its branch. The server would keep its SET LOCAL until the end of the branch. So this package
+// finds such assignments in the texts, and gives each statement the values of its own transaction.
+// "Local settings" in docs/internals/clients.md has the algorithm.
 //
 // A branch of the Go SDK sets its idle timeout with BEGIN. The values that this package restores
 // therefore include that limit.

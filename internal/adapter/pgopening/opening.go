@@ -203,7 +203,7 @@ const nameSetting = "application_name"
 // tagName is the name that pgbranch.Named reads.
 func (o *Opening) tagName() string { return "gavel " + o.guard.ID.String() }
 
-// HideTag takes a setting's value at the server, and returns the value that the application has set.
+// HideTag takes a setting's value at the server, and returns the application's value.
 func (o *Opening) HideTag(setting, value string) string {
 	if setting == nameSetting && value == o.tagName() {
 		return o.application

@@ -43,7 +43,8 @@ func renderFiles() map[string]string {
 
 // A client's file omits the constants that the client does not use.
 var (
-	unusedInGo         = strings.Fields("MAY_SET_PATTERN SET_CONFIG_PATTERN TIMEOUT_SETTING_PATTERN")
+	unusedInGo = strings.Fields(`MAY_SET_PATTERN SET_CONFIG_PATTERN
+		TIMEOUT_SETTING_PATTERN`)
 	unusedInPython     = strings.Fields("IS_STANDBY STATE_ENDED_IN_BLOCK")
 	unusedInTypeScript = strings.Fields(`KEEPS_SNAPSHOT READ_MARKER COUNT_LOCKS IS_STANDBY
 		AWAIT_STANDBY`)
@@ -79,7 +80,7 @@ func renderGoSettings() string {
 		}
 		name := wordStart.ReplaceAllStringFunc(strings.ToLower(c.Name),
 			func(start string) string { return strings.ToUpper(start[1:]) })
-		fmt.Fprintf(&b, "\n// %s\nconst %s = %q\n", c.Doc, name, c.Text)
+		fmt.Fprintf(&b, "\n// %s\nconst %s = \"\" +\n\t%q\n", c.Doc, name, c.Text)
 	}
 	return b.String()
 }
