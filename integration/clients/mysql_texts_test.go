@@ -67,7 +67,8 @@ func listBulkImports() []bulkImport {
 			[]string{"CALL EMPTY()", "CALL EMPTY()"}, true, 10},
 
 		{"no error", nil, []string{empty + "(1)", empty + "(2)"}, false, 12},
-		{"a filled table", nil, []string{filled + "(1)", filled + "(1)", filled + "(9)"}, false, 10},
+		{"a filled table", nil,
+			[]string{filled + "(1)", filled + "(1)", filled + "(9)"}, false, 10},
 		{"a bad first row", nil, []string{empty + "(NULL)", filled + "(9)"}, false, 9},
 		{"a read before the duplicate", nil,
 			[]string{empty + "(1)", "SELECT * FROM EMPTY", empty + "(1)"}, false, 10},

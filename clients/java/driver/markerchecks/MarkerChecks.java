@@ -130,7 +130,8 @@ final class MarkerChecks {
   void ownBlockRefusesWhatCommits() throws Exception {
     Transfer transfer = new Transfer();
     for (String text : List.of("COMMIT", "/* a */ begin", "TRUNCATE ledger", "SET autocommit = 1",
-        "LOCK TABLES ledger READ", "CREATE OR REPLACE VIEW one AS SELECT 1")) {
+        "LOCK TABLES ledger READ", "CREATE OR REPLACE VIEW one AS SELECT 1", "DO 1; COMMIT",
+        "DO 1; SET autocommit = 1; SET autocommit = 0")) {
       assertThrows(AbortedException.class,
           () -> transfer.runAlone(GAVEL, pool, connection -> Banks.run(connection, text)), text);
       transfer.expect(0, 0, text);
@@ -165,8 +166,8 @@ final class MarkerChecks {
   @Test
   void hiddenCommitIsReported() throws Exception {
     List<Transfer.Work> commits = List.of(c -> Banks.run(c, "CALL commits()"),
-        c -> Banks.run(c, "CALL switches()"), c -> Banks.run(c, "DO 1; COMMIT"),
-        c -> Banks.run(c, "DO 1; SET autocommit = 1; SET autocommit = 0"),
+        c -> Banks.run(c, "CALL switches()"), c -> Banks.run(c, "DO 1; CALL commits()"),
+        c -> Banks.run(c, "DO 1; CALL switches(); SET autocommit = 0"),
         c -> c.unwrap(findDriverType()).commit(), c -> {
           runAll(c, "CALL keeps()", "DO 1");
           c.unwrap(findDriverType()).setAutoCommit(true);

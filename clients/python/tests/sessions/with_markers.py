@@ -101,18 +101,21 @@ class Markers(Shop):
                     self.assertEqual(observe(self.Session, model, script, commits), expected, script)
 
     def test_guard_is_the_only_extra_statement(self) -> None:
-        def count(create: Any, id: int) -> collections.Counter[str]:
+        def count(create: Any, id: int, fails: bool) -> collections.Counter[str]:
             before = self.count_at_pool(0)
             with create.begin() as session:
                 run(session, ADD(id), "CALL try_statement('DO 0')")
-                self.assertRaises(exc.IntegrityError, run, session, ADD(id))
+                if fails:
+                    self.assertRaises(exc.IntegrityError, run, session, ADD(id))
             return self.count_at_pool(0) - before
 
-        count(self.Session, 1)
-        expected = count(orm.sessionmaker(binds=self.binds), 2)
-        for id, choose_path in enumerate(self.list_paths(), 3):
-            choose_path()
-            self.assertEqual(count(self.Session, id) - expected, {"Com_savepoint": 1})
+        count(self.Session, 1, True)
+        # After an error, one statement asks MariaDB whether it may have undone earlier work.
+        for first, fails, check in (10, False, {}), (20, True, {"Com_compound_sql": 1}):
+            expected = count(orm.sessionmaker(binds=self.binds), first, fails)
+            for id, choose_path in enumerate(self.list_paths(), first + 1):
+                choose_path()
+                self.assertEqual(count(self.Session, id, fails) - expected, {"Com_savepoint": 1, **check})
 
     def test_only_the_second_database_uses_xa(self) -> None:
         for id, choose_path in enumerate(self.list_paths()):

@@ -79,7 +79,8 @@ func BulkTexts() []Constant[string] {
 		{"WRITES_NOTHING", WritesNothing, "A transaction with only such statements has no work " +
 			"that an error could undo."},
 		{"OVERRIDES_CHECKS", OverridesChecks, "CHECK_NO_BULK proves nothing for this statement."},
-		{"CHECK_NO_BULK", CheckNoBulk, "Fails with CHECK_FAILED if the session allows bulk inserts."},
+		{"CHECK_NO_BULK", CheckNoBulk,
+			"Fails with CHECK_FAILED if the session allows bulk inserts."},
 		{"CHECK_FILLED", CheckFilled, "Takes a target, and the number of rows " +
 			"written since the error. Fails with CHECK_FAILED if the table, one of its " +
 			"partitions, or a table that its triggers name has no other rows."},

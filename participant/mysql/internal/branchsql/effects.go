@@ -6,7 +6,8 @@ package branchsql
 //  2. Split the text at semicolons. Replace each comment with a space, and each literal with ''.
 //     The content of an executable comment counts as SQL. Keep `names` and "words".
 //  3. Remove [Prefix] from each statement. The first rule that matches gives its effect.
-//  4. Take the greatest effect. After a statement that matches [Conditional], that is at most [Calls].
+//  4. Take the greatest effect. After a statement that matches [Conditional], the effect of
+//     later statements is at most [Calls].
 //
 // Patterns match at the start of a statement, ignore case, and let "." match a line break. They
 // must be valid in Go, Python, JavaScript and Java, so they have no lookaround.

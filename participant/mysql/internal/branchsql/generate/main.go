@@ -94,7 +94,8 @@ func (s syntax) renderFile() string {
 		}
 		fmt.Fprintf(&b, "\n%s\n"+format+"\n", s.comment(lines), name, value)
 	}
-	for _, c := range slices.Concat(branchsql.Texts(), branchsql.Patterns(), branchsql.BulkTexts()) {
+	texts := slices.Concat(branchsql.Texts(), branchsql.Patterns(), branchsql.BulkTexts())
+	for _, c := range texts {
 		value, prefix := c.Value, ""
 		if rest, ok := strings.CutPrefix(value, branchsql.ReadServer); ok && rest != "" {
 			value, prefix = rest, "READ_SERVER + "
