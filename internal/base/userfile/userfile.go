@@ -35,10 +35,13 @@ func Read(path string, limit int64) ([]byte, error) {
 }
 
 // CheckSize returns the error of [Read] for a file above the limit that a library is going to read.
-// It opens nothing, and leaves all other faults to the library.
+// It leaves all other faults to the library, and does not open a pipe, which has only one reader.
 func CheckSize(path string, limit int64) error {
 	if info, err := os.Stat(path); err == nil && info.Size() > limit {
 		return tooLarge(path, limit)
+	} else if err == nil && info.Mode()&fs.ModeDevice != 0 { // A device states no size.
+		_, err = Read(path, limit)
+		return err
 	}
 	return nil
 }

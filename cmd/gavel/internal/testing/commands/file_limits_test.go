@@ -35,6 +35,7 @@ func TestWrongFileIsRefusedWithItsLimit(t *testing.T) {
 		{check + "--resource a=file:/dev/zero", secret, exit.Usage},
 		{check + bank + "?gavel_password_file=DUMP", secret, exit.Failure},
 		{check + bank + "?sslmode=verify-full&sslrootcert=DUMP", credentials, exit.Usage},
+		{check + bank + "?sslmode=verify-full&sslrootcert=/dev/zero", credentials, exit.Usage},
 		{check + bank + "?sslcert=DUMP&sslkey=DUMP", credentials, exit.Usage},
 		{check + "--tls-cert DUMP --tls-key DUMP", credentials, exit.Failure},
 		{start + "--tls-cert DUMP --tls-key DUMP", credentials, exit.Usage},
