@@ -120,7 +120,7 @@ func TestOneCommandEndsTheHazardsOfAFailover(t *testing.T) {
 	etag := o.awaitMatch(resolve+"--dry-run", `--etag \w+`)[0]
 	o.expect(resolve+etag+" --reason failover --timeout 1m", 1, "closed: 2 of 3",
 		"commits:\n  "+unprepared, "gavel tx show "+half)
-	o.expect(resolve+etag+" --reason failover", 0, "No transaction")
+	o.expect(resolve+etag+" --reason failover", 0, "No transaction", "does not cover: 1.")
 	if got := rig.AnswerOf(<-answer); got != rig.Heuristic || countPrepared(t, b) != 0 {
 		t.Errorf("the answer is %q, with %d prepared branches", got, countPrepared(t, b))
 	}

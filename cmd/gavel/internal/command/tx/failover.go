@@ -40,11 +40,14 @@ type failoverReport struct {
 	Unproven []txn.ID `json:"unproven_transaction_ids"`
 	// InDoubt counts the other transactions for which the delegate has not answered yet.
 	InDoubt int `json:"in_doubt"`
+	// Uncovered counts the other heuristic transactions with a branch at the resource. A coordinator
+	// before 0.8.0 does not say which ones lack their marker, so all of its hazards count here.
+	Uncovered int `json:"uncovered"`
 }
 
 const failoverConditions = `gavel cannot check the following. By confirming, you vouch that:
   - the former primary is fenced, so nothing can commit there;
-  - the new primary had applied its whole relay log or WAL before gavel asked it;
+  - gavel asked the present primary, which had by then applied its whole relay log or WAL;
   - replication filtered nothing, so no change has arrived without its marker.
 If the failover lost commits, an application may have seen one of these transactions commit.`
 
@@ -92,6 +95,8 @@ func (f failoverAbort) listHazards(
 		}
 		for _, t := range page {
 			switch r.After = t.ID; {
+			case t.State == txn.StateHeuristic && !t.LacksMarker:
+				report.Uncovered++
 			case t.Delegate != f.delegate:
 			case t.LacksMarker:
 				hazards, report.IDs = append(hazards, t), append(report.IDs, t.ID)
@@ -190,10 +195,10 @@ func (f failoverAbort) printPlan(hazards []txn.Result, report failoverReport) er
 	if f.format == ui.JSON {
 		return ui.WriteJSON(f.io.Out, report)
 	}
-	defer f.printInDoubt(report)
+	defer f.printOthers(report)
 	if len(hazards) == 0 {
-		fmt.Fprintf(f.io.Out, "No transaction lacks its marker at %s. Nothing was changed.\n",
-			f.delegate)
+		fmt.Fprintf(f.io.Out, "No transaction is known to lack its marker at %s. Nothing was "+
+			"changed.\n", f.delegate)
 		return nil
 	}
 	rows := make([][]string, len(hazards))
@@ -233,11 +238,16 @@ func (f failoverAbort) printResult(report failoverReport) (err error) {
 	for _, id := range report.Open {
 		fmt.Fprintln(f.io.Out, " ", f.io.Suggest.InCommand("gavel tx show "+id.String()))
 	}
-	f.printInDoubt(report)
+	f.printOthers(report)
 	return err
 }
 
-func (f failoverAbort) printInDoubt(report failoverReport) {
+func (f failoverAbort) printOthers(report failoverReport) {
+	if report.Uncovered > 0 {
+		fmt.Fprintf(f.io.Out, "Heuristic transactions at %s that this command does not cover: "+
+			"%d. List them:\n  %s\n", f.delegate, report.Uncovered,
+			f.io.Suggest.InCommand("gavel tx ls --state HEURISTIC"))
+	}
 	if report.InDoubt > 0 {
 		fmt.Fprintf(f.io.Out, "Transactions that still wait for the answer of %s: %d. Repeat the "+
 			"dry run when it has answered.\n", f.delegate, report.InDoubt)
