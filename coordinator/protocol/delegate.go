@@ -387,7 +387,7 @@ func (m *Machine) explainMarkerLoss(t *transaction, b *branch, shown txn.Evidenc
 		return "the log was adopted; the original may have ended the transaction and removed its " +
 			"marker after the copy"
 	case t.resumed && moved:
-		return lostMarkerReason
+		return m.state.describeLostMarker(b.rm)
 	}
 	return ""
 }

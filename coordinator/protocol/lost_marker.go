@@ -20,6 +20,19 @@ import (
 // HeuristicRecord has no other field that distinguishes this hazard from a forced outcome.
 const lostMarkerReason = "a failover may have lost the marker"
 
+// describeLostMarker starts a reason with the database that has answered for a delegate.
+func (s *State) describeLostMarker(rm RM) string {
+	return lostMarkerReason + " at database " + s.resources[rm-1].Identity.String()
+}
+
+// isReplacedSinceAnswer reports whether an operator has accepted another database for the delegate
+// d since its answer. That one may have the marker: the former primary does if it committed.
+// Releases before 0.8.0 did not record which database answered.
+func (s *State) isReplacedSinceAnswer(d *branch) bool {
+	start, _, _ := strings.Cut(d.lastErr, ":")
+	return start != lostMarkerReason && start != s.describeLostMarker(d.rm)
+}
+
 // hasLostMarker reports whether the delegate's successor had no marker for t.
 func (t *transaction) hasLostMarker() bool {
 	d := t.branch(t.delegateNo)
@@ -37,6 +50,9 @@ func (s *State) canAbortAfterFailover(t *transaction) bool {
 		o := s.findOrder(t.id, b.no, b.rm)
 		switch {
 		case b.no == t.delegateNo:
+			if s.isReplacedSinceAnswer(&b) {
+				return false
+			}
 		case b.state == txn.BranchCommitted, o != nil && o.Order == OrderCommit:
 			return false
 		case b.state == txn.BranchHeuristicHazard && b.evidence.XID != 0:

@@ -25,6 +25,11 @@ var failoverMutants = []mutant{{
 		`t.id.Log() != s.Log && !mutant.On()`}},
 	tests: []test{{"S13", "TestOnlyTheOwnLogAbortsAfterAFailover", "LacksMarker is true"}},
 }, {
+	name: "REPLACED_LACKS_MARKER", fault: "offers a rollback on the word of a replaced server",
+	edits: []edit{{lostMarkerFile, `if s.isReplacedSinceAnswer(&b) {`,
+		`if s.isReplacedSinceAnswer(&b) && !mutant.On() {`}},
+	tests: []test{{"S1", "TestAnotherAcceptedServerMayHaveTheMarker", "LacksMarker is true"}},
+}, {
 	name: "HALF_LACKS_MARKER", fault: "offers to close a hazard with a committed branch",
 	edits: []edit{{lostMarkerFile, `b.state == txn.BranchCommitted,`,
 		`b.state == txn.BranchCommitted && !mutant.On(),`}},
