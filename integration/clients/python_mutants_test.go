@@ -230,7 +230,7 @@ var pythonMutants = []mutant{
 		new:  "if False:",
 		says: "the balances changed by -30 and +30"},
 	{behaviour: "context", library: "psycopg", file: "gavel/_core/commit.py",
-		old:  "self.handles[resource] is original",
+		old:  "_is_same(self.handles[resource], target)",
 		new:  "False",
 		says: "has joined already"},
 	{behaviour: "inner-transaction", library: "psycopg", file: "gavel/_core/nesting.py",

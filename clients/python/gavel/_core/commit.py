@@ -328,8 +328,7 @@ class Committer:
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
-        original = getattr(target, "_gavel_original", target)  # A session has its own view of a shared connection.
-        if self.scope.policy.is_ambient and resource in self.handles and self.handles[resource] is original:
+        if self.scope.policy.is_ambient and resource in self.handles and _is_same(self.handles[resource], target):
             return _do_nothing()
         if resource in self._joined or resource in self.manual_resources:
             raise ValueError(f"a connection to {resource} has joined already")
@@ -788,3 +787,9 @@ class Committer:
 
 async def _do_nothing() -> None:
     pass
+
+
+def _is_same(handle: object, target: object) -> bool:
+    """A session of SQLAlchemy has its own view of a shared connection, and asyncio has a wrapper for each."""
+    original = getattr(getattr(target, "sync_connection", target), "_gavel_original", None)
+    return handle is target or (original is not None and original is getattr(handle, "sync_connection", handle))

@@ -11,10 +11,10 @@ import contextlib
 import re
 import threading
 from collections import ChainMap
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableMapping
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from .._branch.driver import Status
 from .._errors import sqlstate, warn_once
@@ -43,6 +43,17 @@ _UNTRACKED = (
 
 _sender: ContextVar[Sender | None] = ContextVar("gavel_settings_sender", default=None)
 _is_own_call = ContextVar("gavel_settings_call", default=False)
+# Two threads may begin the first sessions of a block.
+_creation_mutex = threading.Lock()
+
+
+class _Change(NamedTuple):
+    """What a rollback to a savepoint needs to undo an assignment."""
+
+    #: The value that the sender had before.
+    previous: str
+    #: Each map that the assignment has changed, with the value that it had.
+    replaced: list[tuple[MutableMapping[str, str], str]]
 
 
 class Sender:
@@ -53,6 +64,8 @@ class Sender:
         #: The first map has the transaction's own values, and the last map has the session's.
         self.values = values
         self.is_open = True
+        #: The transaction's assignments to each name, the last one at the end.
+        self.changes: dict[str, list[_Change]] = {}
 
     def call(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
         """Calls a function whose statements belong to the transaction."""
@@ -95,15 +108,19 @@ class LocalSettings:
         # In a test, the last open one of these transactions takes the place of `outer`.
         self._test_transactions: list[Sender] = []
         self._test_block: Sender | None = None
+        #: These objects stay alive until the session's transaction ends.
+        self.kept: list[object] = []
 
     @classmethod
     def find(cls, branch: PostgresBranch) -> LocalSettings:
         """Returns the settings of a branch. They are tracked from the first call on."""
-        if not isinstance(branch.settings, cls):
-            branch.settings = fixture_settings.get(id(branch.target)) or cls(branch.driver)
-            assert isinstance(branch.settings, cls)
-            branch.settings._branch, branch.settings._latest = branch, {}
-        return branch.settings
+        with _creation_mutex:
+            if not isinstance(branch.settings, cls):
+                branch.settings = fixture_settings.get(id(branch.target)) or cls(branch.driver)
+                assert isinstance(branch.settings, cls)
+                branch.settings._branch = branch
+                branch.settings._latest.clear()
+            return branch.settings
 
     def begin_inner(self) -> Sender:
         return Sender(self, (self._test_block or self.outer).values.new_child())
@@ -138,7 +155,8 @@ class LocalSettings:
                 return await send()
             names = [name for scope, name in assignments if scope == "local" and sender is not self.outer]
             if names or self._needs_switch(sender.values):
-                await self._interpose(partial(self._switch, sender.values, names))
+                may_continue = not (text and text.text) and not self._driver.has_hidden_fetches
+                await self._interpose(partial(self._switch, sender.values, names), may_continue=may_continue)
             # The text may set a savepoint and then fail. Its values belong to the transaction in that case too.
             sender.values.update({name: sender.values[name] for name in names if name in self._base})
             result = await send()
@@ -176,6 +194,7 @@ class LocalSettings:
     def forget(self) -> None:
         """Must come when the session's transaction ends. The program may keep a sender."""
         self._base.clear()
+        self.kept.clear()
         self._unread = None
 
     def _resolve(self, sender: Sender) -> Sender:
@@ -186,15 +205,20 @@ class LocalSettings:
     def _needs_switch(self, values: Mapping[str, str]) -> bool:
         return self._unread is not None or any(values[name] != self._current.get(name) for name in self._base)
 
-    async def _interpose(self, work: Send[None]) -> None:
-        """Runs statements before a call of the program. In a failed transaction, that call is a rollback or fails."""
+    async def _interpose(self, work: Send[None], *, may_continue: bool = False) -> None:
+        """Runs statements before a call of the program. In a failed transaction, that call is a rollback or fails.
+
+        A call that `may_continue` a stream or a COPY needs nothing on a busy connection. Before any other call, the
+        connection is busy with another thread, so the statements must wait or fail.
+        """
         driver, branch = self._driver, self._branch
 
         async def send() -> None:
             had_hidden_calls, token = driver.has_hidden_calls(), _is_own_call.set(True)
             try:
                 async with driver.interpose():
-                    if driver.status() is Status.OPEN:
+                    status = driver.status()
+                    if status is Status.OPEN or (status is Status.ACTIVE and not may_continue):
                         await work()
             except Exception as error:
                 if sqlstate(error) != IN_FAILED_TRANSACTION:  # asyncpg does not show that a transaction has failed.
@@ -215,7 +239,9 @@ class LocalSettings:
             self._unread = None
         await self._write_values(values)
         if new_names:
-            found = await self._read_values([name for name in (*new_names, "role") if name and name not in self._base])
+            # An empty part would be a syntax error, which no savepoint of the same message can undo.
+            valid = [name for name in (*new_names, "role") if all(name.split("."))]
+            found = await self._read_values([name for name in valid if name not in self._base])
             self._base.update(found)
             self._current.update(found)
 
@@ -227,7 +253,7 @@ class LocalSettings:
             if scope != "rollback":
                 self._setters[name] = {key: self._current[key] for key in _IDENTITY if key in self._current}
             if name in values:
-                self._record_value(sender.values, Assignment(scopes[name], name), values[name])
+                self._record_value(sender, Assignment(scopes[name], name), values[name])
             else:
                 self._current.pop(name, None)
 
@@ -238,17 +264,21 @@ class LocalSettings:
             return [assignment] if name in self._base else []
         return [Assignment(scope, key) for key in self._base if scope == "rollback" or key not in _IDENTITY]
 
-    def _record_value(self, values: ChainMap[str, str], assignment: Assignment, value: str) -> None:
+    def _record_value(self, sender: Sender, assignment: Assignment, value: str) -> None:
         scope, name = assignment
-        self._current[name] = value
-        if scope == "rollback" and value == values[name]:
-            return
-        self._latest[name] = value
-        if scope == "session":
-            for own in values.maps[:-1]:
-                own.pop(name, None)
-        owner = values if scope == "local" else next(own for own in values.maps if name in own)
-        owner[name] = value
+        self._current[name], previous = value, sender.values[name]
+        owners = [own for own in sender.values.maps if name in own]
+        changes = sender.changes.setdefault(name, [])
+        if scope != "rollback":
+            # A session-wide value stays in the transaction's own map too. A rollback may make it local again.
+            targets = [*(owners if scope == "session" else owners[:1]), self._latest]
+            changes.append(_Change(previous, [(target, target.get(name, self._base[name])) for target in targets]))
+            for target in targets:
+                target[name] = value
+        elif value != previous:
+            self._latest[name] = value
+            _undo_changes(changes, name, value)
+            owners[0][name] = value
 
     async def _write_values(self, values: Mapping[str, str]) -> None:
         current, statements = dict(self._current), []
@@ -311,6 +341,14 @@ def track_fixture(driver: PostgresDriver) -> Iterator[LocalSettings]:
     finally:
         del fixture_settings[id(driver.key)]
         settings.forget()
+
+
+def _undo_changes(changes: list[_Change], name: str, value: str) -> None:
+    """Undoes the assignments since the sender last had the value that a rollback has restored."""
+    start = next((at for at in reversed(range(len(changes))) if changes[at].previous == value), len(changes))
+    while len(changes) > start:
+        for target, replaced in changes.pop().replaced:
+            target[name] = replaced
 
 
 def _quote_name(name: str) -> str:

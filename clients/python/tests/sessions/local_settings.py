@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import gc
 import os
 import random
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
@@ -29,6 +31,7 @@ from wire import Wire
 import gavel
 import gavel.sqlalchemy
 import gavel.testing
+from gavel._errors import sqlstate
 
 SEEDS = int(os.environ.get("SEEDS", "3"))
 DRIVERS = "psycopg", "psycopg2", "asyncpg", "psycopg_async"
@@ -206,6 +209,70 @@ class Sessions(Tenants):
             self.assertEqual(count(connection), 2)
 
     @with_each_driver
+    def test_savepoint_undoes_a_session_wide_value(self) -> None:
+        def program(open_session: Any) -> list[object]:
+            with open_session() as session, session.begin():
+                send(session, NORTH, "SET LOCAL ROLE note_reader")
+                with session.begin_nested() as savepoint:
+                    send(session, "SET LOCAL app.tenant = 'west'", "SET app.tenant = 'south'", "RESET ROLE")
+                    savepoint.rollback()
+                inside = send(session, STATE)
+            with open_session() as session:
+                return [inside[0][:2], send(session, STATE)[0][:2]]
+
+        self.assertEqual(self.compare(program), [(1, "note_reader"), (0, "app")])
+
+    @with_each_driver
+    def test_name_with_an_empty_part_has_its_own_error(self) -> None:
+        def program(open_session: Any) -> object:
+            with open_session() as session, session.begin():
+                with self.assertRaises(exc.DBAPIError) as raised, session.begin_nested():
+                    send(session, "SELECT set_config('a..b', '', true)")
+                return sqlstate(raised.exception.orig or raised.exception)
+
+        self.assertEqual(self.compare(program), "42602")
+
+    @with_each_driver
+    def test_listeners_match_their_connections(self) -> None:
+        statements = weakref.WeakKeyDictionary[object, list[str]]()
+        committed: list[str] = []
+        event.listen(
+            self.engine, "before_cursor_execute", lambda c, _, sql, *__: statements.setdefault(c, []).append(sql)
+        )
+        event.listen(self.engine, "commit", lambda connection: committed.extend(statements.get(connection, [])))
+        with self.open_block():
+            for _ in range(2):
+                with self.open_session() as session, session.begin():
+                    count(session)
+                gc.collect()
+        self.assertEqual(committed, [COUNT, COUNT])
+
+    def test_connection_of_an_async_session_is_the_joined_one(self) -> None:
+        async def run() -> None:
+            self.connect("asyncpg")
+            factory = async_sessionmaker(self.engines[0], sync_session_class=gavel.sqlalchemy.Session)
+            async with self.client.transaction() as tx, factory.begin() as session:
+                outer, inner = await self.client.join("bank_a"), await session.connection()
+                await tx.join("bank_a", inner)
+                await inner.execute(text(STAFF))
+                self.assertEqual([await each.scalar(text(COUNT)) for each in (outer, inner, session)], [0, 4, 4])
+            await self.engines[0].dispose()
+
+        asyncio.run(run())
+
+    def test_threads_keep_their_values_during_the_checks_for_writes(self) -> None:
+        def read(tenant: str) -> set[str]:
+            with gavel.sqlalchemy.Session(self.binds[Order]) as session, session.begin():
+                send(session, f"SET LOCAL app.tenant = '{tenant}'")
+                return {row[0] for _ in range(100) for row in send(session, NOTES)}
+
+        self.connect("psycopg2")
+        tenants = "north", "south", "west"
+        with self.client.transaction(), ThreadPoolExecutor(3) as threads:
+            seen = [job.result() for job in [threads.submit(copy_context().run, read, name) for name in tenants]]
+        self.assertEqual(seen, [{tenant} for tenant in tenants])
+
+    @with_each_driver
     def test_privileged_setting_is_restored(self) -> None:
         def program(open_session: Any) -> object:
             with open_session() as first, open_session() as second:
@@ -277,6 +344,9 @@ class Sessions(Tenants):
         with self.open_block():
             with self.open_session() as session, session.begin():
                 send(session, NORTH, "UPDATE note SET views = views + 1")
+            with self.open_session() as session, session.begin(), session.begin_nested() as savepoint:
+                send(session, "SET LOCAL app.tenant = 'west'")
+                savepoint.rollback()
             self.assertEqual(count(self.join()), 0)
             self.join("bank_b").execute(insert(Invoice).values(id=1))
         self.assertEqual(read_rows(), [[], [(1, None)]])

@@ -2,6 +2,8 @@
 
 Each session's transaction gets a *view*: a second Connection object with the same `__dict__`. The program can keep the
 result of `session.connection()` and the result of `join`, and their statements have separate local settings.
+
+Some events get the view, and others the connection. Listeners match them in dictionaries, so the two are equal.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ def create_view(connection: Any, sender: Sender) -> Connection:
     set_outer(connection, sender.settings.outer)
     view = object.__new__(_derive_view_class(connection.__class__))
     view.__dict__, view._gavel_sender, view._gavel_original = vars(connection), sender, connection
+    sender.settings.kept.append(view)  # It may be a weak key that a listener needs at the block's commit.
     return cast(Connection, view)
 
 
@@ -89,5 +92,12 @@ def _derive_sending_class(base: Any) -> Any:
 
 @functools.cache
 def _derive_view_class(base: Any) -> Any:
+    def is_equal(view: Any, other: object) -> bool:
+        # The library finds the AsyncConnection of a connection in a dictionary, and each view needs a separate one.
+        return view is other or (
+            get_original(other) is view._gavel_original and is_called_by_program(sys._getframe().f_back)
+        )
+
+    members = {"__eq__": is_equal, "__hash__": lambda view: hash(view._gavel_original)}
     slots = "_gavel_sender", "_gavel_original"
-    return type(base.__name__, (base,), {"__module__": base.__module__, "__slots__": slots})
+    return type(base.__name__, (base,), {"__module__": base.__module__, "__slots__": slots, **members})
