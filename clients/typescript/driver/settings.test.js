@@ -125,6 +125,16 @@ test("pg: an inner transaction starts with the values of the block and the sessi
   });
 });
 
+test("pg: a savepoint undoes a session-wide value", async (t) => {
+  const { compare, local, run, see } = await open(t, "pg");
+  const undone = ["SAVEPOINT s", setTenant("cat"), "SET app.tenant = bob", "RESET ROLE", "ROLLBACK TO s"];
+  await compare(async () => {
+    await local(setTenant("ann"), `SET LOCAL ROLE ${reader}`, ...undone, see("own"), see("own role", "current_user"));
+    await run(see("after"));
+    await run(see("role", "current_user"));
+  }, { "own": "ann", "own role": reader, "after": "", "role": "app" });
+});
+
 test("pg: a setting is switched by the role that may set it", async (t) => {
   const { compare, local, run, see } = await open(t, "pg");
   const state = "current_user || ' ' || current_setting('session_replication_role')";
@@ -158,7 +168,8 @@ test("pg: a failed setting has its own error, and a savepoint recovers from it",
       failing(`${setTenant("ann")}; SAVEPOINT s; SELECT 1 / 0`, "22012"), "ROLLBACK TO s",
       failing("SET LOCAL wrok_mem = 1; SET LOCAL work_mem = 64", "42704"), "ROLLBACK TO s",
       failing("SET LOCAL dynamic_library_path = a", "42501"), "ROLLBACK TO s",
-      failing("SELECT set_config('a b.c', '', true)", "42602"), "ROLLBACK TO s", see("own"));
+      failing("SELECT set_config('a b.c', '', true)", "42602"), "ROLLBACK TO s",
+      failing("SELECT set_config('a..b', '', true)", "42602"), "ROLLBACK TO s", see("own"));
     await run(see("after"));
   }, { own: "ann", after: "" });
 });
@@ -188,7 +199,7 @@ test("pg: a restored timeout stays limited", async (t) => {
 
 test("pg: deferred triggers get the last settings", async (t) => {
   const [{ transaction, gavel, local, run, takeSeen, deferred, expectSeen }, refuse] = [await open(t, "pg"), "SET LOCAL app.refuse = on"];
-  const work = () => local(setTenant("ann"), deferred).then(() => run("SELECT 1"));
+  const work = () => local(setTenant("ann"), deferred).then(() => local("SAVEPOINT s", setTenant("bob"), "ROLLBACK TO s")).then(() => run("SELECT 1"));
   await transaction(work);
   assert.deepEqual(await takeSeen(), { deferred: "ann" });
   await gavel.testing.begin();

@@ -39,6 +39,14 @@ export interface SettingsUsage {
   readonly assignments: readonly Assignment[];
 }
 
+/** What a rollback to a savepoint needs to undo an assignment. */
+interface Change {
+  /** The value that the sender had before. */
+  readonly previous: string | undefined;
+  /** Each map that the assignment has changed, with the value that it had. */
+  readonly replaced: readonly (readonly [Values, string])[];
+}
+
 /** The settings of one branch's session. */
 export class LocalSettings {
   /** Stands for the deferred triggers, which get the last value that was set for each name. */
@@ -50,6 +58,8 @@ export class LocalSettings {
   readonly #current: Values = new Map();
   readonly #latest: Values = new Map();
   readonly #owns = new WeakMap<object, Values>();
+  // The assignments of each transaction to each name, the last one at the end. The key of the outer block is #base.
+  readonly #changes = new WeakMap<Values, Map<string, Change[]>>();
   // The identity that has last set each name, and so may set it again.
   readonly #setters = new Map<string, Values>();
 
@@ -87,7 +97,8 @@ export class LocalSettings {
     const [own] = owns;
     const names = assignments.filter(({ scope }) => scope === "local").map(({ name }) => name);
     if (!own || names.length === 0) return;
-    const untracked = [...new Set([...names, "role"])].filter((name) => name && !this.#base.has(name));
+    // An empty part would be a syntax error, which no savepoint of the same message can undo.
+    const untracked = [...new Set([...names, "role"])].filter((name) => !name.split(".").includes("") && !this.#base.has(name));
     for (const [name, value] of await this.#readValues(untracked)) {
       this.#base.set(name, value);
       this.#current.set(name, value);
@@ -122,11 +133,21 @@ export class LocalSettings {
 
   #record(name: string, value: string, scope: Assignment["scope"], owns: readonly Values[]): void {
     this.#current.set(name, value);
-    if (scope === "rollback" && value === this.#findExpected(name, owns)) return;
-    this.#latest.set(name, value);
-    if (scope === "session") for (const own of owns) own.delete(name);
-    const owner = scope === "local" ? owns[0] : owns.find((own) => own.has(name));
-    (owner ?? this.#base).set(name, value);
+    const [previous, sender] = [this.#findExpected(name, owns), owns[0] ?? this.#base];
+    const owners = [...owns.filter((own) => own.has(name)), this.#base];
+    const changes = this.#changes.get(sender) ?? new Map<string, Change[]>();
+    const list = changes.get(name) ?? [];
+    this.#changes.set(sender, changes.set(name, list));
+    if (scope !== "rollback") {
+      // A session-wide value stays in the transaction's own map too. A rollback may make it local again.
+      const targets = [...(scope === "session" ? owners : [sender]), this.#latest];
+      list.push({ previous, replaced: targets.map((target) => [target, target.get(name) ?? this.#base.get(name) ?? value]) });
+      for (const target of targets) target.set(name, value);
+    } else if (value !== previous) {
+      this.#latest.set(name, value);
+      undoChanges(list, name, value);
+      owners[0]?.set(name, value);
+    }
   }
 
   /** Returns an assignment for each tracked name that an assignment covers. */
@@ -180,6 +201,14 @@ export class LocalSettings {
     const values: Values = new Map();
     for (const name of names.length > 1 ? names : []) for (const entry of await this.#readValues([name])) values.set(...entry);
     return values;
+  }
+}
+
+/** Undoes the assignments since the sender last had the value that a rollback has restored. */
+function undoChanges(changes: Change[], name: string, value: string): void {
+  const start = changes.map(({ previous }) => previous).lastIndexOf(value);
+  for (const { replaced } of start < 0 ? [] : changes.splice(start).reverse()) {
+    for (const [target, before] of replaced) target.set(name, before);
   }
 }
 
