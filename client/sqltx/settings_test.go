@@ -188,7 +188,8 @@ var plainScripts = map[string]string{
 	"savepoint undoes a session value": `
 		a: SET LOCAL app.x = 1
 		a: SAVEPOINT s
-		a: SET app.x = ''
+		a: SET LOCAL app.x = 3
+		a: SET app.x = 2
 		a: ROLLBACK TO s
 		a: x => 1
 		a: commit
@@ -219,6 +220,10 @@ var plainScripts = map[string]string{
 		db: x =>
 		b: SET LOCAL app.x = 4
 		b: rollback
+		c: SAVEPOINT s
+		c: SET LOCAL app.x = 5
+		c: ROLLBACK TO s
+		c: commit
 		db: SELECT current_user => postgres`,
 }
 

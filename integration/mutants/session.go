@@ -65,6 +65,14 @@ var sessionMutants = []mutant{{
 		{"S4", "TestGoroutinesKeepTheirSettings", `got "tenant"`},
 	},
 }, {
+	name: "GO_KEEPS_UNDONE_SETTING", fault: "keeps a session-wide value after ROLLBACK TO",
+	edits: []edit{{"internal/adapter/pglocal/settings.go", `past.undo(name, value)`,
+		`if !mutant.On() {
+		past.undo(name, value)
+	}`}},
+	tests: []test{
+		{"S4", "TestLocalSettingsEndWithTheirTx/savepoint undoes a session value", `got "2"`}},
+}, {
 	name: "GO_TRIGGERS_LOSE_SETTINGS", fault: "runs deferred triggers with the outer settings",
 	edits: []edit{{"internal/adapter/pglocal/settings.go", `return s.switchTo(ctx, conn, s.latest)`,
 		`if mutant.On() {

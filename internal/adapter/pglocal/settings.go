@@ -25,7 +25,10 @@ import (
 type values map[string]string
 
 // Tx is an inner transaction. A nil *Tx stands for the outer transaction.
-type Tx struct{ own values }
+type Tx struct {
+	own     values
+	history history
+}
 
 // Settings follows the settings of one branch. It belongs to the goroutine that holds the
 // connection. It sends nothing until an inner transaction makes a local assignment.
@@ -36,6 +39,8 @@ type Settings struct {
 	// base has the values outside of inner transactions. Only these names are tracked. current has
 	// the values at the server, if they are known. latest has the last value that was set.
 	base, current, latest values
+	// outerHistory has the assignments of the outer transaction.
+	outerHistory history
 	// setters has the identity that has last set each name, and so may set it again.
 	setters map[string]identity
 	// unread is the last text, if its values were not read yet. Its rows may still be open.
@@ -245,22 +250,22 @@ func (s *Settings) listNames(a Assignment) []string {
 }
 
 func (s *Settings) record(tx *Tx, scope scope, name, value string) {
-	if scope == rollback && value == s.listExpected(tx)[name] {
-		return
-	}
-	s.latest[name] = value
-	isOwn := false
+	previous, owners, past := s.listExpected(tx)[name], []values{s.base}, &s.outerHistory
 	if tx != nil {
-		_, isOwn = tx.own[name]
-		isOwn = isOwn || scope == local
-	}
-	if isOwn {
-		if tx.own == nil {
-			tx.own = values{}
+		past = &tx.history
+		if _, isOwn := tx.own[name]; isOwn {
+			owners = []values{tx.own, s.base}
 		}
-		tx.own[name] = value
 	}
-	if !isOwn || scope == session {
-		s.base[name] = value
+	switch {
+	case scope == session:
+		// The value stays in the Tx's own map too. A rollback may make it local again.
+		past.assign(name, previous, value, append(owners, s.latest))
+	case scope == local:
+		past.assign(name, previous, value, []values{owners[0], s.latest})
+	case value != previous:
+		s.latest[name] = value
+		past.undo(name, value)
+		owners[0][name] = value
 	}
 }
