@@ -17,6 +17,7 @@ func TestJavaSettingMutants(t *testing.T) {
 		{"SettingStatements", " && deadline.isStarted()", " && false",
 			"restoredTimeoutKeepsTheLimit"},
 		{"Opening", "statements.addAll(sent);", "", "lockStillPrecedesTheSnapshot"},
+		{"LocalSettings", "undoChanges(past, name, value);", "", "jdbiSavepointRestoresSettings"},
 		{"LocalSettings", "switchTo(latest);", "", "deferredTriggerKeepsTheLastSettings"},
 	} {
 		t.Run(m.check, func(t *testing.T) {

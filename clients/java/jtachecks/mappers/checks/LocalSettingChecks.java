@@ -216,6 +216,7 @@ final class LocalSettingChecks extends Checks {
       handle.savepoint("s");
       handle.execute("SET LOCAL app.tenant = 1");
       assertEquals(0, app.countDocs());
+      handle.execute("SET app.tenant = 1");
       JdbiException wrongName = assertThrows(JdbiException.class,
           () -> query(handle, "SELECT set_config('unknown', '1', true)"));
       assertEquals("42704", ((SQLException) wrongName.getCause()).getSQLState());
@@ -231,6 +232,11 @@ final class LocalSettingChecks extends Checks {
       app.jdbi().useTransaction(handle -> {
         handle.execute("SET LOCAL app.tenant = 3");
         handle.execute("INSERT INTO " + DOCS + " VALUES (3)");
+      });
+      app.jdbi().useTransaction(handle -> {
+        handle.savepoint("s");
+        handle.execute("SET LOCAL app.tenant = 4");
+        handle.rollbackToSavepoint("s");
       });
       assertEquals(0, app.countDocs());
     }));

@@ -22,6 +22,9 @@ final class LocalSettings {
   /** These determine who may change the other settings. The first one resets the second. */
   private static final List<String> IDENTITY = List.of(USER, ROLE);
 
+  /** The values before an assignment: the sender's, base's if that has changed, and the latest. */
+  private record Change(String previous, String base, String latest) {}
+
   private final SettingStatements server;
   private final Map<String, String> base = new TreeMap<>();
   /** A missing value is unknown. */
@@ -29,6 +32,8 @@ final class LocalSettings {
   private final Map<String, String> latest = new TreeMap<>();
   private final Map<String, Map<String, String>> setters = new HashMap<>();
   private final Map<String, Map<String, String>> owns = new HashMap<>();
+  /** The assignments for each transaction and name, the last one at the end. */
+  private final Map<List<String>, List<Change>> changes = new HashMap<>();
   private volatile boolean isTracking;
   private boolean hasWarned;
 
@@ -113,16 +118,32 @@ final class LocalSettings {
   }
 
   private void recordValue(String inner, Scope scope, String name, String value) {
-    if (scope == Scope.ROLLBACK && value.equals(listExpected(inner).get(name))) {
-      return;
+    String previous = listExpected(inner).get(name);
+    Map<String, String> own = owns.getOrDefault(inner, Map.of());
+    Map<String, String> owner = own.containsKey(name) ? own : base;
+    List<Change> past = changes.computeIfAbsent(List.of(inner, name), key -> new ArrayList<>());
+    if (scope != Scope.ROLLBACK) {
+      past.add(new Change(previous, scope == Scope.SESSION ? base.get(name) : null,
+          latest.get(name)));
+      // A session-wide value stays in own too. A rollback may make it local again.
+      List.of(owner, scope == Scope.SESSION ? base : owner, latest)
+          .forEach(map -> map.put(name, value));
+    } else if (!value.equals(previous)) {
+      latest.put(name, value);
+      undoChanges(past, name, value);
+      owner.put(name, value);
     }
-    latest.put(name, value);
-    boolean isOwn = owns.getOrDefault(inner, Map.of()).containsKey(name);
-    if (isOwn) {
-      owns.get(inner).put(name, value);
-    }
-    if (!isOwn || scope == Scope.SESSION) {
-      base.put(name, value);
+  }
+
+  /** Undoes the assignments since the sender last had the value that a rollback has restored. */
+  private void undoChanges(List<Change> past, String name, String value) {
+    int start = past.stream().map(Change::previous).toList().lastIndexOf(value);
+    while (start >= 0 && past.size() > start) {
+      Change change = past.remove(past.size() - 1);
+      latest.put(name, change.latest());
+      if (change.base() != null) {
+        base.put(name, change.base());
+      }
     }
   }
 
