@@ -259,7 +259,7 @@ func (f *delegateFailover) resolveHazards() error {
 		return err != nil || report.InDoubt == 0
 	})
 	if held := int(f.heldCommits.Load()); err != nil || len(report.IDs) < held {
-		return errors.Join(err, fmt.Errorf("the dry run lists %v for %d lost COMMITs", report, held))
+		return errors.Join(err, fmt.Errorf("the dry run lists %v for %d COMMITs", report, held))
 	}
 	err = errors.Join(run(resolve+"--reason failover --etag "+report.ETag),
 		run("recover --timeout 1m --restored "+f.bank))

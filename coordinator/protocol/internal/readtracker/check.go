@@ -118,7 +118,8 @@ func (r *Tracker) tryAnswerCheck(env Env, c *pendingCheck) bool {
 		return false
 	case !v.blocker.IsZero():
 		name, t := c.snapshots[v.blockedAt].Resource, r.describe(env, v.blocker)
-		r.reply(Reply{Req: c.req, Err: cmp.Or[error](awaitedDelegateError("snapshots", v.blocker, t),
+		r.reply(Reply{Req: c.req, Err: cmp.Or[error](
+			awaitedDelegateError("snapshots", v.blocker, t),
 			txn.Refusef(txn.ReasonNotReady, "snapshots", "transaction %s has not been finished "+
 				"at %q in time (%s)", v.blocker, name, t.State).At(name))})
 	default:
