@@ -13,7 +13,8 @@ func TestOnlyTheOwnLogAbortsAfterAFailover(t *testing.T) {
 		id, s := txn.NewID(log, 5), NewState(testLog)
 		mustApply(t, s, AdoptedRecord{Log: adopted, Epoch: 3, LSN: 9}, RangeRecord{Low: 1, High: 9},
 			ResourceRecord{RM: 1, Name: "a"}, ResourceRecord{RM: 2, Name: "b"},
-			DelegateRecord{ID: id, Branches: []CommitBranch{{Branch: 2, RM: 2}, {Branch: 1, RM: 1}}},
+			DelegateRecord{ID: id,
+				Branches: []CommitBranch{{Branch: 2, RM: 2}, {Branch: 1, RM: 1}}},
 			HeuristicRecord{ID: id, Branch: 2, RM: 2, What: txn.BranchHeuristicHazard, Wrote: 3,
 				Reason: "a failover may have lost the marker"},
 			KeptRecord{ID: id, Branches: []KeptBranch{}})
