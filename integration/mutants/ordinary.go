@@ -29,9 +29,7 @@ var ordinaryMutants = []mutant{{
 		`func (b *Branch) releaseLock(ctx context.Context) error {`,
 		`func (b *Branch) releaseLock(ctx context.Context) error {
 	if mutant.On() {
-		if now, err := About(ctx, b.conn); err != nil || now.fingerprint != b.place.fingerprint {
-			return ErrReadOnly
-		}
+		return exec(ctx, b.conn, b.fillSQL("SET @check = ~0 + (RELEASE_LOCK($1) <= @@read_only)"))
 	}`}},
 	tests: sqltxTest("L1", "switchover", "after a switchover before RELEASE_LOCK"),
 }, {

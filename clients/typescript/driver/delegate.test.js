@@ -170,9 +170,12 @@ test("work after a hidden commit rolls back", async (t) => {
     const call = await createProcedure(body);
     await assert.rejects(transfer(() => call().then(addB)), isHazard);
   }
-  await run("SET sql_mode = 'NO_BACKSLASH_ESCAPES'");
-  await assert.rejects(transfer(() => run("DO '\\'; COMMIT").then(addB)), isHazard);
-  await expect(0, 3);
+  // The conflict would explain the lost guard.
+  for (const next of [addB, () => run("SELECT refuse('40001')")]) {
+    await run("SET sql_mode = 'NO_BACKSLASH_ESCAPES'");
+    await assert.rejects(transfer(() => run("DO '\\'; COMMIT").then(next)), isHazard);
+  }
+  await expect(0, 4);
 });
 
 test("after a CALL, a lost session is a rollback only if the counts prove it", async (t) => {
