@@ -35,10 +35,11 @@ func (c *trial) switchOverUnderLoad(bank string) {
 	var isReadOnly atomic.Bool
 	for range workers {
 		account := c.newAccount()
+		transfer := transaction(update(bankA, account, -1), update(bankB, account, 1))
 		load.Go(func() {
 			moved := 0
 			for !isReadOnly.Load() && c.failure() == nil {
-				o := c.attemptOnly(transaction(update(bankA, account, -1), update(bankB, account, 1)))
+				o := c.attemptOnly(transfer)
 				if o.Kind == ok {
 					moved++
 					transfers.Add(1)
