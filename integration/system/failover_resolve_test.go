@@ -108,7 +108,8 @@ func TestOneCommandEndsTheHazardsOfAFailover(t *testing.T) {
 	o.awaitMatch("status", "run: gavel "+resolve+"--dry-run")
 	o.expect("recover", 1, "gavel "+resolve+"--dry-run")
 	o.expect("tx show "+committing, 1, "gavel "+resolve+"--dry-run")
-	o.expect(resolve+"--dry-run", 0, half, unprepared, committing, "fenced", "relay log", "filtered")
+	o.expect(resolve+"--dry-run", 0, half, unprepared, committing,
+		"fenced", "relay log", "filtered")
 	o.expect("tx resolve --delegate b --abort --dry-run", 0, "No transaction")
 	o.expect("tx resolve --delegate c --abort --dry-run", 2, "must name a resource")
 	o.expect("tx resolve --delegate a --commit --dry-run", 2, "needs --abort")
