@@ -168,6 +168,7 @@ func pythonMarkerMutants() []mutant {
 		m(branch, "not self.run_internal(delegate.try_end)", "False", "test_deadlock_before"),
 		m(ordinary, "effect > (sql.CALLS if self.counts else sql.KEEPS)", "False",
 			"test_hidden_commit"),
+		m("_libraries/mysql", "guard.delegate.record_stream()", "pass", "test_deadlock_in_a"),
 		m(ordinary, "!= self.counts", "is None", "test_hidden_commit"),
 		m(guard, "self.continue_text(delegate.check_calls)", "pass", "test_deadlock_after"),
 		m(ordinary, "self.check_calls()\n        self._", "self._", "test_deadlock_after"),

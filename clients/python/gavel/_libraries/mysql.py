@@ -285,8 +285,14 @@ def _open_stream(connection: Any, send: Send) -> Any:
 
 def _note_stream(connection: Any) -> None:
     connection._gavel_session.is_streaming = True
-    if isinstance(guard := get_claim_by_id(id(connection)), Guard) and guard.barrier:
-        guard.barrier.note_hidden_reads()
+    guard = get_claim_by_id(id(connection))
+    if isinstance(guard, Guard):
+        if guard.barrier:
+            guard.barrier.note_hidden_reads()
+        if guard.delegate:
+            guard.delegate.record_stream()
+    elif isinstance(guard, UnguardedBranch) and guard.transaction:
+        guard.transaction.record_stream()
 
 
 def _read_results(connection: Any, send: Send, *_: object) -> Any:

@@ -40,7 +40,7 @@ class DelegateTransaction(UnnamedTransaction):
     #: The result of COUNT_COMMITS, from `watch_calls` until `check_calls` succeeds.
     counts: Sequence[str] | None = None
     _has_call_guard = False
-    # An error, or the check of a stored program, explains a lost guard.
+    # An error, a stream, or the check of a stored program explains a lost guard.
     _may_be_rolled_back = False
     _restores_autocommit = False
     # A step has failed that relies on the cached facts about the server.
@@ -107,6 +107,10 @@ class DelegateTransaction(UnnamedTransaction):
     def record_error(self, error: BaseException) -> None:
         number = get_error_number(error)
         self._may_be_rolled_back |= number in sql.FATAL or number in sql.CONFLICTS
+
+    def record_stream(self) -> None:
+        """The program fetches streamed rows directly from the library, so gavel would miss a deadlock among them."""
+        self._may_be_rolled_back = True
 
     def record_success(self) -> None:
         """A procedure, or the library's automatic reconnect, can turn autocommit on."""

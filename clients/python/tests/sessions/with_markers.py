@@ -296,6 +296,22 @@ class Markers(Shop):
             self.assertEqual((caught.exception.sqlstate, caught.exception.retryable), ("40001", True))
             self.expect_rows(0, 0)
 
+    def test_deadlock_in_a_stream_is_retryable(self) -> None:
+        winner, victim = self.connect_bare(), self.connect_bare()
+        with self.assertRaises(gavel.Aborted) as caught, self.client.transaction(*NAMES) as tx:
+            tx.join(NAMES[0], victim).query(ADD(1))
+            winner.query(ADD("2), (3), (4), (5), (6), (7), (8"))  # The smaller transaction is the victim.
+            stream = victim.cursor(MODULE.cursors.SSCursor)
+            # The first row exceeds the server's buffer, so the result begins before the second row's lock wait.
+            stream.execute("SELECT REPEAT('x', 100000) FROM session_order ORDER BY id FOR UPDATE")
+            with ThreadPoolExecutor(1) as thread:
+                waiting = thread.submit(winner.query, ADD(1))
+                self.assertRaises(victim.OperationalError, stream.fetchall)
+            waiting.result()
+            winner.rollback()
+        self.assertEqual((caught.exception.sqlstate, caught.exception.retryable), ("40001", True))
+        self.expect_rows(0, 0)
+
     def test_pending_mode_applies_to_the_block(self) -> None:
         for name in NAMES:
             for autocommit in True, False:
