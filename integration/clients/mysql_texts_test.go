@@ -65,6 +65,8 @@ func listBulkImports() []bulkImport {
 			slices.Repeat([]string{"INSERT INTO EMPTY_view VALUES (1)"}, 2), true, 10},
 		{"a procedure", []string{"CREATE PROCEDURE EMPTY() " + empty + "(1)"},
 			[]string{"CALL EMPTY()", "CALL EMPTY()"}, true, 10},
+		{"a trigger of a DELETE", []string{"CREATE TRIGGER FILLED AFTER DELETE ON FILLED " +
+			"FOR EACH ROW " + empty + "(1), (1)"}, []string{"DELETE FROM FILLED"}, true, 9},
 
 		{"no error", nil, []string{empty + "(1)", empty + "(2)"}, false, 12},
 		{"a filled table", nil,
@@ -172,17 +174,22 @@ func importBeforeJoin(c *trial, bank string) {
 func listTextMutants() map[*language][]mutant {
 	const imports, texts = "markers-import", "markers-texts"
 	const half, commits = "an import with a duplicate ended with", "/*! COMMIT */ ended with"
+	const trigger = "an import with a trigger of a DELETE ended with"
 	python, node, java := pythonMySQLMutant, nodeMutant, javaPooled
 	return map[*language][]mutant{pythonClient: {
 		python(imports, "_mysql/bulk", "not driver.try_run(sql.CHECK_NO_BULK, sql.CHECK_FAILED)",
 			"False", half),
+		python(imports, "_mysql/bulk", "in sql.BULK_ERRORS", "in ()", trigger),
 		python(texts, "_mysql/guard", "effect == sql.ENDS", "False", commits),
 	}, typeScript: {
 		node(imports, "mysql/bulk", "(await session.tryRun(sql.CHECK_NO_BULK, sql.CHECK_FAILED))",
 			"true", half),
+		node(imports, "mysql/bulk", "sql.BULK_ERRORS", "[]", trigger),
 		node(texts, "mysql/branch", "effect === text.ENDS", "false", commits),
 	}, javaLanguage: {
 		java(imports, "BulkInserts", "&& hasChecksOn(session)", "", half),
+		java(imports, "BulkInserts", "MysqlSql.BULK_ERRORS.contains(error.getErrorCode())", "false",
+			trigger),
 		java(texts, "DelegateBranch", "text.effect == MysqlSql.ENDS", "false", commits),
 	}}
 }

@@ -84,6 +84,9 @@ func (b *bulkInserts) check(ctx context.Context, conn *sql.Conn, cause error) er
 		!slices.Contains(branchsql.BadRows, Number(cause)) {
 		suspects = append(suspects, b.last)
 	}
+	if slices.Contains(branchsql.BulkErrors, Number(cause)) {
+		suspects = append(suspects, branchsql.UnknownTarget)
+	}
 	b.last = ""
 	if !b.hadWork || len(suspects) == 0 {
 		return nil

@@ -309,6 +309,10 @@ FATAL = {1020, 1053, 1206, 1213, 1317, 1402, 1613, 1614, 1927}
 #: undone.
 BAD_ROWS = {1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025}
 
+#: A trigger or stored function may have begun the bulk insert, so UNKNOWN_TARGET needs
+#: the check too.
+BULK_ERRORS = {1030, 1180}
+
 #: The statement cannot commit, and may run without a branch name.
 PLAIN = 0
 

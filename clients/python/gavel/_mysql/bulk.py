@@ -51,6 +51,8 @@ class BulkInserts:
         last, self._last = self._last, ""
         if last and last not in self._is_filled and get_error_number(error) not in sql.BAD_ROWS:
             suspects.append(last)
+        if get_error_number(error) in sql.BULK_ERRORS:
+            suspects.append(sql.UNKNOWN_TARGET)
         if self.cause or not (self._had_work and suspects and driver.is_mariadb()):
             return
         self.cause = error

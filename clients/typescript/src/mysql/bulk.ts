@@ -42,6 +42,7 @@ export class BulkInserts {
   async check(session: Session, error: Error): Promise<void> {
     const suspects = [...this.#isFilled.keys()].filter((target) => !this.#isFilled.get(target));
     if (this.#last && !this.#isFilled.has(this.#last) && !sql.BAD_ROWS.includes(errorNumber(error))) suspects.push(this.#last);
+    if (sql.BULK_ERRORS.includes(errorNumber(error))) suspects.push(sql.UNKNOWN_TARGET);
     this.#last = "";
     if (!this.#hadWork || suspects.length === 0) return;
     if (!this.#overridesChecks && (await session.tryRun(sql.CHECK_NO_BULK, sql.CHECK_FAILED))) return;

@@ -63,10 +63,18 @@ const (
 // BadRows are errors that the server raises before InnoDB gets the row.
 var BadRows = []uint16{1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025}
 
+// BulkErrors are the errors of a bulk insert that fails within the statement that began it. Any
+// statement can begin one, through a trigger or a stored function.
+var BulkErrors = []uint16{1030, 1180}
+
 // BulkClasses returns the clients' sets of error numbers for the check after an error.
 func BulkClasses() []Constant[[]uint16] {
-	return []Constant[[]uint16]{{"BAD_ROWS", BadRows, "InnoDB has not seen the row, so only " +
-		"a bulk insert of an earlier statement can be undone."}}
+	return []Constant[[]uint16]{
+		{"BAD_ROWS", BadRows, "InnoDB has not seen the row, so only a bulk insert of an earlier " +
+			"statement can be undone."},
+		{"BULK_ERRORS", BulkErrors, "A trigger or stored function may have begun the bulk " +
+			"insert, so UNKNOWN_TARGET needs the check too."},
+	}
 }
 
 // BulkTexts returns the clients' patterns and statements for the check after an error.

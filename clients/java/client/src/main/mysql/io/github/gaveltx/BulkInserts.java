@@ -69,6 +69,9 @@ final class BulkInserts {
         && !MysqlSql.BAD_ROWS.contains(error.getErrorCode())) {
       suspects.add(last);
     }
+    if (MysqlSql.BULK_ERRORS.contains(error.getErrorCode())) {
+      suspects.add(MysqlSql.UNKNOWN_TARGET);
+    }
     last = "";
     if (!hadWork || suspects.isEmpty() || !overridesChecks && hasChecksOn(session)) {
       return;

@@ -309,6 +309,12 @@ final class MysqlSql {
    */
   static final Set<Integer> BAD_ROWS = Set.of(1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025);
 
+  /**
+   * A trigger or stored function may have begun the bulk insert, so UNKNOWN_TARGET needs
+   * the check too.
+   */
+  static final Set<Integer> BULK_ERRORS = Set.of(1030, 1180);
+
   /** The statement cannot commit, and may run without a branch name. */
   static final int PLAIN = 0;
 
