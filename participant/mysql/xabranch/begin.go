@@ -86,6 +86,7 @@ func beginOrdinary() []string {
 }
 
 func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string) (*Branch, error) {
+	b.bulk = &bulkInserts{}
 	setting, err := o.setTransactionSQL()
 	if err != nil {
 		return nil, err

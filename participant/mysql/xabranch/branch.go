@@ -25,7 +25,8 @@ type Branch struct {
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
-	bulk   bulkInserts
+	// bulk is a pointer, so Branch stays comparable.
+	bulk *bulkInserts
 	// isOrdinary is true for a transaction without XA. A [Delegate] is unnamed until it has its
 	// user lock, and has passed its guard once that savepoint is released.
 	isOrdinary, isUnnamed, hasPassedGuard bool
