@@ -68,6 +68,9 @@ func TestCloseRestoresThePoolsIdleLimit(t *testing.T) {
 		opened := openDoor(t, b.SQLA)
 		setLimitOrClose(t, opened, "1")
 		setLimitOrClose(t, opened, "close")
+		if got := pool.Stats().MaxOpenConnections; got != 20 {
+			t.Fatalf("the pool has the limit %d", got) // The loop would wait indefinitely.
+		}
 		var conns []*sql.Conn
 		for range 5 {
 			conn, err := pool.Conn(t.Context())

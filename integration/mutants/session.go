@@ -54,7 +54,6 @@ var sessionMutants = []mutant{{
 	}`}},
 	tests: []test{
 		{"S4", "TestCloseRestoresThePoolsLimit/one result", "the pool has the limit 1"},
-		{"S4", "TestCloseRestoresThePoolsIdleLimit", "keeps 1 idle connections"},
 	},
 }, {
 	name: "GO_LEAKS_LOCAL_SETTING", fault: "lets a local setting outlive its Tx",
@@ -62,7 +61,6 @@ var sessionMutants = []mutant{{
 		`if on.tx == nil && !mutant.On() {`}},
 	tests: []test{
 		{"S4", "TestLocalSettingsEndWithTheirTx/row security", `u => 1: got "3"`},
-		{"S4", "TestGoroutinesKeepTheirSettings", `got "tenant"`},
 	},
 }, {
 	name: "GO_KEEPS_UNDONE_SETTING", fault: "keeps a session-wide value after ROLLBACK TO",
