@@ -68,6 +68,9 @@ func testNative(t *testing.T, s nativeShop) {
 	t.Run("procedures", func(t *testing.T) { s.open(t); s.testProcedures() })
 	s.runWithAndWithoutXA(t, "caught", s.testCaughtErrors)
 	s.runWithAndWithoutXA(t, "import", s.testImport)
+	if !s.server.MySQL() {
+		s.runWithAndWithoutXA(t, "function", s.testImportByFunction)
+	}
 	s.runWithAndWithoutXA(t, "deadlock", s.testDeadlock)
 	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
 	s.runWithAndWithoutXA(t, "lost", s.testLostConnection)
@@ -185,6 +188,20 @@ func (s *nativeShop) testImport() {
 	err := s.ignoreErrorOf(s.run(`INSERT INTO imported VALUES (1), (1)`))
 	if isUndone := !s.server.MySQL(); (err != nil) != isUndone {
 		s.t.Errorf("the import has ended with %v, and its work was undone: %v", err, isUndone)
+	}
+}
+
+// testImportByFunction is testImport for a statement whose text shows no INSERT.
+func (s *nativeShop) testImportByFunction() {
+	if err := s.server.Exec(s.t.Context(),
+		"CREATE OR REPLACE TABLE stock.imported (id INT PRIMARY KEY)",
+		`CREATE OR REPLACE FUNCTION stock.import_rows() RETURNS INT DETERMINISTIC
+			BEGIN INSERT INTO imported VALUES (1), (1); RETURN 1; END`); err != nil {
+		s.t.Fatal(err)
+	}
+	s.setOnIdleConnection("unique_checks = 0, foreign_key_checks = 0")
+	if s.ignoreErrorOf(s.run(`DO import_rows()`)) == nil {
+		s.t.Error("the transaction has committed without its first statement")
 	}
 }
 

@@ -208,4 +208,9 @@ var errLeaseExpired =`},
 	}
 	if err != nil {`}},
 	tests: []test{{"S17", "TestInDoubt", "client truth"}},
+}, {
+	name: "GO_MISSES_HIDDEN_BULK", fault: "commits after a function's bulk insert has undone work",
+	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if slices.Contains(branchsql.BulkErrors,`,
+		`if !mutant.On() && slices.Contains(branchsql.BulkErrors,`}},
+	tests: []test{{"S1", "TestNativeAtMariaDB/function", "without its first statement"}},
 }}
