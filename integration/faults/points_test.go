@@ -25,9 +25,9 @@ func pointEdits() overlay.Edits {
 	return t.reportDelegateVote(ctx, id, d, voters)`},
 		},
 		"participant/mysql/xabranch/delegate.go": {
-			{`err := exec(ctx, d.conn, branchsql.Commit)`,
+			{`commitErr := exec(ctx, d.conn, branchsql.Commit)`,
 				`point.Hit("afterMarker", id)
-	err := exec(ctx, d.conn, branchsql.Commit)
+	commitErr := exec(ctx, d.conn, branchsql.Commit)
 	point.Hit("afterCommit", id)`},
 		},
 		"client/voter.go": {
