@@ -70,9 +70,8 @@ func checkMarkerSafety(
 	}
 	switch {
 	case errors.Is(err, mybinlog.ErrFiltersHidden):
-		skipped := check.Skip("the binary log's filters were not checked: %v", err)
-		skipped.Fix = mybinlog.FormatFilterGrant(s.account) + ";"
-		return append(checks, skipped)
+		return append(checks, check.Skip("the binary log's filters were not checked: %v. To "+
+			"check them, run %s;", err, mybinlog.FormatFilterGrant(s.account)))
 	case err != nil:
 		return append(checks, check.Warn(check.RetryFix, "look at the binary log: %v", err))
 	case len(checks) == 0:

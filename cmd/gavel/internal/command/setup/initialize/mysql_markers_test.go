@@ -307,7 +307,7 @@ func TestMySQLMarkersWarnOfUnsafeSettings(t *testing.T) {
 
 	mustExec(t, m.Server, "REVOKE REPLICATION CLIENT ON *.* FROM gavel")
 	r := in.doctor().Want(t, exit.OK, "filters were not checked")
-	_, grant, _ := strings.Cut(r.Out, "fix: GRANT ")
+	_, grant, _ := strings.Cut(r.Out, "run GRANT ")
 	grant, _, _ = strings.Cut(grant, ";")
 	mustExec(t, m.Server, "GRANT "+grant)
 	server.Stop(t)
