@@ -221,7 +221,8 @@ final class MarkerChecks {
     assertTrue(Gavel.isRetryable(conflict), conflict.toString());
     assertThrows(AbortedException.class, () -> GAVEL.transaction(
         Options.over().withTimeout(Duration.ofSeconds(2)), tx -> {
-          runAll(transfer.credit(tx, DELEGATE, pool), "DO 1; SAVEPOINT s", "ROLLBACK TO s",
+          // A call beside a savepoint is not watched, so only the guard can prove the rollback.
+          runAll(transfer.credit(tx, DELEGATE, pool), "CALL keeps(); SAVEPOINT s", "ROLLBACK TO s",
               "CALL sleeps()");
           return null;
         }));
