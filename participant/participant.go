@@ -155,6 +155,8 @@ type Listing struct {
 	// Delegate reports whether the resource can store markers now. If that changes, the coordinator
 	// asks for a new Description.
 	Delegate bool
+	// ShouldDelegate is the current value of [Description.ShouldDelegate].
+	ShouldDelegate bool
 	// Right, if not zero, identifies the resolver lock that the caller holds here. A client that
 	// prepares a branch uses the number to check that the lock is still held; see txn.Owner.
 	Right uint64
@@ -374,6 +376,9 @@ type Description struct {
 	OnePhase bool
 	// Delegate reports whether the resource supports [Delegate] and is set up for it.
 	Delegate bool
+	// ShouldDelegate reports whether the operator has chosen the resource as the delegate, so
+	// clients do not prepare their branches there. It has no effect without Delegate.
+	ShouldDelegate bool
 	// ReadOnly reports whether transactions can only read there. Each branch votes ReadOnly, or No
 	// if it may have written, and none is ever prepared.
 	ReadOnly bool

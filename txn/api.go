@@ -133,6 +133,10 @@ type Enlisted struct {
 	// MayDelegate reports whether the coordinator supports [CommitRequest.Delegate] for this
 	// branch. It does not change during an outage of the resource.
 	MayDelegate bool
+	// ShouldDelegate reports whether the operator has chosen the resource as the delegate. The
+	// client should then name this branch in [CommitRequest.Delegate], because the server may have
+	// no slots for prepared branches. It implies MayDelegate.
+	ShouldDelegate bool
 	// Kind is the kind of the resource, such as "postgres" or "mysql". Empty means unknown.
 	Kind string
 }

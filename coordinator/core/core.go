@@ -471,6 +471,7 @@ func (c *Core) setOwners(branches []txn.Enlisted) {
 			branches[i].Owner, branches[i].ReadOnly = d.Owner, d.ReadOnly
 			branches[i].Kind, branches[i].MayStayAttached = d.Kind, d.MayStayAttached
 			branches[i].MayDelegate = d.Delegate && !c.cfg.Machine.Classic
+			branches[i].ShouldDelegate = branches[i].MayDelegate && d.ShouldDelegate
 			if c.cfg.Machine.Shared {
 				branches[i].Owner.Right = rq.monitor.resolverLock
 			}

@@ -216,6 +216,8 @@ func EncodeListing(l participant.Listing) *gavelv1.ListingHeader {
 		Delegate:  l.Delegate,
 		Right:     l.Right,
 
+		ShouldDelegate: l.ShouldDelegate,
+
 		Coordinators: encodeCoordinators(l.Coordinators),
 		Forks:        encodeForks(l.History.Forks),
 		ForksUnread:  clean(Cut(l.History.Unread, txn.MaxReasonLen)),
@@ -234,6 +236,8 @@ func DecodeListing(h *gavelv1.ListingHeader) participant.Listing {
 		Own:       int(h.GetOwn()),
 		Delegate:  h.GetDelegate(),
 		Right:     h.GetRight(),
+
+		ShouldDelegate: h.GetShouldDelegate(),
 
 		Coordinators: decodeCoordinators(h.GetCoordinators()),
 		History: participant.History{Forks: decodeForks(h.GetForks()),
@@ -278,6 +282,7 @@ func EncodeDescription(d participant.Description) *gavelv1.DescribeResponse {
 		Checks:   make([]*gavelv1.Check, len(d.Checks)),
 
 		MayStayAttached: d.MayStayAttached,
+		ShouldDelegate:  d.ShouldDelegate,
 	}
 	for i, c := range d.Checks {
 		out.Checks[i] = &gavelv1.Check{
@@ -307,6 +312,7 @@ func DecodeDescription(d *gavelv1.DescribeResponse) participant.Description {
 		ReadOnly: d.GetReadOnly(),
 
 		MayStayAttached: d.GetMayStayAttached(),
+		ShouldDelegate:  d.GetShouldDelegate(),
 	}
 	for _, c := range d.GetChecks() {
 		out.Checks = append(out.Checks, participant.Check{

@@ -199,6 +199,7 @@ func EncodeEnlisted(branches []txn.Enlisted) []*gavelv1.Branch {
 
 			MayStayAttached: b.MayStayAttached,
 			MayDelegate:     b.MayDelegate,
+			ShouldDelegate:  b.ShouldDelegate,
 		}
 	}
 	return out
@@ -230,7 +231,7 @@ func decodeEnlisted(b *gavelv1.Branch) (txn.Enlisted, error) {
 	return txn.Enlisted{Branch: name.Branch, Resource: b.GetResource(), Name: name,
 		At: DecodeEvidence(b.GetAt()), Owner: decodeOwner(b.GetOwner()),
 		ReadOnly: b.GetReadOnly(), MayStayAttached: b.GetMayStayAttached(), Kind: b.GetKind(),
-		MayDelegate: b.GetMayDelegate()}, nil
+		MayDelegate: b.GetMayDelegate(), ShouldDelegate: b.GetShouldDelegate()}, nil
 }
 
 // EncodeGrant writes a grant. The result is nil if g is nil.

@@ -774,8 +774,11 @@ type DescribeResponse struct {
 	// Whether a client may keep a prepared branch on its connection, and finish the branch there.
 	// Commit and Rollback then give the client a second before they terminate its session.
 	MayStayAttached bool `protobuf:"varint,13,opt,name=may_stay_attached,json=mayStayAttached,proto3" json:"may_stay_attached,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the operator has chosen the resource as the delegate, so clients do not prepare their
+	// branches there. It has no effect without delegate.
+	ShouldDelegate bool `protobuf:"varint,14,opt,name=should_delegate,json=shouldDelegate,proto3" json:"should_delegate,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -895,6 +898,13 @@ func (x *DescribeResponse) GetReadOnly() bool {
 func (x *DescribeResponse) GetMayStayAttached() bool {
 	if x != nil {
 		return x.MayStayAttached
+	}
+	return false
+}
+
+func (x *DescribeResponse) GetShouldDelegate() bool {
+	if x != nil {
+		return x.ShouldDelegate
 	}
 	return false
 }
@@ -1441,9 +1451,11 @@ type ListingHeader struct {
 	// For each earlier timeline, the position at which the history of the resource left it.
 	Forks []*Position `protobuf:"bytes,13,rep,name=forks,proto3" json:"forks,omitempty"`
 	// Why the forks cannot be read, and how to permit reading them.
-	ForksUnread   string `protobuf:"bytes,14,opt,name=forks_unread,json=forksUnread,proto3" json:"forks_unread,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForksUnread string `protobuf:"bytes,14,opt,name=forks_unread,json=forksUnread,proto3" json:"forks_unread,omitempty"`
+	// The current value of DescribeResponse.should_delegate.
+	ShouldDelegate bool `protobuf:"varint,15,opt,name=should_delegate,json=shouldDelegate,proto3" json:"should_delegate,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListingHeader) Reset() {
@@ -1572,6 +1584,13 @@ func (x *ListingHeader) GetForksUnread() string {
 		return x.ForksUnread
 	}
 	return ""
+}
+
+func (x *ListingHeader) GetShouldDelegate() bool {
+	if x != nil {
+		return x.ShouldDelegate
+	}
+	return false
 }
 
 // WorkingCoordinator is a coordinator that uses a resource.
@@ -3373,7 +3392,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\rHelloResponse\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\"-\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
-	"\bresource\x18\x02 \x01(\tR\bresource\"\xb8\x03\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"\xe1\x03\n" +
 	"\x10DescribeResponse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12.\n" +
@@ -3388,7 +3407,8 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	" \x01(\bR\bdelegate\x12%\n" +
 	"\x05owner\x18\v \x01(\v2\x0f.gavel.v1.OwnerR\x05owner\x12\x1b\n" +
 	"\tread_only\x18\f \x01(\bR\breadOnly\x12*\n" +
-	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\"\x84\x01\n" +
+	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\x12'\n" +
+	"\x0fshould_delegate\x18\x0e \x01(\bR\x0eshouldDelegate\"\x84\x01\n" +
 	"\x0ePrepareRequest\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12/\n" +
@@ -3416,7 +3436,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\bfindings\x18\x01 \x03(\v2\x11.gavel.v1.FindingR\bfindings\"W\n" +
 	"\x12ListInDoubtRequest\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
-	"\bresource\x18\x02 \x01(\tR\bresource\"\xd4\x03\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"\xfd\x03\n" +
 	"\rListingHeader\x12.\n" +
 	"\bidentity\x18\x01 \x01(\v2\x12.gavel.v1.IdentityR\bidentity\x12.\n" +
 	"\bposition\x18\x02 \x01(\v2\x12.gavel.v1.PositionR\bposition\x12\x14\n" +
@@ -3432,7 +3452,8 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x03own\x18\v \x01(\rR\x03own\x12@\n" +
 	"\fcoordinators\x18\f \x03(\v2\x1c.gavel.v1.WorkingCoordinatorR\fcoordinators\x12(\n" +
 	"\x05forks\x18\r \x03(\v2\x12.gavel.v1.PositionR\x05forks\x12!\n" +
-	"\fforks_unread\x18\x0e \x01(\tR\vforksUnread\"\x8a\x01\n" +
+	"\fforks_unread\x18\x0e \x01(\tR\vforksUnread\x12'\n" +
+	"\x0fshould_delegate\x18\x0f \x01(\bR\x0eshouldDelegate\"\x8a\x01\n" +
 	"\x12WorkingCoordinator\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\tR\x05logId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +

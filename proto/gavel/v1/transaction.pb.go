@@ -507,9 +507,13 @@ type Branch struct {
 	Kind string `protobuf:"bytes,15,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Whether the coordinator can grant this branch the commit as the delegate, set by
 	// BeginTransaction and EnlistBranch. See CommitTransactionRequest.delegate.
-	MayDelegate   bool `protobuf:"varint,16,opt,name=may_delegate,json=mayDelegate,proto3" json:"may_delegate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MayDelegate bool `protobuf:"varint,16,opt,name=may_delegate,json=mayDelegate,proto3" json:"may_delegate,omitempty"`
+	// Whether the operator has chosen the resource as the delegate, set by BeginTransaction and
+	// EnlistBranch. Name this branch in CommitTransactionRequest.delegate if possible, because the
+	// server may have no slots for prepared branches. It implies may_delegate.
+	ShouldDelegate bool `protobuf:"varint,17,opt,name=should_delegate,json=shouldDelegate,proto3" json:"should_delegate,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Branch) Reset() {
@@ -650,6 +654,13 @@ func (x *Branch) GetKind() string {
 func (x *Branch) GetMayDelegate() bool {
 	if x != nil {
 		return x.MayDelegate
+	}
+	return false
+}
+
+func (x *Branch) GetShouldDelegate() bool {
+	if x != nil {
+		return x.ShouldDelegate
 	}
 	return false
 }
@@ -4779,7 +4790,7 @@ var File_gavel_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xca\x04\n" +
+	"\x1agavel/v1/transaction.proto\x12\bgavel.v1\x1a\x12gavel/v1/sql.proto\x1a\x14gavel/v1/words.proto\x1a\x19google/protobuf/any.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf3\x04\n" +
 	"\x06Branch\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12#\n" +
@@ -4798,7 +4809,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x11may_stay_attached\x18\r \x01(\bR\x0fmayStayAttached\x12\x1a\n" +
 	"\breleased\x18\x0e \x01(\bR\breleased\x12\x12\n" +
 	"\x04kind\x18\x0f \x01(\tR\x04kind\x12!\n" +
-	"\fmay_delegate\x18\x10 \x01(\bR\vmayDelegate\"\xc4\x02\n" +
+	"\fmay_delegate\x18\x10 \x01(\bR\vmayDelegate\x12'\n" +
+	"\x0fshould_delegate\x18\x11 \x01(\bR\x0eshouldDelegate\"\xc4\x02\n" +
 	"\n" +
 	"BranchVote\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\rR\x06branch\x12\"\n" +
