@@ -351,6 +351,7 @@ func (mon *monitor) handleListing(call *Call, listing participant.Listing) {
 	mon.reportOtherLogs(listing)
 	mon.reportLosses()
 	mon.describeIfMarkersAppeared(listing.Delegate)
+	mon.followChoice(listing.ShouldDelegate)
 	mon.sweeping = true
 	mon.maybeEndSweep()
 }
@@ -361,6 +362,16 @@ func (mon *monitor) describeIfMarkersAppeared(hasMarkerTable bool) {
 		mon.pollNow, mon.needsDescribe = true, true
 	}
 	mon.sawMarkers = hasMarkerTable
+}
+
+// followChoice applies a change of the operator's choice of the delegate to new branches. The next
+// poll repeats Describe, because the checks of the slots depend on the choice.
+func (mon *monitor) followChoice(shouldDelegate bool) {
+	if d := &mon.status.Description; d.ShouldDelegate != shouldDelegate {
+		d.ShouldDelegate, mon.needsDescribe = shouldDelegate, true
+		mon.c.logLine(slog.LevelInfo, "the choice of the delegate has changed",
+			"resource", mon.resource.Name, "is_delegate", shouldDelegate)
+	}
 }
 
 // awaitsMarkerListing reports whether the resource's first poll is under way, and may list markers.

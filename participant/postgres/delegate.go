@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -217,9 +218,20 @@ func (r *Resource) listMarkers(ctx context.Context, s *session, log txn.LogID) (
 	return ids, err
 }
 
-// checkMarkers checks that this database can be a delegate. A missing marker table is not a fault.
-func checkMarkers(setup pgbranch.MarkerSetup, fix string) []participant.Check {
+// checkMarkers checks that this database can be a delegate. A missing marker table is a fault only
+// if the operator has chosen the database.
+func (f serverFacts) checkMarkers(setup pgbranch.MarkerSetup, fix string) []participant.Check {
 	switch {
+	case f.isChosen && !setup.Usable():
+		report := check.Warn
+		if f.isDelegateWithoutSlots() {
+			report = check.Fail // Clients would have to prepare every branch.
+		}
+		return []participant.Check{report(fix, "this database is the chosen delegate, but %s",
+			cmp.Or(setup.Fault, "gavel.marker is missing"))}
+	case f.isChosen:
+		return []participant.Check{check.OK("this database is the chosen delegate: it commits " +
+			"last, without PREPARE")}
 	case !setup.There:
 		return nil
 	case setup.Fault != "":

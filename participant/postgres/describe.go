@@ -74,9 +74,10 @@ func (r *Resource) describe(
 		Used:     facts.slots.Used,
 		Limit:    facts.slots.Max,
 	}
+	d.ShouldDelegate = facts.isChosen
 	d.Checks = append(d.Checks, checkPlace(place, placeErr))
 	d.Checks = append(d.Checks, facts.runChecks()...)
-	d.Checks = append(d.Checks, checkMarkers(setup, r.formatSetUpFix(conn, "markers"))...)
+	d.Checks = append(d.Checks, facts.checkMarkers(setup, r.formatSetUpFix(conn, "markers"))...)
 	d.Checks = append(d.Checks, checkFence(ctx, conn, r.formatSetUpFix(conn, "fence"))...)
 	d.Checks = append(d.Checks, checkWitness(ctx, conn, r.formatSetUpFix(conn, "witness"))...)
 	d.Checks = append(d.Checks, r.checkOutbox(ctx, conn)...)
@@ -88,6 +89,9 @@ func (r *Resource) describe(
 		d.Checks = append(d.Checks, r.checkHistory(ctx, conn, place))
 	} else if !errors.Is(placeErr, pgbranch.ErrNoPositions) {
 		d.Checks = append(d.Checks, checkLossless(ctx, conn))
+	}
+	if facts.isDelegateWithoutSlots() {
+		return d, nil
 	}
 	return r.addProbe(ctx, conn, d)
 }
@@ -128,7 +132,11 @@ type serverFacts struct {
 	// grantSQL is the statement that lets role assume the owner role.
 	grantSQL string
 	slots    pgserver.Slots
+	// isChosen is set if the operator has chosen the database as the delegate.
+	isChosen bool
 }
+
+func (f serverFacts) isDelegateWithoutSlots() bool { return f.isChosen && f.slots.Max == 0 }
 
 // factsSQL returns the serverFacts in one row. It searches by pattern for a setting that expires
 // prepared transactions: no released version has such a setting, but several have been proposed.
@@ -147,7 +155,8 @@ const factsSQL = `SELECT session_user::text,
 		WHERE r.rolcanlogin AND NOT r.rolsuper AND r.rolname <> session_user
 		AND (pg_has_role(session_user, r.oid, kind) OR pg_has_role(r.oid, o.oid, kind))
 		ORDER BY n LIMIT 6) AS members),
-	coalesce(current_setting('` + pgserver.DisposableSetting + `', true), '')
+	coalesce(current_setting('` + pgserver.DisposableSetting + `', true), ''),
+	` + pgserver.IsChosenSQL + `::text
 	FROM (SELECT ` + pgserver.SetRolePrivilege + ` AS kind) AS k`
 
 func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFacts, error) {
@@ -160,7 +169,7 @@ func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFa
 		fsync: row[1] == "on", fullPageWrites: row[2] == "on",
 		superuser: row[3] == "true", ownerExists: row[4] == "true", canSetOwner: row[5] == "true",
 		timeoutSetting: row[6], members: row[7], isDisposable: row[8] == "on",
-		grantSQL: pgbranch.Grant(conn, owner, row[0])}
+		grantSQL: pgbranch.Grant(conn, owner, row[0]), isChosen: row[9] == "true"}
 	f.slots, err = pgserver.ReadSlots(ctx, conn)
 	return f, err
 }

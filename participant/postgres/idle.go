@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -17,7 +18,7 @@ import (
 
 // idleSQL returns a row only if the database is idle. session_user fails if the login was dropped.
 const idleSQL = `SELECT %s, p.used, p.own, current_setting('max_prepared_transactions'),
-		(` + connectionsSQL + `), %s, session_user
+		(` + connectionsSQL + `), ` + pgserver.IsChosenSQL + `::text, %s, session_user
 	FROM (SELECT count(*) AS used, count(*) FILTER (WHERE starts_with(gid, '%s%s.')) AS own,
 		count(*) FILTER (WHERE database = current_database()) AS here FROM pg_prepared_xacts) AS p
 	WHERE p.here = 0 AND %s
@@ -87,10 +88,10 @@ func (r *Resource) listIfIdle(
 	if err := r.connector.verifyServer(place, before); err != nil {
 		return nil, err
 	}
-	r.outbox.recordPoll(row[5:])
+	r.outbox.recordPoll(row[6:])
 	return &participant.Listing{Identity: place.Identity, Position: place.Position,
 		Used: counts[0], Own: counts[1], Limit: counts[2], Delegate: s.hasMarkers,
-		Connections: r.shared.Connections(counts[3])}, nil
+		ShouldDelegate: row[5] == "true", Connections: r.shared.Connections(counts[3])}, nil
 }
 
 // queryIdle runs sql as a prepared statement, because planning is most of its cost.

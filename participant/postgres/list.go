@@ -24,7 +24,7 @@ const isBranchSQL = `gid COLLATE "C" >= 'gavel1.' AND gid COLLATE "C" < 'gavel1/
 // next XID is needed to extend the listed 32-bit XIDs to 64 bits.
 const stateSQL = `SELECT pg_is_in_recovery()::text,
 		pg_snapshot_xmax(pg_current_snapshot())::text,
-		current_setting('max_prepared_transactions')`
+		current_setting('max_prepared_transactions'), ` + pgserver.IsChosenSQL + `::text`
 
 // countSQL returns four counts of prepared transactions: all on the server, other programs' in this
 // database, abandoned probes, and the log's branches in all databases. With 100,000 prepared
@@ -64,6 +64,8 @@ type listing struct {
 	truncated   bool
 	// hasOldProbes is set if an interrupted Describe has left test transactions.
 	hasOldProbes bool
+	// isChosen is set if the operator has chosen the database as the delegate.
+	isChosen bool
 }
 
 // listPrepared verifies the server, lists its branches, and reads its position again, all on one
@@ -122,7 +124,7 @@ func (l *listing) readResults(r *Resource, s *session, results [][][]string) err
 	if err := cmp.Or(err1, err2); err != nil {
 		return err
 	}
-	l.limit = limit
+	l.limit, l.isChosen = limit, results[0][0][3] == "true"
 	if len(results) > 2 {
 		if err := l.readCounts(results[2][0]); err != nil {
 			return err

@@ -193,7 +193,7 @@ func (r *Resource) listFully(
 		Branches: p.branches, Unknown: p.unknown, Truncated: p.truncated, Used: p.used,
 		Limit: p.limit, Own: p.ownUsed, Connections: r.shared.Connections(p.connections)}
 	l.Markers, err = r.listMarkers(ctx, s, f.Log)
-	l.Delegate = s.hasMarkers
+	l.Delegate, l.ShouldDelegate = s.hasMarkers, p.isChosen
 	if err == nil && r.shared.Holds(f.Log) {
 		err = r.outbox.startIfUsable(ctx, s, r.shared)
 	}

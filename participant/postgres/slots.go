@@ -21,6 +21,8 @@ func (f serverFacts) checkSlots() participant.Check {
 	}
 	fix := slotsAdvice(s)
 	switch {
+	case f.isDelegateWithoutSlots():
+		return check.OK("max_prepared_transactions is 0: only a delegate's branches can commit")
 	case s.Max == 0:
 		return check.Fail(fix, "max_prepared_transactions is 0: nothing can be prepared%s", pending)
 	case s.IsLow(), s.IsNextKnown && s.Next < min(s.Max, s.MaxConns):
