@@ -144,6 +144,90 @@ export const CHECK_MARKER_BLOCK =
   "THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = " +
   "'GV001'; END IF; END";
 
+/** Takes marker and owner. Returns "ready", "foreign" or "read only". */
+export const CHECK_DELEGATE =
+  "SELECT CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +
+  "$1::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work " +
+  "before', true, true, '')::text WHEN pg_catalog.current_setting('transaction_read_only') " +
+  "= 'on' THEN 'read only' WHEN CASE WHEN CASE WHEN " +
+  "pg_catalog.has_schema_privilege(pg_catalog.to_regnamespace('gavel'), 'usage') THEN " +
+  "pg_catalog.has_table_privilege(pg_catalog.to_regclass('gavel.marker'), 'insert') END " +
+  "THEN false ELSE pg_catalog.set_config('gavel.role', pg_catalog.current_setting('role'), " +
+  "true) || pg_catalog.set_config('role', CASE WHEN $2::text = '' OR " +
+  "pg_catalog.has_schema_privilege(session_user, pg_catalog.to_regnamespace('gavel'), " +
+  "'usage') THEN 'none' ELSE $2::text END, true) IS NULL END THEN NULL WHEN EXISTS (SELECT " +
+  "FROM pg_catalog.pg_foreign_table) THEN 'foreign' ELSE 'ready' END";
+
+/** Follows the result "foreign". Fails with 0A000 if a foreign table was used. */
+export const REFUSE_FOREIGN =
+  "DO $$BEGIN IF (EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_foreign_table " +
+  "ON ftrelid = relation JOIN pg_catalog.pg_foreign_server s ON s.oid = ftserver JOIN " +
+  "pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw WHERE pid = " +
+  "pg_catalog.pg_backend_pid() AND fdwname <> 'file_fdw')) THEN RAISE USING MESSAGE = 'a " +
+  "delegate cannot commit atomically after it has used a foreign table: use that table in " +
+  "a transaction at one database, or register its database as a resource', ERRCODE = " +
+  "'0A000'; END IF; END$$";
+
+/** Takes the id, and the grant's identity, decision (base64) and timeline. Returns xid. */
+export const INSERT_MARKER =
+  "INSERT INTO gavel.marker (txid, decision) VALUES ($1::text::uuid, CASE WHEN 1 / " +
+  "($4::text::int8 IN (0, ('x' || CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT " +
+  "NULL THEN '00000000' ELSE " +
+  "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, " +
+  "8) END)::bit(32)::int8))::int = 1 THEN CASE WHEN pg_catalog.has_database_privilege('the " +
+  "connection leads to ' || " +
+  "NULLIF(pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', " +
+  "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', " +
+  "-2)), $2::text) || ', and ' || $2::text || ' is registered', 'connect') IS NULL THEN " +
+  "pg_catalog.decode($3::text, 'base64') END END) RETURNING " +
+  "pg_catalog.pg_current_xact_id()::text, pg_catalog.set_config('client_min_messages', " +
+  "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE " +
+  "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+  "'remote_apply' ELSE 'on' END, true), CASE WHEN pg_catalog.current_setting('gavel.role', " +
+  "true) <> '' THEN pg_catalog.set_config('role', " +
+  "pg_catalog.current_setting('gavel.role'), true) END";
+
+/** Follows a delegate's COMMIT. Returns the WAL position, and wakes the outbox. */
+export const AFTER_DELEGATE =
+  "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE " +
+  "pg_catalog.pg_current_wal_flush_lsn()::text END, CASE WHEN CASE WHEN " +
+  "pg_catalog.has_schema_privilege(pg_catalog.to_regnamespace('gavel'), 'usage') THEN " +
+  "pg_catalog.pg_stat_get_xact_tuples_inserted(pg_catalog.to_regclass('gavel.outbox')) + " +
+  "pg_catalog.pg_stat_get_xact_tuples_inserted(pg_catalog.to_regclass('gavel.message')) > " +
+  "0 END THEN pg_catalog.pg_notify('gavel_outbox', '')::text END";
+
+/** From INSERT_MARKER: the server is not on the grant's timeline. */
+export const STATE_OTHER_TIMELINE =
+  "22012";
+
+/** From INSERT_MARKER: a marker exists. */
+export const STATE_DECIDED =
+  "23505";
+
+/** From PREPARE: the server has no slots. */
+export const STATE_NO_SLOTS =
+  "55000";
+
+/** Explains STATE_NO_SLOTS. */
+export const NO_SLOTS_ADVICE =
+  "prepared transactions are switched off; set max_prepared_transactions to at least " +
+  "max_connections, at standbys first, and restart the server";
+
+/** Explains 0A000 from PREPARE at a resource without shouldDelegate. */
+export const DELEGATE_ADVICE =
+  "NOTIFY, LISTEN, temporary tables and cursors WITH HOLD work at the one database that is " +
+  "not prepared: choose it with `gavel init --delegate`";
+
+/** Explains STATE_OTHER_TIMELINE. */
+export const TIMELINE_ADVICE =
+  "the server has failed over since, or is an old primary: it is on another timeline than " +
+  "the one that the coordinator has seen; try again";
+
+/** Explains STATE_DECIDED. */
+export const DECIDED_ADVICE =
+  "the transaction was decided before this branch could commit: its coordinator stopped " +
+  "waiting, and has the outcome";
+
 /** Sets the marker without a snapshot. */
 export const SET_MARKER =
   "SET LOCAL gavel.branch = $1";

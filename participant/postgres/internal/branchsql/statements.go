@@ -20,7 +20,8 @@ type Constant struct {
 
 // Statements returns the clients' statements, each on one line, and the SQLSTATEs of their checks.
 func Statements() []Constant {
-	all := slices.Concat(opening, preparing, postponing, fencing, committing, isolating, sqlStates)
+	all := slices.Concat(opening, preparing, delegating, postponing, fencing, committing, isolating,
+		sqlStates)
 	for i, c := range all {
 		all[i].Text = strings.Join(strings.Fields(c.Text), " ")
 	}
