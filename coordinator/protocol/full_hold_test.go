@@ -3,6 +3,7 @@ package protocol
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol/internal/readtracker"
 	"github.com/gavel-tx/gavel/txn"
@@ -178,6 +179,16 @@ func TestFullHoldWaitsLongerThanARead(t *testing.T) {
 	w.wantHold(full, "waits")
 	w.applied(id, 2)
 	w.wantHold(w.do(ConfirmHold{Token: w.token(full)}), "ok")
+}
+
+func TestRefusedHoldNamesTheAwaitedDatabase(t *testing.T) {
+	w := newReadWorld(t, Config{})
+	id := w.transfer(10)
+	w.persist()
+	w.applied(id, 1)
+	full := w.startFullHold()
+	w.tick(Instant(time.Minute))
+	w.wantHold(full, `has not been finished at "b" in time`)
 }
 
 func TestDeposedCoordinatorConfirmsNoHold(t *testing.T) {

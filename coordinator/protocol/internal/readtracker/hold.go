@@ -2,6 +2,7 @@ package readtracker
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -181,8 +182,19 @@ func (r *Tracker) endHold(env Env) {
 }
 
 func (r *Tracker) unfinishedError(env Env, id txn.ID) error {
-	if err := awaitedDelegateError("resources", id, r.describe(env, id)); err != nil {
+	t := r.describe(env, id)
+	if err := awaitedDelegateError("resources", id, t); err != nil {
 		return err
+	}
+	var awaited []string
+	for _, b := range t.Branches {
+		if b.State == txn.BranchPrepared && !slices.Contains(awaited, b.Resource) {
+			awaited = append(awaited, b.Resource)
+		}
+	}
+	if len(awaited) > 0 {
+		return txn.Refusef(txn.ReasonNotReady, "resources", "transaction %s has not been finished "+
+			`at "%s" in time`, id, strings.Join(awaited, `", "`)).At(awaited[0])
 	}
 	return txn.Refusef(txn.ReasonNotReady, "resources",
 		"transaction %s has not been finished at one of them in time", id)
