@@ -81,13 +81,15 @@ func (r report) printUndecided(out io.Writer) {
 			}
 			fmt.Fprintf(out, "  %s at %s\n", id, strings.Join(logs[log][id], ", "))
 		}
-		fmt.Fprintf(out, "Ask their clients, or look whether the changes of other branches are in "+
-			"the databases.\nThen end each transaction while the coordinator runs, for example:\n"+
-			"  gavel tx resolve %s --commit --dry-run  # or --abort\n"+
-			"To roll back all that are left, although a client may have received \"committed\", "+
-			"stop the coordinator, and run this with the same resources:\n"+
-			"  gavel recover --data %s --apply --roll-back %s\n", ids[0], exit.QuotePlace(r.place),
-			log)
+		fmt.Fprintf(out, "If you have restored all these databases to one restore point, none of "+
+			"these transactions\nhad committed. Roll them back while no coordinator runs:\n"+
+			"  gavel recover --data %s --apply --roll-back %s\n"+
+			"In any other case, a client may have received \"committed\". Ask the clients, or "+
+			"check whether\nthe databases have the changes of other branches. Then start the "+
+			"coordinator, and end each\ntransaction. The command above rolls back all that "+
+			"remain.\n"+
+			"  gavel tx resolve %s --commit --dry-run  # or --abort\n", exit.QuotePlace(r.place),
+			log, ids[0])
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
@@ -81,13 +82,26 @@ func (o options) rebuildLog(
 		err = o.checkActiveCoordinators(active, found.Lost)
 	}
 	if err == nil && !rebuilt {
-		_, err = place.Create(ctx, io, src.at, logs, o.isLossless)
-		err = exit.WrapLogError(o.place, err)
+		err = o.createLog(ctx, io, src.at, logs)
 	}
 	if err != nil {
 		return err
 	}
 	return o.applyRecovery(ctx, io, log, src, resources, found.Lost)
+}
+
+// createLog creates the log that replaces the lost logs. Their declaration about failovers is lost
+// with them, so the operator is reminded of it.
+func (o options) createLog(ctx context.Context, io ui.IO, at string, lost []txn.LogID) error {
+	if _, err := place.Create(ctx, io, at, lost, o.isLossless); err != nil {
+		return exit.WrapLogError(o.place, err)
+	}
+	if logstore.InPostgres(at) && !o.isLossless {
+		fmt.Fprintf(io.Suggest.Writer(io.Err), "note: the new log stops after each failover of "+
+			"its server. If those failovers lose no commits, run:\n"+
+			"  gavel log accept %s --lossless\n", exit.QuotePlace(at))
+	}
+	return nil
 }
 
 // checkActiveCoordinators refuses to go on while coordinators work on a lost log, unless an
@@ -162,7 +176,7 @@ func (o options) isAlreadyRebuilt(
 		if !slices.ContainsFunc(log.state.Adopted(), func(a protocol.AdoptedRecord) bool {
 			return a.Log == id
 		}) {
-			return false, exit.Usagef("Name a place where there is no log yet.",
+			return false, exit.Usagef(describeFreePlace(src.at),
 				"--data must not be %s: log %s is there, which was not made to replace log %s",
 				o.place, log.ID, id)
 		}
@@ -175,6 +189,15 @@ func (o options) isAlreadyRebuilt(
 				"shows how to end one. Or stop it, then run this again."}
 	}
 	return true, nil
+}
+
+// describeFreePlace says how to name an unused place near the log at a place.
+func describeFreePlace(at string) string {
+	if logstore.InPostgres(at) {
+		return "Use the same URL with the parameter gavel_log=NAME and a new name. One database " +
+			"can hold several logs."
+	}
+	return "Name a place where there is no log yet."
 }
 
 // resolveLost gives the coordinator its orders about lost transactions, and notes them in the plan.

@@ -41,6 +41,8 @@ type report struct {
 
 	// place is that of the log.
 	place string
+	// isReplacement is set if the command has worked on the branches of a replaced log.
+	isReplacement bool
 	// lostMarkers has the delegate of each heuristic transaction that only lacks its marker.
 	lostMarkers map[txn.ID]string
 }
@@ -64,7 +66,8 @@ type branchRow struct {
 func (o options) newReport(log txn.LogID, rows []coordinator.PlanRow, err error) report {
 	r := report{Log: log.String(), Rows: []branchRow{}, Done: []branchRow{},
 		Unreachable: []string{},
-		Heuristic:   []string{}, Unlisted: []string{}, Waits: []string{}, place: o.place}
+		Heuristic:   []string{}, Unlisted: []string{}, Waits: []string{}, place: o.place,
+		isReplacement: o.rebuild || len(o.rollBack) > 0}
 	for _, p := range rows {
 		r.Rows = append(r.Rows, newRow(p))
 	}
@@ -224,6 +227,10 @@ func (r report) printConclusion(out io.Writer) {
 		if len(r.Waits) > 0 {
 			fmt.Fprintln(out, "The time limit ended before the rest was done. See to what the "+
 				"lines above name, then run this again, or start the coordinator.")
+		}
+		if r.isReplacement && !r.hasWorkLeft() && len(r.Unreachable) == 0 {
+			fmt.Fprintf(out, "Start the coordinators with this line in their settings file:\n"+
+				"  data: %s\n", r.place)
 		}
 	case len(r.Rows) == 0 && len(r.Unreachable) == 0 && len(r.Unlisted) == 0 &&
 		len(r.Heuristic)+len(r.Lost) == 0:

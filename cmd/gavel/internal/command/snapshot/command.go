@@ -43,7 +43,8 @@ bank_a. Pass the name to pg_dump --snapshot or SET TRANSACTION SNAPSHOT. VACUUM 
 row versions while the snapshots are open.
 
 --restore-point instead writes a consistent restore point at every PostgreSQL server of the
-coordinator. It retries until --timeout, which then defaults to 1m.
+coordinator, and prints the steps of a restore. It retries until --timeout, which then defaults
+to 1m.
 
 Exit codes: the exit code of COMMAND; 1 if the snapshots time out; 2 to 4 without snapshots or a
 restore point.`

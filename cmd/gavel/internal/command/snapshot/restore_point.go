@@ -40,6 +40,7 @@ type RestorePoint struct {
 	Name    string        `json:"restore_point"`
 	Log     string        `json:"log_id"`
 	Servers []ServerPoint `json:"servers"`
+	Restore RestoreSteps  `json:"restore"`
 }
 
 // ServerPoint is the position of a restore point at one server.
@@ -66,6 +67,10 @@ func (o *options) runRestorePoint(ctx context.Context, io ui.IO, command []strin
 	if err != nil {
 		return err
 	}
+	file, err := o.coordinator.File.Load()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	var last error
@@ -73,6 +78,7 @@ func (o *options) runRestorePoint(ctx context.Context, io ui.IO, command []strin
 		point, err := o.tryRestorePoint(ctx, targets)
 		if err == nil {
 			warnIfArchivingIsOff(io, point.Servers)
+			point.Restore = o.planRestore(ctx, io, file.Coordinator, point)
 			return o.printRestorePoint(io, point)
 		}
 		// An attempt that the timeout has cut off says less than the attempt before it.
@@ -199,9 +205,7 @@ func (o *options) printRestorePoint(io ui.IO, point RestorePoint) error {
 			strconv.FormatUint(uint64(s.Timeline), 10), s.LSN, s.WALFile})
 	}
 	ui.WriteTable(io.Out, []string{"resources", "timeline", "position", "WAL file"}, rows)
-	_, err := fmt.Fprintln(io.Out, "\nThe point is usable once each server has archived its WAL "+
-		"up to this file.\n"+
-		"After a restore, never start a coordinator on this log. Replace it with "+
-		"gavel recover --rebuild.")
-	return err
+	fmt.Fprintln(io.Out, "\nThe point is usable once each server has archived its WAL up to this "+
+		"file.")
+	return printRestoreSteps(io.Out, point)
 }

@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/node/replicatls"
@@ -18,6 +20,11 @@ import (
 // AsksReplicas reports whether the coordinator is a part of an application, and has no HTTP
 // address.
 func (c *Coordinator) AsksReplicas() bool { return c.replicas != "" }
+
+// LogPlace returns the place of the coordinator's log, or "" if no flag or setting names it.
+func (c *Coordinator) LogPlace(set settings.Coordinator) string {
+	return cmp.Or(c.replicas, set.Data)
+}
 
 // parseReplicas returns the value of --replicas for its text.
 func parseReplicas(text string) (string, error) {

@@ -44,3 +44,7 @@ func (f *File) Databases(
 	}
 	return refs, nil
 }
+
+// RedactResources returns NAME=URL for each resource, ordered by name. The word URL replaces a URL
+// that may contain a secret.
+func RedactResources(refs map[string]string) []string { return resourceFlag(refs).RedactedArgs() }

@@ -293,7 +293,8 @@ func (r resourceFlag) RedactedArgs() (args []string) {
 // publicRefPattern matches references, and URLs that have no password and only harmless parameters.
 var publicRefPattern = regexp.MustCompile(`^((env|file|kv):[^:=@]+|` +
 	`[a-z]+://([\w.-]+@)?([\w.-]+(:\d+)?,?)*(/[\w.-]*)?` +
-	`([?&](sslmode|sslrootcert|tls|gavel_owner_role|gavel_password_file)=[\w./%-]*)*)$`)
+	`([?&](host|port|target_session_attrs|sslmode|sslrootcert|sslcert|sslkey|tls|` +
+	`gavel_owner_role|gavel_password_file)=[\w.,/%-]*)*)$`)
 
 func (resourceFlag) validatePair(s string) error {
 	if _, _, err := resource.SplitNameURL(s); err != nil {

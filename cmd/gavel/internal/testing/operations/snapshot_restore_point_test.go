@@ -5,6 +5,7 @@ package operations_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -141,8 +142,9 @@ func (r *restoreRig) awaitArchived(result clitest.Result) (point snapshot.Restor
 	return point
 }
 
-// restore follows docs/operations/backup.md, and returns the transfers that both databases have.
-func (r *restoreRig) restore(point snapshot.RestorePoint, newLog string) []int64 {
+// restore runs the steps that came with the point, and returns the transfers that both databases
+// have.
+func (r *restoreRig) restore(point snapshot.RestorePoint) []int64 {
 	t := r.t
 	t.Helper()
 	for _, p := range r.Coordinators {
@@ -150,16 +152,17 @@ func (r *restoreRig) restore(point snapshot.RestorePoint, newLog string) []int64
 	}
 	for i, b := range r.servers {
 		b.restore("base", "restore_command = 'cp "+b.archive()+"/%f %p'\n"+
-			"recovery_target_name = '"+point.Name+"'\nrecovery_target_action = 'promote'\n")
+			"recovery_target_name = '"+point.Name+"'\nrecovery_target_action = 'promote'\n"+
+			fmt.Sprintf("recovery_target_timeline = '%d'\n", point.Servers[i].Timeline))
 		r.Databases[i].Pool.Reset()
 	}
-	apply := withResources(r.Rig, "recover", "--data", newLog, "--apply")
+	newLog := point.Restore.NewLog
 	// Exit code 1 means that prepared branches remain.
-	rebuilt := clitest.Run(t, append(apply, "--rebuild", "--replaces", point.Log)...)
+	rebuilt := clitest.Paste(t, point.Restore.Commands[0], "gavel recover")
 	if rebuilt.Code != exit.OK {
-		rebuilt.Want(t, exit.Failure, "--roll-back "+point.Log)
+		rebuilt.Want(t, exit.Failure, "to one restore point", "--roll-back "+point.Log)
 	}
-	clitest.Run(t, append(apply, "--roll-back", point.Log)...).Want(t, exit.OK)
+	clitest.Paste(t, point.Restore.Commands[1], "gavel recover").Want(t, exit.OK, "data: "+newLog)
 	restored := r.wantWholeTransfers()
 
 	s := clitest.Start(t, "coordinator", "--config", r.SettingsFile, "--data", newLog)
@@ -169,7 +172,8 @@ func (r *restoreRig) restore(point snapshot.RestorePoint, newLog string) []int64
 	if n := len(r.wantWholeTransfers()) - len(restored); n != 1 {
 		t.Errorf("the first new transfer has added %d rows", n)
 	}
-	runAt(t, s, "snapshot", "--restore-point", "next", "--config", r.SettingsFile).Want(t, exit.OK)
+	runAt(t, s, "snapshot", "--restore-point", "next", "--config", r.SettingsFile).Want(t, exit.OK,
+		"recovery_target_name = 'next-", "recovery_target_timeline = '", "gavel recover --rebuild")
 	if stopped := s.Stop(t); strings.Contains(stopped.Err, "ERROR") {
 		t.Errorf("the new coordinator has raised an alarm:\n%s", stopped.Err)
 	}
@@ -217,7 +221,7 @@ func TestRestorePointUnderLoad(t *testing.T) {
 			t.Errorf("a request has failed: %v", transfer)
 		}
 	}
-	restored := r.restore(point, filepath.Join(t.TempDir(), "log"))
+	restored := r.restore(point)
 	if slices.Contains(restored, slow) {
 		t.Error("the restored databases have the slow transfer")
 	}
@@ -247,6 +251,7 @@ func TestRestorePointRefusals(t *testing.T) {
 	grantRestorePoints(t, r)
 	run(exit.OK, "bank_a bank_b", "bank_b="+b, "replica="+b+"&gavel_read_only=true")
 	run(exit.OK, "archive_mode is off at the server of bank_a, bank_b", "bank_b="+b)
+	run(exit.OK, "Replace NEW_PLACE", "bank_b="+b)
 	run(exit.Usage, `"bank_b" is missing`)
 	run(exit.Usage, "is registered under this name", "bank_b="+a)
 

@@ -3,12 +3,12 @@
 package operations_test
 
 import (
-	"path/filepath"
 	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/snapshot"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -34,7 +34,28 @@ func TestRestorePointAcrossATakeover(t *testing.T) {
 		t.Error("the delegate has committed, although the new owner has aborted it")
 	}
 	load.Stop()
-	r.restore(point, r.Log+"&gavel_log=restored")
+	r.restore(point)
+}
+
+func TestRestoreKeepsTheLosslessDeclaration(t *testing.T) {
+	t.Parallel()
+	r := newRestoreRig(t, rig.LogInPostgres, 1)
+	declare := func(flag string) snapshot.RestorePoint {
+		clitest.Run(t, "log", "accept", "--config", r.SettingsFile, flag).Want(t, exit.OK)
+		return r.awaitArchived(clitest.Run(t, r.pointArgs()...))
+	}
+	undeclared, declared := declare("--lossless=false"), declare("--lossless")
+	r.restore(declared)
+	clitest.Run(t, "log", "stat", declared.Restore.NewLog).Want(t, exit.OK, "are declared lossless")
+	r.restore(undeclared)
+	clitest.Run(t, "log", "stat", undeclared.Restore.NewLog).Want(t, exit.OK, "are not declared")
+
+	rebuild := undeclared.Restore.Commands[0] + " --data "
+	clitest.Paste(t, rebuild+ui.ShellJoin(r.Log), "gavel recover").
+		Want(t, exit.Usage, "gavel_log=NAME")
+	noted := clitest.Paste(t, rebuild+ui.ShellJoin(r.Log+"&gavel_log=other"), "gavel recover").
+		Want(t, exit.OK)
+	clitest.Paste(t, noted.Err, "gavel log accept").Want(t, exit.OK, "are declared lossless")
 }
 
 func TestEveryRestorePointIsConsistent(t *testing.T) {
@@ -49,7 +70,7 @@ func TestEveryRestorePointIsConsistent(t *testing.T) {
 		load.Stop()
 	}
 	for _, point := range points {
-		r.restore(point, filepath.Join(t.TempDir(), "log"))
+		r.restore(point)
 	}
 }
 
