@@ -157,7 +157,7 @@ func TestRollingUpgradeAndRollback(t *testing.T) {
 // TestStagingSteps runs the commands of the manual on a copy, while production commits.
 func TestStagingSteps(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "operations", "backup.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "operations", "staging.md"))
 	must(t, err)
 	path := "PATH=" + filepath.Dir(rig.Gavel(t)) + ":" + os.Getenv("PATH")
 	app := buildApp(t)

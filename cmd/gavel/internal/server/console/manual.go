@@ -63,7 +63,6 @@ func movedPages() map[string]string {
 		"reference/traces":             "operations/monitoring",
 		"reference/embedded":           "guides/replicas",
 		"operations/patroni":           "operations/availability",
-		"operations/staging":           "operations/backup",
 		"internals/glossary":           "internals/design",
 		"operations/connections":       "operations/maintenance",
 		"reference/features":           "reference/versions",

@@ -113,13 +113,11 @@ func TestRestoreAllDatabases(t *testing.T) {
 	})
 }
 
-// readRestoreSteps returns the arguments of the commands in the manual's section.
+// readRestoreSteps returns the arguments of the commands in the manual's page.
 func readRestoreSteps(t *testing.T, settings string) (steps [][]string) {
 	t.Helper()
-	page, err := os.ReadFile("../../../../../docs/operations/backup.md")
-	_, section, _ := strings.Cut(string(page), "## Restore all databases\n")
-	section, _, _ = strings.Cut(section, "\n#")
-	for line := range strings.Lines(section) {
+	page, err := os.ReadFile("../../../../../docs/operations/restore-all.md")
+	for line := range strings.Lines(string(page)) {
 		words := strings.Fields(strings.ReplaceAll(line, "/etc/gavel/coordinator.yaml", settings))
 		if slices.Index(words, "gavel") == 0 {
 			steps = append(steps, words[1:])

@@ -266,7 +266,7 @@ func TestRestoredDatabase(t *testing.T) {
 	}
 }
 
-// TestRestoreBesideACoordinator does what docs/operations/backup.md says. The other databases go
+// TestRestoreBesideACoordinator follows operations/restore-database.md. The other databases go
 // on.
 func TestRestoreBesideACoordinator(t *testing.T) {
 	t.Parallel()
