@@ -2,12 +2,12 @@ import { randomUUID } from "node:crypto";
 import { debuglog } from "node:util";
 
 import {
-  AbortedError, CommittedError, describeError, emitWarning, findServerError, GavelError, HeuristicError, nameOf,
+  abortedBy, AbortedError, CommittedError, describeError, emitWarning, findServerError, GavelError, HeuristicError, nameOf,
   reclassifyError, recordRollbackCause, retryable, sqlstate,
 } from "../base/errors.js";
 import { repairPatches } from "../base/patch.js";
 import { formatDuration } from "../base/time.js";
-import type { Answer, BranchAnswer } from "../transport/api.js";
+import type { Answer, BranchAnswer, Grant } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
 import { maxBranches, tooOldForIsolation } from "../transport/service.js";
@@ -16,6 +16,7 @@ import { commitAttached } from "./attached.js";
 import type { Attached } from "./attached.js";
 import { currentContext, runWith } from "./context.js";
 import type { Block, Router } from "./context.js";
+import { chooseDelegate } from "./delegate.js";
 import type { Branch, Delegate } from "./driver.js";
 import { warnOfLocalLevel } from "./isolation.js";
 import type { Admit, Lease, Outcome } from "./lease.js";
@@ -35,7 +36,7 @@ const debug = debuglog("gavel");
  * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
  * COMMIT, unless a second branch promotes it to a global transaction. A part is the run of a called service: it only votes.
  *
- * A run with a delegate gets the grant and inserts the marker before it is sealed. Until then, any failure is a proven rollback.
+ * A run with a delegate gets the grant before it is sealed. Until then, any failure is a proven rollback.
  */
 export class Attempt {
   readonly state: State;
@@ -74,6 +75,7 @@ export class Attempt {
   #mustReserveSlots = false;
   // The number of the delegate's branch, from the request for the grant on.
   #delegateNumber: number | undefined;
+  #grant: Grant | undefined;
   #unwindTimer: NodeJS.Timeout | undefined;
 
   constructor(service: Service, begun: Begun | undefined, readonly settings: Settings) {
@@ -439,11 +441,13 @@ export class Attempt {
     if (this.#reservation && !state.failure && branches[0]?.needsTwoPhases) this.#promotion ??= this.#promoteTransaction();
     if (this.#promotion) await state.race(this.#promotion).catch((error: unknown) => state.failAt("", error));
     for (const branch of branches) await branch.drain();
-    if (this.#mustReserveSlots && !state.failure) {
-      await this.awaitSlots([...this.#joined.keys()]).catch((error: unknown) => state.failAt("", error));
-    }
+    if (state.id && !state.failure) await chooseDelegate(state, branches, this.#hasCalls || this.#manual.size > 0);
     const delegate = state.id ? state.delegate : undefined;
-    await delegate?.checkGuard().catch((error: unknown) => state.failAt(delegate.resource, error));
+    if (this.#mustReserveSlots && !state.failure) {
+      const resources = [...this.#joined.keys()].filter((resource) => resource !== delegate?.resource);
+      await this.awaitSlots(resources).catch((error: unknown) => state.failAt("", error));
+    }
+    await delegate?.checkGuard?.().catch((error: unknown) => state.failAt(delegate.resource, error));
     // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
     const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
     branches.forEach((branch, i) => {
@@ -452,21 +456,23 @@ export class Attempt {
       this.#recordCommitError(branch, end.reason);
       state.failAt(branch.resource, end.reason);
     });
-    if (delegate && !state.failure) await this.#insertMarker(delegate);
+    // A delegate that cannot store the marker has been prepared instead.
+    if (delegate && !state.failure && !delegate.evidence) await this.#requestGrant(delegate);
     // No coordinator enforces the timeout of a plain commit.
     if (!state.id) state.expireIfLate();
     if (state.failure) throw state.failure;
     state.seal();
   }
 
-  /** Gets the grant and inserts the marker, or fails the transaction. */
-  async #insertMarker(delegate: Delegate): Promise<void> {
+  /** Gets the grant and passes it to the delegate, or fails the transaction. */
+  async #requestGrant(delegate: Delegate): Promise<void> {
     const [{ state }, waiting] = [this, new AbortController()];
     try {
       this.#delegateNumber = (await this.#enlistResource(delegate.resource)).branch;
       const branches = { delegate: this.#delegateNumber, attached: [...this.#listAttached().keys()] };
       const grant = this.#service.requestGrant(state.id, this.#collectVotes(), this.#hasCalls, branches, state.left(), waiting.signal);
-      await delegate.insertMarker(await state.race(grant));
+      this.#grant = await state.race(grant);
+      await delegate.insertMarker?.(this.#grant);
     } catch (error) {
       waiting.abort();
       if (error instanceof GavelError) state.fail(error);
@@ -477,11 +483,15 @@ export class Attempt {
   /** Returns the resources that have yet to commit. */
   async #commitGlobally(): Promise<string[]> {
     const { id, delegate } = this.state;
-    if (!delegate || !this.#delegateNumber) return await this.#sendVotes(this.#collectVotes());
-    const vote = { branch: this.#delegateNumber, ...(await delegate.commitWithMarker()) };
+    if (!delegate || !this.#delegateNumber || !this.#grant) return await this.#sendVotes(this.#collectVotes());
+    const { refusal, ...vote } = { branch: this.#delegateNumber, ...(await delegate.commitWithMarker(this.#grant)) };
     try {
       return await this.#sendVotes([...this.#collectVotes(), vote]);
     } catch (cause) {
+      if (refusal && cause instanceof AbortedError) {
+        this.#recordCommitError(delegate, refusal);
+        throw abortedBy(id, delegate.resource, refusal);
+      }
       if (vote.vote !== "VOTE_COMMITTED" || !(cause instanceof AbortedError)) throw cause;
       throw new HeuristicError(`${delegate.resource} has committed with its marker, but the coordinator has rolled ${nameOf(id)} back; check the data`, {
         id, cause, outcome: "HEURISTIC_HAZARD",

@@ -20,6 +20,8 @@ export interface Branch {
   readonly needsName?: boolean;
   /** The branch can become the delegate, so it needs no name while it is alone. It is set before `begin` enlists the branch. */
   readonly mayDelegate?: boolean;
+  /** The branch is a `Delegate` that the transaction may choose at its commit. */
+  readonly shouldDelegate?: boolean;
   /** The branch has begun, and `commitPlainly` would be unsafe at its server. */
   readonly needsTwoPhases?: boolean;
   /** The prepared branch stays on its connection. `release` rolls it back after a rollback, and detaches it otherwise. */
@@ -39,6 +41,8 @@ export interface Branch {
   /** Takes the result of `encodeMessage`. Throws a TypeError at once if the branch cannot publish. */
   publish(message: unknown[]): Promise<unknown>;
   drain(): Promise<unknown>;
+  /** Reports whether the branch has proved that it wrote nothing. It follows the program's last statement. */
+  hasOnlyRead?(): Promise<boolean>;
   prepare(): Promise<void>;
   commitPlainly(): Promise<void>;
   /**
@@ -50,14 +54,17 @@ export interface Branch {
   release(outcome: Outcome): Promise<void>;
 }
 
-/** A branch that is never prepared. It commits with a marker, which decides the transaction: see mysql/delegate.ts. */
+/** The vote of a delegate. With a No, `refusal` may have the database's error for the program. */
+export type DelegateEnd = Omit<DelegateVote, "branch"> & { refusal?: Error };
+
+/** A branch that is never prepared. It commits with a marker, which decides the transaction: see delegate.ts of each database. */
 export interface Delegate extends Branch {
   /** Throws unless the open transaction is the whole branch. It precedes `prepare` at all branches. */
-  checkGuard(): Promise<void>;
-  /** It is called at most once. The branch can still roll back afterwards. */
-  insertMarker(grant: Grant): Promise<void>;
+  checkGuard?(): Promise<void>;
+  /** Inserts the marker, unless the COMMIT's message can do that. It is called at most once. The branch can still roll back afterwards. */
+  insertMarker?(grant: Grant): Promise<void>;
   /** After this call, only the coordinator can tell the outcome. */
-  commitWithMarker(): Promise<Omit<DelegateVote, "branch">>;
+  commitWithMarker(grant: Grant): Promise<DelegateEnd>;
 }
 
 /** Connects the core to the layers above it. */

@@ -88,6 +88,8 @@ export class State {
   readonly sessions: { resource: string; session: string; joinedAt: number }[] = [];
   /** The branch that commits with a marker if the transaction has an id. */
   delegate: Delegate | undefined;
+  /** No branch has written, so no reader's locks need to survive a crash. Only `chooseDelegate` finds that out. */
+  hasOnlyReaders = false;
   /** A retry must begin at the coordinator. */
   needsCoordinator = false;
   readonly locks: readonly LockLease[];

@@ -7,14 +7,16 @@ import { listBorrowers } from "../core/borrowers.js";
 import { listInnerTransactions, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
+import type { Delegate, DelegateEnd } from "../core/driver.js";
 import { otherLevel } from "../core/isolation.js";
 import type { Lease, Outcome } from "../core/lease.js";
 import { SavepointTracker } from "../core/savepoints.js";
 import type { Snapshots } from "../core/snapshots.js";
 import type { State } from "../core/state.js";
-import type { BranchAnswer, Evidence } from "../transport/api.js";
+import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
 import { findAdvice, tooLate, warnOfLateLock } from "./advice.js";
 import * as text from "./branch-sql.js";
+import { checkDelegate, commitWithMarker, explainPrepare } from "./delegate.js";
 import { bindConnection, Guard } from "./guard.js";
 import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
@@ -46,7 +48,7 @@ const inFailedTransaction = "25P02";
  * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
  * one of a `Lead`.
  */
-export class Branch implements Owner {
+export class Branch implements Delegate, Owner {
   guard: Guard | undefined;
   /** Set when the branch is prepared. */
   evidence: Evidence | undefined;
@@ -90,6 +92,9 @@ export class Branch implements Owner {
   #isUsed = false;
   // A command tag has shown a changed row.
   #hasWritten = false;
+  #endedWork: Promise<void> | undefined;
+  // The result of SEAL_READER, once the branch has needed it.
+  #isSealed: boolean | undefined;
   // The error that has left the transaction in its failed state.
   #error: Error | undefined;
   #finished: Promise<void> | undefined;
@@ -190,21 +195,31 @@ export class Branch implements Owner {
     return this.#steps.tail;
   }
 
-  /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
+  get shouldDelegate(): boolean {
+    return this.#answer?.shouldDelegate === true;
+  }
+
+  hasOnlyRead(): Promise<boolean> {
+    return this.#steps.add(async () => {
+      if (this.#deferredBegin || this.#marker.readOnly) return true;
+      await this.#endWork();
+      return !this.#hasWritten && (await this.#sealReader());
+    });
+  }
+
+  /** Prepares the branch, unless it is a reader or the delegate. Without a transaction id, it only gets ready for `commitPlainly`. */
   prepare(): Promise<void> {
     return this.#steps.add(async () => {
       this.isReader = this.#deferredBegin !== undefined;
       if (this.isReader) return;
-      if (this.#session.status === "E" && this.#error) throw this.#error;
-      if (!this.#hasCursor) await this.#setGuard([]);
-      await this.#settings.enterTriggers();
-      // In test mode, no branch commits before the deferred constraints of all branches have passed.
-      if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
-      if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
+      await this.#endWork();
       if (!this.#state.id) return;
       if (this.#marker.readOnly) return this.#checkReadOnly();
+      const isDelegate = this.#state.delegate === this;
+      if (isDelegate && (await checkDelegate((statements) => this.#tryStatements(statements), this.#branch, this.#marker))) return;
+      const keepsLocks = (this.#state.locks.length > 0 || this.#state.isIsolated) && !this.#state.hasOnlyReaders;
       // A part releases its connections before the outcome, so its readers cannot end last.
-      const mustPrepare = this.#hasWritten || this.#state.isPart || this.#state.locks.length > 0 || this.#state.isIsolated;
+      const mustPrepare = this.#hasWritten || this.#state.isPart || keepsLocks;
       const needsMark = this.#state.snapshots?.needsMarks ?? false;
       this.isReader = !mustPrepare && (needsMark ? !this.#isUsed : await this.#sealReader());
       if (this.isReader) return;
@@ -212,13 +227,19 @@ export class Branch implements Owner {
       const registered = sql.registeredIdentity(this.#branch);
       const verified = this.#session.plans.isVerified(registered) ? String(this.guard?.client.processID) : "";
       const { tags, warnings, rows, error } = await this.#tryStatements(sql.prepareBranch(this.#branch, this.#marker, needsMark, verified));
-      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length, needsMark);
+      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length, needsMark, explainPrepare(this.#state, this.resource));
       this.#session.plans.recordIdentity(registered);
       const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
       if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
       if (needsMark) this.mark = sql.parseMark(rows);
       this.evidence = sql.parseEvidence(rows);
     });
+  }
+
+  async commitWithMarker(grant: Grant): Promise<DelegateEnd> {
+    const end = await commitWithMarker(this.#session, this.#state, this.resource, grant);
+    await this.finish();
+    return end;
   }
 
   /** Commits the only branch of a transaction. Throws an AbortedError or an InDoubtError. */
@@ -619,10 +640,23 @@ export class Branch implements Owner {
     return (await this.#run(["SELECT pg_catalog.pg_backend_pid()"])).rows[0]?.[0] === String(this.guard?.client.processID);
   }
 
+  /** Runs the steps that precede every kind of commit, once. */
+  #endWork(): Promise<void> {
+    return (this.#endedWork ??= (async () => {
+      if (this.#session.status === "E" && this.#error) throw this.#error;
+      if (!this.#hasCursor) await this.#setGuard([]);
+      await this.#settings.enterTriggers();
+      // In test mode, no branch commits before the deferred constraints of all branches have passed.
+      if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
+      if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
+    })());
+  }
+
   /** Reports whether the branch has written nothing, and makes it read-only in that case. */
   async #sealReader(): Promise<boolean> {
     this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
-    return !this.#session.callsOut && (await this.#run([sql.fillText(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
+    if (this.#session.callsOut) return false;
+    return (this.#isSealed ??= (await this.#run([sql.fillText(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0);
   }
 
   /** A read-only branch is rolled back. Before a promotion, nothing has kept it from writing. */

@@ -11,7 +11,7 @@ const minTransactions = 3;
 const unknownStatement = "26000";
 const cachedTexts = [
   "BEGIN", text.DECLARE_GUARD, text.OPEN, text.OPEN_UNTAGGED, text.RUN_TRIGGERS, text.CHECK, text.RECHECK, text.CLOSE_GUARD,
-  text.POSITION,
+  text.POSITION, text.CHECK_DELEGATE, text.INSERT_MARKER, text.AFTER_DELEGATE,
 ];
 const names = new Map(cachedTexts.map((sql) => [sql, nameStatement(sql)]));
 

@@ -120,7 +120,14 @@ export function prepareBranch(branch: BranchAnswer, marker: Marker, needsMark: b
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
   const check = wrapBlock(inlineValues(bindCheck(text.CHECK_BLOCK, branch, branch)));
-  return [...beforeCheck(branch, false).map(inlineValues), check, fillText(text.PREPARE, branch.preparedName)];
+  const slots = branch.shouldDelegate ? [requireSlots(branch)] : [];
+  return [...beforeCheck(branch, false).map(inlineValues), ...slots, check, fillText(text.PREPARE, branch.preparedName)];
+}
+
+/** The program gets the error of its own PREPARE, so the advice must come from the server. */
+function requireSlots(branch: BranchAnswer): string {
+  const block = "BEGIN IF pg_catalog.current_setting('max_prepared_transactions') = '0' THEN RAISE USING MESSAGE = $1, ERRCODE = $2; END IF; END";
+  return wrapBlock(fillText(block, describeNoSlots(branch, "the program prepares it"), text.STATE_NO_SLOTS));
 }
 
 const featureNotSupported = "0A000";
@@ -141,31 +148,55 @@ const markCures: Record<string, string> = {
   "3F000": initCure, "42883": initCure, "42501": initCure, "25006": "pass readOnly: true instead of SET TRANSACTION READ ONLY",
 };
 
-/** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
+/**
+ * Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. `cause` explains the
+ * PREPARE of a branch with `shouldDelegate`.
+ */
 export function explainPrepareError(
-  branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number, needsMark: boolean,
+  branch: BranchAnswer, error: Error & { code?: string; routine?: string }, completed: number, needsMark: boolean, cause: string,
 ): Error {
-  const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
+  const { code = "", routine = "", message } = error;
   const before = beforeCheck(branch, needsMark);
-  const markCure = before[completed] === text.INSERT_MARK && markCures[cause.code ?? ""];
-  if (markCure) return reword(cause.code ?? "", `${cause.message} (for globalIsolation "serializable", ${markCure})`);
-  if (cause.code === featureNotSupported && completed > before.length) {
-    return reword(cause.code, `${cause.message} (${cures[cause.routine ?? ""] ?? defaultCure})`);
+  const markCure = before[completed] === text.INSERT_MARK && markCures[code];
+  if (markCure) return reword(error, code, `${message} (for globalIsolation "serializable", ${markCure})`);
+  if (code === featureNotSupported && completed > before.length) {
+    const advice = branch.shouldDelegate ? describePreparedDelegate(branch, cause) : text.DELEGATE_ADVICE;
+    return reword(error, code, `${message} (${advice}; otherwise ${cures[routine] ?? defaultCure})`);
   }
-  switch (completed === before.length && cause.code) {
+  if (code === text.STATE_NO_SLOTS && completed > before.length) return reword(error, code, describeNoSlots(branch, cause));
+  switch (completed === before.length && code) {
     case text.STATE_ENDED:
-      return reword(text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");
+      return explainEnd(error);
     case text.STATE_NO_FINISHER:
-      return reword("42501", `the coordinator's role ${branch.owner?.finisher ?? ""} cannot finish the branch; run gavel doctor`);
+      return reword(error, "42501", `the coordinator's role ${branch.owner?.finisher ?? ""} cannot finish the branch; run gavel doctor`);
     case text.STATE_WRONG_DATABASE:
-      return reword(
-        text.STATE_WRONG_DATABASE,
-        `the connection for ${branch.resource} leads to another database than the one that is registered ` +
-          `(${registeredIdentity(branch)}): correct its address`,
-      );
+      return explainWrongDatabase(error, branch);
     default:
-      return cause;
+      return error;
   }
+}
+
+function describePreparedDelegate({ resource }: BranchAnswer, cause: string): string {
+  return `${resource} is the delegate, but this transaction must prepare it, because ${cause}`;
+}
+
+function describeNoSlots(branch: BranchAnswer, cause: string): string {
+  return (branch.shouldDelegate ? `${describePreparedDelegate(branch, cause)}: ` : "") + text.NO_SLOTS_ADVICE;
+}
+
+export function explainEnd(error: Error): Error {
+  return reword(error, text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");
+}
+
+export function explainWrongDatabase(error: Error, branch: Pick<BranchAnswer, "resource" | "at">): Error {
+  const message = `the connection for ${branch.resource} leads to another database than the one that is registered ` +
+    `(${registeredIdentity(branch)}): correct its address`;
+  return reword(error, text.STATE_WRONG_DATABASE, message);
+}
+
+/** Wraps a server's error in an error with another SQLSTATE and message. */
+export function reword(cause: Error, code: string, message: string): Error {
+  return Object.assign(new Error(message, { cause }), { code });
 }
 
 export function parseMark(rows: (string | null)[][]): string {
@@ -176,17 +207,22 @@ export function parseMark(rows: (string | null)[][]): string {
 
 export function parseEvidence(rows: (string | null)[][]): Evidence {
   const [[xid, identity, timeline], [position]] = rows.slice(-2) as [[string, string, string], [string]];
+  return buildEvidence(xid, identity, parseInt(timeline, 16), position);
+}
+
+/** Takes the identity and the WAL position as the server writes them. */
+export function buildEvidence(xid: string, identity: string, timeline: number, position: string): Evidence {
   const [system, database] = identity.split("/") as [string, string];
   const [high, low] = position.split("/") as [string, string];
   return {
     xid,
     identity: { system: String(BigInt.asUintN(64, BigInt(system))), database: Number(database) },
-    position: { timeline: parseInt(timeline, 16), lsn: String(BigInt(`0x${high}${low.padStart(8, "0")}`)) },
+    position: { timeline, lsn: String(BigInt(`0x${high}${low.padStart(8, "0")}`)) },
   };
 }
 
 /** Returns the database at which the coordinator looks for a branch, or "" if the coordinator does not say. */
-export function registeredIdentity({ at }: BranchAnswer): string {
+export function registeredIdentity({ at }: Pick<BranchAnswer, "at">): string {
   const { system, database = 0 } = at?.identity ?? {};
   return system ? `${String(BigInt.asIntN(64, BigInt(system)))}/${String(database)}` : "";
 }
@@ -209,7 +245,7 @@ export function inlineValues(statement: Statement): string {
   return typeof statement === "string" ? statement : fillText(statement.template, ...statement.values);
 }
 
-function bindValues(template: string, ...values: string[]): Statement {
+export function bindValues(template: string, ...values: string[]): Statement {
   return { template, values };
 }
 

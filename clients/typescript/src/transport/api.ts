@@ -27,7 +27,9 @@ export interface BranchAnswer {
   readOnly?: boolean;
   mayStayAttached?: boolean;
   mayDelegate?: boolean;
-  at?: { identity?: { system?: string; database?: number } };
+  /** The operator has chosen the database as the delegate. */
+  shouldDelegate?: boolean;
+  at?: { identity?: { system?: string; database?: number }; position?: { timeline?: number } };
 }
 
 /** It allows the delegate to commit with a marker. */
