@@ -67,7 +67,7 @@ func (c *trial) holdTransfer() heldTransfer {
 	var hasBegun, isTaken atomic.Bool
 	release := sync.OnceFunc(func() { close(released) })
 	begin := func() {
-		isDelegate := c.hasMarkers && c.delegateBank() == bankA
+		isDelegate := c.hasDelegate() && c.delegateBank() == bankA
 		c.intercept("CommitTransaction", func(x *exchange) {
 			if isDelegate && x.request["delegate"] != nil {
 				return // The client commits that branch itself, before its report.
@@ -134,7 +134,7 @@ func barrierWaits(c *trial) {
 	c.openAccount()
 	c.intercept("CommitTransaction", func(x *exchange) {
 		want := 2
-		if c.hasMarkers {
+		if c.hasMarkers || c.delegate == bankA {
 			want = 1 // The delegate keeps its locks until it decides.
 		}
 		if strings.Count(fmt.Sprint(x.request["votes"]), "VOTE_YES") != want {

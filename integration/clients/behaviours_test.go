@@ -156,7 +156,8 @@ func applicationBehaviours() []behaviour {
 }
 
 func findBehaviour(name string) (behaviour, bool) {
-	all := slices.Concat(behaviours(), mysqlBehaviours(), markerBehaviours())
+	all := slices.Concat(behaviours(), mysqlBehaviours(), markerBehaviours(),
+		delegateBehaviours())
 	if i := slices.IndexFunc(all, func(b behaviour) bool { return b.name == name }); i >= 0 {
 		return all[i], true
 	}

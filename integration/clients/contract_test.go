@@ -48,7 +48,7 @@ func (w *world) runRows(
 		all[l] = &drivers{t: t, language: l}
 		size += len(l.libraries)
 	}
-	if w.hasMarkers {
+	if w.hasDelegate() {
 		all[goLanguage] = goDrivers(t)
 		size++
 	}

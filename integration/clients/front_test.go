@@ -108,12 +108,12 @@ func (c *trial) useProxy() *proxy.Postgres {
 	if err != nil {
 		panic(err) // Loopback has no free port.
 	}
-	c.settings.Databases = c.withMySQL(banksAt(p.Addr()))
+	c.settings.Databases = c.locateBanks(p.Addr())
 	return p
 }
 
 func (c *trial) usePooler() {
-	c.settings.Databases, c.settings.Pooler = banksAt(c.pooler), true
+	c.settings.Databases, c.settings.Pooler = c.locateBanks(c.pooler), true
 }
 
 func banksAt(address string) map[string]string {

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -215,15 +214,7 @@ func loseClient(c *trial, bank string, p commitPoint) {
 	if await(); c.failure() != nil {
 		return
 	}
-	_, refusal := c.Conn.Rollback(c.t.Context(), name.ID(), "the client is gone")
-	transfers := []rig.Transfer{{ID: name.ID()}}
-	c.must(rig.AwaitOutcomes(c.t.Context(), c.Conn, transfers))
-	kinds := map[txn.Outcome]kind{txn.OutcomeCommitted: ok, txn.OutcomeRolledBack: aborted}
-	o := outcome{Kind: kinds[transfers[0].Outcome], Message: transfers[0].Outcome.String()}
-	if refusal != nil {
-		o.Message += ": " + refusal.Error()
-	}
-	c.expectOutcomeAt(p, o)
+	c.expectOutcomeAt(p, c.endAbandoned(name.ID()))
 }
 
 // changeSetting: an operator makes the marker unsafe after the grant.

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"cmp"
 	"net/http"
 	"path"
 	"slices"
@@ -29,7 +30,7 @@ const (
 	// markerDrivers has one bare driver of each language, including Go.
 	markerDrivers = mysqlDrivers + " pgx"
 	// keyedDrivers pass the key of a transaction step to the client.
-	keyedDrivers = "pgx jdbc pymysql pg"
+	keyedDrivers = "pgx jdbc pymysql psycopg pg"
 )
 
 // markerRow runs a check at the delegate, with the option that each client needs for markers.
@@ -107,8 +108,11 @@ func (w *world) delegateBank() string {
 	if w.mysql[bankA] != nil {
 		return bankA
 	}
-	return bankB
+	return cmp.Or(w.delegate, bankB)
 }
+
+// hasDelegate reports whether a transfer commits one bank with a marker.
+func (w *world) hasDelegate() bool { return w.hasMarkers || w.delegate != "" }
 
 func otherBank(bank string) string { return banks[1-slices.Index(banks[:], bank)] }
 

@@ -31,6 +31,8 @@ type program struct {
 	TestMode        bool   `json:"test_mode,omitempty"`
 	// GRPC has the addresses of the coordinators, for the driver of Go.
 	GRPC string `json:"grpc,omitempty"`
+	// CommitHook is a URL to which the driver of Go posts each commitCall.
+	CommitHook string `json:"commit_hook,omitempty"`
 }
 
 type step struct {

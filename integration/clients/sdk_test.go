@@ -15,6 +15,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -99,7 +100,7 @@ func runGoProgram(apps *sync.Map, out http.ResponseWriter, r *http.Request) erro
 		return err
 	}
 	run := &goRun{goApp: app, outcomes: map[string]outcome{}}
-	err = run.runSteps(r.Context(), p.Steps)
+	err = run.runSteps(context.WithValue(r.Context(), hookKey{}, p.CommitHook), p.Steps)
 	if run.spawned.Wait(); err != nil {
 		return err
 	}
@@ -134,7 +135,10 @@ func newGoApp(p program) (*goApp, error) {
 				sqltx.AllowAutocommit())
 			continue
 		}
-		pool, err := pgxpool.New(context.Background(), address+"?pool_max_conns=40")
+		if address += "?pool_max_conns=40"; p.Pooler {
+			address += "&default_query_exec_mode=exec"
+		}
+		pool, err := pgxpool.New(context.Background(), address)
 		if err != nil {
 			return nil, err
 		}
@@ -150,15 +154,43 @@ const grantElsewhere = "grant-elsewhere"
 // variantKey is the context's key for the variant of a transaction.
 type variantKey struct{}
 
+// hookKey is the context's key for the CommitHook of a program.
+type hookKey struct{}
+
 // goCoordinator changes responses, as the front does for the other languages.
 type goCoordinator struct{ *remote.Client }
 
 func (c goCoordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+	call := commitCall{IsGrant: r.Delegate != 0, HasCommitted: slices.ContainsFunc(r.Votes,
+		func(v txn.BranchVote) bool { return v.Vote == txn.VoteCommitted })}
+	if err := postCommitCall(ctx, call); err != nil {
+		return txn.Result{}, err
+	}
 	result, err := c.Client.Commit(ctx, r)
+	call.IsAfter = true
+	if err := postCommitCall(ctx, call); err != nil {
+		return txn.Result{}, err
+	}
 	if result.Grant != nil && ctx.Value(variantKey{}) == grantElsewhere {
 		result.Grant.At.Identity.System++
 	}
 	return result, err
+}
+
+// postCommitCall returns an error if the test wants the call to be lost.
+func postCommitCall(ctx context.Context, call commitCall) error {
+	url, _ := ctx.Value(hookKey{}).(string)
+	if url == "" {
+		return nil
+	}
+	body, err := json.Marshal(call)
+	if err == nil {
+		err = postStep(context.Background(), step{URL: url, Payload: string(body)})
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", txn.ErrUnknown, err)
+	}
+	return nil
 }
 
 func (app *goApp) ServeHTTP(out http.ResponseWriter, r *http.Request) {

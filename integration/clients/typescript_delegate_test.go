@@ -53,7 +53,7 @@ func nodeDelegateMutants() []mutant {
 		m("cannot commit work", delegate, "readsResult.test(statement)))", "false))", "FOUND_ROWS"),
 		m("another database", "mysql/server", "current.database === this.database", "true",
 			"did not match"),
-		m("is reported", attempt, "delegate?.checkGuard()", "Promise.resolve()", commits),
+		m("is reported", attempt, "delegate?.checkGuard?.()", "Promise.resolve()", commits),
 		m("is reported", branch, "this.#delegate?.mayHaveCommitted)", "false)", otherError),
 		m("is reported", session, "text.COUNT_COMMITS", "text.COUNT_ENDS", otherError),
 		m("own SET", session, " - this.#ownSets", "", otherError),

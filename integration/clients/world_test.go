@@ -45,6 +45,10 @@ type world struct {
 	mysql map[string]*rig.Database
 	// hasMarkers is set if gavel init markers has run for those banks.
 	hasMarkers bool
+	// delegate is the bank at PostgreSQL that gavel init --delegate has chosen, or "". Only that
+	// bank is at server, which can prepare transactions if hasSlots is set.
+	delegate string
+	hasSlots bool
 
 	// releaseOwner ends a [testdb.KeepOwner]. Without that, a stall of two seconds leads to a
 	// takeover, which rolls back what the tests want committed.
@@ -115,9 +119,22 @@ func (w *world) createUnregistered() {
 	w.admin[unregistered] = pool
 }
 
+// locateBanks returns the banks' addresses for a route to server, such as direct or pooler.
+func (w *world) locateBanks(route string) map[string]string {
+	addresses := w.withMySQL(banksAt(route))
+	if w.delegate != "" {
+		other := otherBank(w.delegate)
+		addresses[other] = dsn(w.Database(other).Addr(), other)
+	}
+	return addresses
+}
+
 // listEnv returns the variables in which programs find the servers.
 func (w *world) listEnv() []string {
 	a, b := dsn(w.direct, bankA), dsn(w.direct, bankB)
+	if at := w.locateBanks(w.direct); w.delegate != "" {
+		a, b = at[bankA], at[bankB]
+	}
 	jdbc := w.withMySQL(map[string]string{
 		bankA: languages.JDBC(w.t, a), bankB: languages.JDBC(w.t, b)})
 	return []string{"GAVEL_URL=" + w.URL(), "BANK_A=" + a, "BANK_B=" + b,

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -16,7 +17,7 @@ const (
 	CommitPrepared
 	// RollbackPrepared is ROLLBACK PREPARED.
 	RollbackPrepared
-	// Commit is a plain COMMIT. Only its reply can be lost or held.
+	// Commit is a plain COMMIT.
 	Commit
 )
 
@@ -36,6 +37,11 @@ func (s Statement) String() string {
 // occursIn reports whether an SQL text, of one or several statements, has this one. The quote tells
 // it from the name of a view or a setting.
 func (s Statement) occursIn(sql string) bool {
+	if s == Commit {
+		return slices.ContainsFunc(strings.Split(sql, ";"), func(statement string) bool {
+			return strings.EqualFold(strings.TrimSpace(statement), s.String())
+		})
+	}
 	return strings.Contains(strings.ToUpper(sql), s.String()+" '")
 }
 
