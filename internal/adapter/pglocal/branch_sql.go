@@ -46,6 +46,10 @@ const undoRead = "" +
 const showSetting = "" +
 	"SHOW $1"
 
+// Matches the SQLSTATE of an invalid, unknown or forbidden name of a setting.
+const unreadableStatePattern = "" +
+	"42602|42704|42501"
+
 // Ends BEGIN_READ.
 const endRead = "" +
 	"RELEASE SAVEPOINT gavel_setting"

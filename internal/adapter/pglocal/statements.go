@@ -15,13 +15,11 @@ import (
 
 var (
 	listSetting = compileAtStart(listSettingPattern)
+	unreadable  = compileAtStart(unreadableStatePattern)
 	listItem    = regexp.MustCompile(listItemPattern)
 
 	literalEscaper = strings.NewReplacer(`'`, `''`, `\`, `\\`)
 )
-
-// unreadable has the SQLSTATEs of a name that is invalid, unknown, or hidden from the role.
-var unreadable = map[string]bool{"42602": true, "42704": true, "42501": true}
 
 // readValues returns the values at the server, without taking the snapshot. It omits a name that
 // cannot be read, so the application's own statement reports that error.
@@ -42,7 +40,7 @@ func (s *Settings) readValues(
 		statements = append(statements, formatStatement(showSetting, name, ""))
 	}
 	results, err := send(ctx, conn, append(statements, endRead)...)
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && unreadable[pg.Code] {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && unreadable.MatchString(pg.Code) {
 		return s.readSeparately(ctx, conn, names)
 	} else if err != nil {
 		return nil, err

@@ -571,6 +571,11 @@ SHOW_SETTING = (
     "SHOW $1"
 )
 
+#: Matches the SQLSTATE of an invalid, unknown or forbidden name of a setting.
+UNREADABLE_STATE_PATTERN = (
+    "42602|42704|42501"
+)
+
 #: Ends BEGIN_READ.
 END_READ = (
     "RELEASE SAVEPOINT gavel_setting"

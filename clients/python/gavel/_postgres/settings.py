@@ -31,8 +31,7 @@ T = TypeVar("T")
 
 # These settings determine who may change the others. The first one resets the second.
 _IDENTITY = ("session_authorization", "role")
-# The name is unknown or invalid, or the role may not use it.
-_UNREADABLE_CLASS = "42"
+_UNREADABLE = re.compile(sql.UNREADABLE_STATE_PATTERN)
 _TIMEOUT = re.compile(sql.TIMEOUT_SETTING_PATTERN)
 _LIST = re.compile(sql.LIST_SETTING_PATTERN)
 _LIST_ITEM = re.compile(sql.LIST_ITEM_PATTERN)
@@ -321,7 +320,7 @@ class LocalSettings:
             try:
                 (values[name],) = await self._driver.fetch([*first, substitute(sql.SHOW_SETTING, _quote_name(name))])
             except Exception as error:
-                if not sqlstate(error).startswith(_UNREADABLE_CLASS):
+                if not _UNREADABLE.match(sqlstate(error)):
                     raise
                 await self._driver.execute([sql.UNDO_READ])
             first = []

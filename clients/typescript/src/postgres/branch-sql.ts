@@ -468,6 +468,10 @@ export const UNDO_READ =
 export const SHOW_SETTING =
   "SHOW $1";
 
+/** Matches the SQLSTATE of an invalid, unknown or forbidden name of a setting. */
+export const UNREADABLE_STATE_PATTERN =
+  "42602|42704|42501";
+
 /** Ends BEGIN_READ. */
 export const END_READ =
   "RELEASE SAVEPOINT gavel_setting";

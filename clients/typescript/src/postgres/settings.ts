@@ -14,8 +14,7 @@ type Values = Map<string, string>;
 
 // These settings determine who may change the others. The first one resets the second.
 const identity = ["session_authorization", "role"];
-// The name is unknown or invalid, or the role may not use it.
-const unreadableClass = "42";
+const unreadableState = atStart(text.UNREADABLE_STATE_PATTERN);
 const timeoutSetting = atStart(text.TIMEOUT_SETTING_PATTERN);
 const listSetting = atStart(text.LIST_SETTING_PATTERN);
 const listItem = new RegExp(text.LIST_ITEM_PATTERN, "g");
@@ -195,7 +194,7 @@ export class LocalSettings {
     if (definitions.length > 0) definitions.push(text.UNDO_READ);
     const { rows, error } = await this.host.read([text.BEGIN_READ, ...definitions, ...names.map(fill(text.SHOW_SETTING)), text.END_READ]);
     if (!error) return new Map(names.map((name, i) => [name, this.host.unmask(name, rows[i]?.[0] ?? "")]));
-    if (!sqlstate(error).startsWith(unreadableClass)) throw error;
+    if (!unreadableState.test(sqlstate(error))) throw error;
     const undone = await this.host.read([text.UNDO_READ, text.END_READ]);
     if (undone.error) throw undone.error;
     const values: Values = new Map();

@@ -51,6 +51,8 @@ func Settings() []Constant {
 		{Name: "UNDO_READ", Doc: "Follows DEFINE_SETTING, and an error after BEGIN_READ.",
 			Text: `ROLLBACK TO ` + readSavepoint},
 		{Name: "SHOW_SETTING", Doc: "Returns the value of a setting.", Text: `SHOW $1`},
+		{Name: "UNREADABLE_STATE_PATTERN", Text: `42602|42704|42501`,
+			Doc: "Matches the SQLSTATE of an invalid, unknown or forbidden name of a setting."},
 		{Name: "END_READ", Doc: "Ends BEGIN_READ.", Text: `RELEASE ` + readSavepoint},
 		{Name: "WRITE_SETTING", Doc: "Takes a name, and a literal or a list of literals.",
 			Text: `SET LOCAL $1 = $2`},

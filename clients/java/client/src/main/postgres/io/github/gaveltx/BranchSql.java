@@ -461,6 +461,10 @@ final class BranchSql {
   static final String SHOW_SETTING =
       "SHOW $1";
 
+  /** Matches the SQLSTATE of an invalid, unknown or forbidden name of a setting. */
+  static final String UNREADABLE_STATE_PATTERN =
+      "42602|42704|42501";
+
   /** Ends BEGIN_READ. */
   static final String END_READ =
       "RELEASE SAVEPOINT gavel_setting";

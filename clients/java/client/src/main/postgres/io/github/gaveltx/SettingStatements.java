@@ -20,8 +20,6 @@ final class SettingStatements {
   private static final Pattern DURATION = Pattern.compile("(\\d+)(\\w+)");
   private static final Map<String, Long> MILLIS =
       Map.of("ms", 1L, "s", 1000L, "min", 60_000L, "h", 3_600_000L, "d", 86_400_000L);
-  /** The name is invalid, unknown, or hidden from the role. */
-  private static final List<String> UNREADABLE = List.of("42602", "42704", "42501");
 
   private final Session session;
   private final Deadline deadline;
@@ -56,7 +54,7 @@ final class SettingStatements {
       List<List<String>> rows = session.queryDurably(texts);
       names.forEach(name -> values.put(name, rows.get(values.size()).get(0)));
     } catch (SQLException e) {
-      if (!UNREADABLE.contains(String.valueOf(e.getSQLState()))) {
+      if (!String.valueOf(e.getSQLState()).matches(BranchSql.UNREADABLE_STATE_PATTERN)) {
         throw e;
       }
       if (session.hasFailed()) { // With autosave, the driver has undone the statements.
