@@ -59,6 +59,17 @@ func TestGuidesAreShort(t *testing.T) {
 	}
 }
 
+func TestManualIsShort(t *testing.T) {
+	const maxWords = 95_000
+	words := 0
+	for _, page := range glob(t, "docs/*.md", "docs/*/*.md") {
+		words += len(strings.Fields(readFile(t, page)))
+	}
+	if words > maxWords {
+		t.Errorf("the manual must have at most %d words (got %d)", maxWords, words)
+	}
+}
+
 func TestUserPagesUseOneTermForEachThing(t *testing.T) {
 	for _, page := range glob(t, "docs/*.md", "docs/guides/*.md", "docs/operations/*.md") {
 		text := strings.ToLower(strings.Join(strings.Fields(readProse(t, page)), " "))
