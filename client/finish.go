@@ -180,10 +180,11 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	if t.canCommitOnePhase(begun, len(writers)) {
 		return t.commitOnePhase(ctx, callCtx, readers, writers)
 	}
+	d := t.chooseDelegate(begun, writers)
 	if err := t.reserveSlots(ctx, begun, writers); err != nil {
 		return t.abort(ctx, entriesOf(voters), t.newRefusedAbort(err))
 	}
-	if d := t.findOrdinaryWriter(writers); d != nil {
+	if d != nil {
 		return t.commitByGrant(ctx, callCtx, begun.ID, d, voters)
 	}
 	if begun.Delegate != 0 {
@@ -244,6 +245,9 @@ func assignNames(voters []*voter, begun txn.Begun) error {
 		}
 		v.branchNo, v.name, v.registeredAt, v.owner = b.Branch, b.Name, b.At, b.Owner
 		v.readOnly, v.mayDelegate = b.ReadOnly, b.MayDelegate
+		if isChosen(b) {
+			_, v.isChosen = v.branch.(chosenBranch)
+		}
 	}
 	return nil
 }
@@ -259,7 +263,7 @@ func (t *transaction) reserveSlots(
 	r := txn.BeginRequest{ID: begun.ID, Part: t.registrar.request.Part, Preparing: true,
 		Delegate: delegateResource(begun)}
 	for _, v := range writers {
-		if v.branchNo != begun.Delegate {
+		if v.branchNo != begun.Delegate && !v.isDelegate {
 			r.Resources = append(r.Resources, v.resource)
 		}
 	}
@@ -375,7 +379,13 @@ func (t *transaction) commitByVote(
 			v.owner.Right = 0 // The coordinator would not use the answer.
 		}
 	}
-	failed := t.castVotes(callCtx, id, voters)
+	return t.reportVotes(ctx, id, voters, t.castVotes(callCtx, id, voters))
+}
+
+// reportVotes sends all votes, and returns the outcome. failed is the voter of a No, or nil.
+func (t *transaction) reportVotes(
+	ctx context.Context, id txn.ID, voters []*voter, failed *voter,
+) error {
 	r := t.commitRequest(id, voters)
 	if failed != nil {
 		return t.rollBackByVote(ctx, r, failed)
@@ -399,6 +409,11 @@ func (t *transaction) castVotes(ctx context.Context, id txn.ID, voters []*voter)
 		return prepareWatched(ctx, id, voters)
 	}
 	runParallel(voters, func(v *voter) { v.castVote(ctx, id) })
+	return findNoVoter(voters)
+}
+
+// findNoVoter returns the first voter whose vote is No, or nil.
+func findNoVoter(voters []*voter) *voter {
 	i := slices.IndexFunc(voters, func(v *voter) bool { return v.vote.Vote == txn.VoteNo })
 	if i < 0 {
 		return nil
@@ -504,6 +519,7 @@ func (t *transaction) rollBackByVote(
 	if err == nil && failed.isDelegate && result.Cause != txn.CauseVotedNo {
 		// The coordinator decided before the delegate did, so use the coordinator's reason.
 		a.Cause, a.Reason = cmp.Or(result.Cause, a.Cause), cmp.Or(result.Reason, a.Reason)
+		a.Retryable = a.Retryable || retryable.IsCause(a.Cause)
 	}
 	if err != nil {
 		result = txn.Result{

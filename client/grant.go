@@ -20,7 +20,8 @@ import (
 //	      └────────────────────┴────────────────────────────┴─▶ roll back ─▶ Commit(votes, a No)
 //
 // The three rules of delegate.go apply. So every ending before the COMMIT is a proven rollback,
-// even if the coordinator has sent a grant that was lost.
+// even if the coordinator has sent a grant that was lost. The PostgreSQL delegate of chosen.go
+// takes the same steps, with a check in place of the row.
 
 // ordinaryBranch is a branch that has claimed xa.Offer.
 type ordinaryBranch interface {
@@ -92,19 +93,24 @@ func (t *transaction) commitByGrant(
 ) error {
 	others := slices.DeleteFunc(slices.Clone(voters), func(v *voter) bool { return v == d })
 	runParallel(voters, func(v *voter) {
-		if v == d {
+		switch {
+		case v != d:
+			v.castVote(callCtx, id)
+		case d.isChosen:
+			d.checkChosen(callCtx)
+		default:
 			t.writeDelegateRow(callCtx, d)
-			return
 		}
-		v.castVote(callCtx, id)
 	})
 	if d.vote.Vote == txn.VoteNo {
 		return t.rollBackByVote(ctx, t.commitRequest(id, voters), d)
 	}
-	i := slices.IndexFunc(others, func(v *voter) bool { return v.vote.Vote == txn.VoteNo })
-	if i >= 0 {
-		t.rollBackDelegate(ctx, d, others[i])
-		return t.rollBackByVote(ctx, t.commitRequest(id, voters), others[i])
+	if failed := findNoVoter(others); failed != nil {
+		t.rollBackDelegate(ctx, d, failed)
+		return t.rollBackByVote(ctx, t.commitRequest(id, voters), failed)
+	}
+	if !d.isDelegate {
+		return t.commitWithoutDelegate(ctx, callCtx, id, d, voters)
 	}
 	result, err := t.requestGrant(ctx, id, d, others)
 	if result.Grant == nil {
@@ -186,9 +192,13 @@ func (t *transaction) rollBackWithoutGrant(
 	return a
 }
 
-// commitGranted commits the delegate with its marker. The COMMIT may wait for a backup, and is
+// commitGranted commits the delegate with its marker. A MySQL COMMIT may wait for a backup, and is
 // never interrupted. So if ctx ends, a goroutine keeps the connection, and the vote is Unknown.
 func (v *voter) commitGranted(ctx context.Context, id txn.ID, g *txn.Grant) {
+	if v.isChosen {
+		v.commitChosen(ctx, id, g)
+		return
+	}
 	ctx, endSpan := v.startSpan(ctx, SpanCommit)
 	waitCtx, cancel := withBranchWait(ctx, context.WithoutCancel(ctx))
 	defer cancel()

@@ -92,7 +92,7 @@ func Uses(resources ...string) Option {
 // durable.
 func Ack(level txn.AckLevel) Option { return func(s *settings) { s.ack = level } }
 
-// Plan set to txn.PlanClassic rules out [Delegate], and the parallel plan that txn.AckDecided
+// Plan set to txn.PlanClassic rules out any delegate, and the parallel plan that txn.AckDecided
 // otherwise uses. The coordinator then writes nothing to its log while branches are being prepared,
 // so after a crash of the coordinator the transaction never waits for a database that is down.
 func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
@@ -110,7 +110,8 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // prepared. So transactions that queue updates of the same rows at several databases may deadlock,
 // as without this option.
 //
-// A MySQL or MariaDB database with markers decides without this option; see sqltx.NewMySQL.
+// The database of `gavel init --delegate` decides without this option, and without the limits
+// below. So does a MySQL or MariaDB database with markers; see sqltx.NewMySQL.
 //
 // Set up the database with `gavel init markers`. The branch must be able to commit with a marker,
 // which pgxtx.DB supports. The option has no effect if the resource is not among the first two of

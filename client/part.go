@@ -147,6 +147,9 @@ func (t *transaction) finishPart(
 			prepareReadersToo(voters) // The caller may have written.
 		}
 		_, writers := splitReadersWriters(voters)
+		for _, v := range writers {
+			v.setWhyPrepared("it belongs to a called service")
+		}
 		err = t.reserveSlots(callCtx, begun, writers)
 	}
 	if err != nil {

@@ -33,7 +33,7 @@ func (t *transaction) hasWriter(voters []*voter) bool {
 func prepareReadersToo(voters []*voter) {
 	for _, v := range voters {
 		if v.review.EndsLast && !v.readOnly {
-			v.review.Finding, v.review.EndsLast = FoundWriter, false
+			v.review.Finding, v.review.EndsLast, v.isPreparedReader = FoundWriter, false, true
 		}
 	}
 }

@@ -23,6 +23,10 @@ type voter struct {
 	// readOnly and mayDelegate are as in txn.Enlisted.
 	readOnly, mayDelegate bool
 	vote                  txn.BranchVote
+	// isChosen is true for a chosenBranch at the operator's delegate.
+	isChosen bool
+	// isPreparedReader is true for a reader that is treated as a writer.
+	isPreparedReader bool
 	// workTime and prepareTime are the durations of the work and the vote, shown to operators.
 	workTime, prepareTime time.Duration
 	// err, advice and cause explain a vote other than Yes or ReadOnly.

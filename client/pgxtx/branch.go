@@ -32,10 +32,12 @@ type branch struct {
 	queue          []pgbranch.Work
 	queuedBytes    int
 	checksRowCount bool
-	// workDone: Work has begun the branch and run the queue. workFailure is the verdict if that
-	// failed.
+	// workDone: Work or CheckDelegate has begun the branch and run the queue. workFailure is the
+	// verdict if Work failed.
 	workDone    bool
 	workFailure *pgbranch.Verdict
+	// whyPrepared is as in [pgbranch.PrepareOptions].
+	whyPrepared string
 	// deallocated: the connection has lost the statements that the application had prepared on it,
 	// and is closed after this branch.
 	deallocated bool
@@ -260,29 +262,37 @@ func (b *branch) endWithVote(
 	send func(pgbranch.PrepareOptions) pgbranch.Verdict,
 ) client.Ending {
 	return b.End(ctx, func() client.Ending {
-		opts := b.prepareOptions()
-		return b.server.Vote(ctx, func(*pgconn.PgConn) pgbranch.Verdict {
-			endTrace := b.traceQuery(ctx, traced)
-			v := send(opts)
-			if opts.Begin != nil && v.Err != nil {
-				v.Err = b.db.fences.Explain(v.Err, b.beginOpts)
-			}
-			endTrace(v)
-			b.db.recordStatementLoss(v.SQLState)
-			if v.SQLState == postgres.StatementLost ||
-				len(b.queue) > 0 && isStaleStatement(v.SQLState) {
-				b.closeConn(ctx)
-			}
-			return v
-		})
+		return b.server.Vote(ctx, b.newSender(ctx, traced, send))
 	})
+}
+
+// newSender returns a function that traces send, and closes a connection with stale statements.
+func (b *branch) newSender(
+	ctx context.Context, traced pgx.TraceQueryStartData,
+	send func(pgbranch.PrepareOptions) pgbranch.Verdict,
+) func(*pgconn.PgConn) pgbranch.Verdict {
+	opts := b.prepareOptions()
+	return func(*pgconn.PgConn) pgbranch.Verdict {
+		endTrace := b.traceQuery(ctx, traced)
+		v := send(opts)
+		if opts.Begin != nil && v.Err != nil {
+			v.Err = b.db.fences.Explain(v.Err, b.beginOpts)
+		}
+		endTrace(v)
+		b.db.recordStatementLoss(v.SQLState)
+		if v.SQLState == postgres.StatementLost ||
+			len(b.queue) > 0 && isStaleStatement(v.SQLState) {
+			b.closeConn(ctx)
+		}
+		return v
+	}
 }
 
 // prepareOptions returns the options for PREPARE, including the queued statements.
 func (b *branch) prepareOptions() pgbranch.PrepareOptions {
 	opts := b.db.prepareOpts
 	opts.Ready, opts.Work, opts.Owner = b.mode.usesPrepared, b.queue, b.Owner
-	opts.Mark = b.server.Mark
+	opts.Mark, opts.WhyPrepared = b.server.Mark, b.whyPrepared
 	if b.pgxTx() == nil && !b.workDone {
 		opts.Begin = &b.beginOpts
 	}

@@ -2,7 +2,6 @@ package pgxtx
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -49,11 +48,38 @@ func (b *branch) Decide(
 			return *b.workFailure
 		}
 		opts.Expect, opts.Timeline = at.Identity, at.Timeline
-		v := pgbranch.Decide(ctx, b.pgConn(), id, decision, opts)
-		if errors.Is(v.Err, pgbranch.ErrDecided) {
-			// The marker's unique violation must not look like an error in the application's data.
-			v.Err, v.SQLState = pgbranch.ErrDecided, ""
-		}
-		return v
+		return postgres.Decide(ctx, b.pgConn(), id, decision, opts)
 	})
 }
+
+// CheckDelegate runs the queue and the deferred triggers, and keeps the transaction open.
+func (b *branch) CheckDelegate(ctx context.Context) (e client.Ending, isReadOnly bool) {
+	check := func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
+		return pgbranch.CheckDelegate(ctx, b.pgConn(), opts)
+	}
+	e = b.RunBeforeGrant(ctx, func() (e client.Ending) {
+		e, isReadOnly = b.server.CheckDelegate(ctx,
+			b.newSender(ctx, pgx.TraceQueryStartData{SQL: checkSQL}, check))
+		b.workDone = true
+		b.clearQueue()
+		return e
+	})
+	return e, isReadOnly
+}
+
+// DecideGranted commits the branch with the marker of its grant.
+func (b *branch) DecideGranted(
+	ctx context.Context, id txn.ID, at txn.Evidence, decision []byte,
+) client.Ending {
+	send := func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
+		return postgres.DecideGranted(ctx, b.pgConn(), id, at, decision, opts)
+	}
+	commit := func(txn.Identity) client.Ending {
+		return b.endWithVote(ctx, pgx.TraceQueryStartData{SQL: "COMMIT"}, send)
+	}
+	b.SetRegistered(at.Identity)
+	return b.PrepareAtRegistered(ctx, b.db.prepareOpts.Expect, pgbranch.ErrIdentity, commit)
+}
+
+// SetWhyPrepared sets the cause that the error of a refused PREPARE names.
+func (b *branch) SetWhyPrepared(why string) { b.whyPrepared = why }

@@ -27,6 +27,8 @@ type postgresSession struct {
 	db *DB
 	// viaPooler is the result of [postgres.IsThroughPooler].
 	viaPooler bool
+	// whyPrepared is as in [pgbranch.PrepareOptions].
+	whyPrepared string
 }
 
 func beginPostgres(
@@ -179,7 +181,7 @@ func (s *postgresSession) prepare(
 ) client.Ending {
 	return s.Vote(ctx, func(pg *pgconn.PgConn) pgbranch.Verdict {
 		return s.SendPrepare(ctx, pg, name, pgbranch.PrepareOptions{
-			OwnerRole: s.db.owner, Owner: owner, Expect: expect})
+			OwnerRole: s.db.owner, Owner: owner, Expect: expect, WhyPrepared: s.whyPrepared})
 	})
 }
 

@@ -230,8 +230,11 @@ func checkText() string {
 }, {
 	name:  "DELEGATE_ANYWHEN",
 	fault: "commits with a marker on a timeline that the coordinator has not seen",
-	edits: []edit{{"participant/postgres/pgbranch/decide.go", `if o.Timeline == 0 {`,
-		`if o.Timeline == 0 || mutant.On() {`}},
+	edits: []edit{{"participant/postgres/pgbranch/decide.go", `ready, _ := conn.CustomData()`,
+		`if mutant.On() {
+		o.Timeline = 0
+	}
+	ready, _ := conn.CustomData()`}},
 	tests: []test{{"S1", "TestDecideKeepsToItsTimeline", "vote COMMITTED, want NO"}},
 }, {
 	name: "MARKER_ONLY_READ", fault: "looks for a marker and writes none",

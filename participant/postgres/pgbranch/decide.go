@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -29,7 +30,7 @@ const reasonLostAtCommit = "the connection was lost at COMMIT; whether the branc
 //	                                stores the decision, reads evidence, checks the identity,
 //	                                and enables warnings and synchronous commit
 //	COMMIT;
-//	SELECT position                 reads evidence
+//	SELECT position                 reads evidence, and wakes the outbox
 //
 // Row counts must be checked before COMMIT. So if any statement has an expected row count, the
 // statements are sent in a separate round trip. Call [WorkFirst] to make that round trip earlier.
@@ -52,8 +53,9 @@ const reasonLostAtCommit = "the connection was lost at COMMIT; whether the branc
 // Call Decide only once per transaction: a second call would find the first call's marker and vote
 // No. After Unknown, only the coordinator may read the marker.
 //
-// The session's current role inserts the marker, and OwnerRole is ignored. For the state of the
-// connection and the cancellation of ctx, see [Prepare].
+// The session's current role inserts the marker, and OwnerRole is ignored. Decide undoes the change
+// of role of [CheckDelegate] before COMMIT. For the state of the connection and the cancellation of
+// ctx, see [Prepare].
 func Decide(
 	ctx context.Context, conn *pgconn.PgConn, id txn.ID, decision []byte, o PrepareOptions,
 ) Verdict {
@@ -79,7 +81,7 @@ func commitWithMarker(
 	replies, err := sendMessages(ctx, conn, buildMessage(o.Ready, slices.Concat(
 		o.beginStatements(), workStatements(o.Work), []statement{
 			constraintsStatement, marker, {sql: tagCommit},
-			{sql: branchsql.Position, name: positionName},
+			{sql: branchsql.AfterDelegate, name: afterDelegateName},
 		})...))
 	if len(replies) == 0 {
 		return noReplyVerdict(err, reasonLostAtCommit)
@@ -97,7 +99,7 @@ func commitWithMarker(
 	}
 	var ev txn.Evidence
 	if err == nil {
-		ev, _, err = readEvidence(conn, r, o.workEnd(), at, 1)
+		ev, _, err = readEvidence(conn, r, o.workEnd(), at, 2)
 	}
 	switch {
 	case r.results[at].warning != "":
@@ -114,35 +116,41 @@ func commitWithMarker(
 // requires [PrepareOptions.Ready]. If the result is nil, call [Decide] without Begin and Work.
 // Otherwise the branch has ended, and the result is the verdict that Decide would have returned.
 func WorkFirst(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) *Verdict {
+	_, failure := runWork(ctx, conn, o)
+	return failure
+}
+
+// runWork is WorkFirst with further statements after the work. It returns all results.
+func runWork(
+	ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, after ...statement,
+) ([]result, *Verdict) {
 	if o.isTxMissing(conn) {
-		v := noTxVerdict() // (unsent)
-		return &v
+		return nil, new(noTxVerdict()) // (unsent)
 	}
 	begin := o.beginStatements()
 	if o.Begin != nil {
 		begin = append(begin, idleStatements(*o.Begin)...)
 	}
-	replies, err := sendMessages(ctx, conn,
-		pipelineMessage(slices.Concat(begin, workStatements(o.Work))...))
+	all := slices.Concat(begin, workStatements(o.Work), after)
+	replies, err := sendMessages(ctx, conn, buildMessage(o.Ready, all...))
 	transport, ok := errors.AsType[*TransportError](err)
 	switch {
 	case ok && transport.Sent:
-		return &Verdict{Vote: txn.VoteNo, Err: err, SQLState: SQLState(err), // (unsent)
+		return nil, &Verdict{Vote: txn.VoteNo, Err: err, SQLState: SQLState(err), // (unsent)
 			Reason: "the session was lost before COMMIT was sent, so the server rolls it back"}
 	case err != nil:
-		v := noReplyVerdict(err, reasonLostAtCommit)
-		return &v
+		return nil, new(noReplyVerdict(err, reasonLostAtCommit))
 	}
 	r := replies[0]
 	err = r.asError()
-	if all := len(begin) + len(o.Work); err == nil && len(r.results) != all {
-		err = fmt.Errorf("%w: %d answers to %d statements", ErrProtocol, len(r.results), all)
+	if err == nil && len(r.results) != len(all) {
+		err = fmt.Errorf("%w: %d answers to %d statements", ErrProtocol, len(r.results), len(all))
 	}
 	if err == nil {
 		err = checkRowCounts(r.results[len(begin):], o.Work)
 	}
 	if err == nil {
-		return nil
+		return r.results, nil
 	}
 	rollBack(ctx, conn)
 	v := Verdict{Vote: txn.VoteNo, Err: err, SQLState: SQLState(err),
@@ -150,7 +158,7 @@ func WorkFirst(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) *Verd
 	if r.err != nil {
 		v.Reason = r.err.Message
 	}
-	return &v
+	return nil, &v
 }
 
 const (
@@ -158,20 +166,12 @@ const (
 	// markerPreparedKey is the CustomData key that records that markerName is prepared. The
 	// statement is not in [Statements], because preparing it fails if the table does not exist.
 	markerPreparedKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.marker"
-
-	// insertMarkerSQL returns the same columns as evidenceSQL. The caller appends the last column.
-	//
-	// On an unexpected timeline it raises a division by zero, which has no other cause here. A
-	// marker on that timeline must not decide: the coordinator may be querying a deposed primary,
-	// or the coordinator's abort marker may have been lost in the failover.
-	insertMarkerSQL = `INSERT INTO gavel.marker (txid, decision)
-		SELECT $4::uuid, CASE WHEN $6::text IN ('', timeline) 
-			THEN pg_catalog.decode($5::text, 'hex')
-			ELSE pg_catalog.decode((1 / pg_catalog.length(
-				pg_catalog.left(timeline, 0)))::text, 'hex') END
-		FROM (SELECT ` + branchsql.Timeline + ` AS timeline) AS place
-		RETURNING pg_catalog.pg_current_xact_id()::text, ` + backendColumn + `, `
 )
+
+// insertMarkerSQL returns the same columns as evidenceSQL. The caller appends the last column.
+var insertMarkerSQL = branchsql.InsertMarker("$4", "pg_catalog.decode($5::text, 'hex')",
+	"$6::text") + ` RETURNING pg_catalog.concat(pg_catalog.pg_current_xact_id(),
+	pg_catalog.left(` + branchsql.RestoreRole + `, 0)), ` + backendColumn + `, `
 
 // markerStatement inserts the marker, identifies the server like evidenceSQL, and makes COMMIT
 // synchronous. If a crash could undo a visible marker, other processes might commit branches of a
@@ -183,15 +183,7 @@ func markerStatement(
 	return statement{sql: insertMarkerSQL + fixSettingsColumn(true), name: markerName,
 		needsParse: !ready,
 		parameters: append(o.backendColumnArgs(cachedBackend(conn)), id.String(),
-			hex.EncodeToString(decision), o.timelineHex())}
-}
-
-// timelineHex is the expected timeline as the server writes it, or empty.
-func (o PrepareOptions) timelineHex() string {
-	if o.Timeline == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%08X", o.Timeline)
+			hex.EncodeToString(decision), strconv.FormatUint(uint64(o.Timeline), 10))}
 }
 
 // trackMarkerPrepared records whether the marker statement is prepared on the connection.
@@ -233,8 +225,7 @@ func classifyMarkerError(
 	switch {
 	case v.SQLState == codeUniqueViolation:
 		v.Err = fmt.Errorf("%w: %w", ErrDecided, v.Err) // (decided)
-		v.Reason = "the transaction was decided before this branch could commit: " +
-			"its coordinator stopped waiting, and has the outcome"
+		v.Reason = branchsql.DecidedAdvice
 	case isTableUnavailable(v.SQLState):
 		v.Reason = fmt.Sprintf("%s (%s); run: %s", explainNoMarkers(v.SQLState), v.Reason,
 			setUpCommand(ctx, conn, "markers", o.Owner.Finisher))
@@ -243,8 +234,7 @@ func classifyMarkerError(
 		return wrongDatabaseVerdict(v)
 	case v.SQLState == codeDivisionByZero && o.Timeline != 0:
 		v.Err, v.SQLState = fmt.Errorf("%w: %w", ErrTimeline, v.Err), ""
-		v.Reason = "the server has failed over since, or is an old primary: it is on another " +
-			"timeline than the one that the coordinator has seen; try again"
+		v.Reason = branchsql.TimelineAdvice
 	}
 	return v
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 )
 
 // A transaction that has sent a NOTIFY cannot be prepared. Instead, a branch writes its
@@ -26,7 +28,7 @@ const (
 	MaxChannel = 63
 	MaxPayload = 7999
 
-	outboxChannel = "gavel_outbox"
+	outboxChannel = branchsql.OutboxChannel
 	// deliverBatchSize is how many notifications are sent in one transaction.
 	deliverBatchSize = 1000
 )

@@ -1,6 +1,7 @@
 package pgbranch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,9 @@ type PrepareOptions struct {
 	// NeedsValidation inserts the row by which the coordinator validates a serializable branch.
 	// Only [Prepare] supports it.
 	NeedsValidation bool
+	// WhyPrepared is empty, or says why the operator's delegate is prepared in this transaction. It
+	// becomes part of the reason if the server refuses PREPARE.
+	WhyPrepared string
 }
 
 // Prepared is the name and text of a prepared statement.
@@ -58,7 +62,8 @@ var preparedStatements = []Prepared{
 	{evidenceName, evidenceSQL}, {briefEvidenceName, briefEvidenceSQL}, {markName, markSQL},
 	{lockHeldName, lockHeldSQL}, {markedEvidenceName, markedEvidenceSQL},
 	{ownedEvidenceName, ownedEvidenceSQL}, {ownedMarkedName, ownedMarkedSQL},
-	{loginRoleName, loginRoleSQL},
+	{loginRoleName, loginRoleSQL}, {checkDelegateName, checkDelegateSQL},
+	{afterDelegateName, branchsql.AfterDelegate},
 }
 
 const (
@@ -72,6 +77,7 @@ const (
 	ownedEvidenceName  = "gavel_owned"
 	ownedMarkedName    = "gavel_owned_marked"
 	positionName       = "gavel_position"
+	afterDelegateName  = "gavel_after_delegate"
 	markName           = "gavel_mark"
 	loginRoleName      = "gavel_login_role"
 )
@@ -394,7 +400,7 @@ func unconfirmedVerdict(
 
 func rejectionVerdict(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, r reply) Verdict {
 	v := Verdict{Vote: txn.VoteNo, SQLState: r.err.Code, Err: r.err,
-		Reason: explainPrepareError(r.err), ValidationMark: o.readValidationMark(r)}
+		Reason: o.explainPrepareError(r.err), ValidationMark: o.readValidationMark(r)}
 	if len(r.results) <= o.workEnd() {
 		// The advice for PREPARE does not apply to application statements or deferred triggers.
 		v.Reason = r.err.Message
@@ -419,7 +425,7 @@ func wrongDatabaseVerdict(v Verdict) Verdict {
 }
 
 // explainPrepareError returns the meaning of an error at PREPARE, and how to fix it.
-func explainPrepareError(e *pgconn.PgError) string {
+func (o PrepareOptions) explainPrepareError(e *pgconn.PgError) string {
 	switch e.Code {
 	case codeFailedTx:
 		return reasonTxFailed
@@ -430,11 +436,11 @@ func explainPrepareError(e *pgconn.PgError) string {
 		return "all prepared slots are in use; raise max_prepared_transactions, at standbys " +
 			"first, or finish old prepared transactions, and try again"
 	case codeNotInState:
-		return "prepared transactions are switched off; set max_prepared_transactions to at " +
-			"least max_connections, at standbys first, and restart the server"
+		return strings.TrimPrefix(o.WhyPrepared+": "+branchsql.NoSlotsAdvice, ": ")
 	case codeNotSupported:
-		return "this transaction cannot be prepared (" + e.Message + "); keep temporary tables, " +
-			"LISTEN, NOTIFY, WITH HOLD cursors, exported snapshots and foreign tables of " +
+		return "this transaction cannot be prepared (" + e.Message + "); " +
+			cmp.Or(o.WhyPrepared, branchsql.DelegateAdvice) + "; otherwise keep temporary " +
+			"tables, LISTEN, NOTIFY, WITH HOLD cursors, exported snapshots and foreign tables of " +
 			"postgres_fdw out of it"
 	default:
 		return e.Message
