@@ -12,6 +12,7 @@ var exemptions = []exemption{
 	{"http.md", "", 14, "TestHTTPGuideCommits runs the page's commands and settings"},
 	{"java.md", "mvn -f clients/java install", 1,
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
+	{"jta.md", "mvn -f clients/java install", 1, "it is the block of java.md"},
 	{"move-a-table.md", "", 2, "they are parts of examples/move, which has its own tests"},
 	{"python-client.md", "postgis", 1,
 		"it needs GDAL; TestDjangoEngine combines two backends likewise"},

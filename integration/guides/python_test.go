@@ -18,8 +18,13 @@ func TestPython(t *testing.T) {
 	r.env["PYTHONPATH"] = t.TempDir()
 	// pip inverts PIP_NO_BUILD_ISOLATION, so 0 selects the build tools of the environment.
 	r.run(`cd "$CLONE"; export PIP_TARGET=$PYTHONPATH PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
+		export GOBIN=$(mktemp -d)
 		{{python.md: pip install}}
-		PIP_TARGET=$(mktemp -d) {{django.md: pip install}}`)
+		"$GOBIN/gavel" version
+		export PIP_TARGET=$(mktemp -d)
+		{{sqlalchemy.md: pip install}}
+		export PIP_TARGET=$(mktemp -d)
+		{{django.md: pip install}}`)
 	r.startTLSProxy()
 	r.reserveService("http://127.0.0.1:5000")
 	r.replace("    ...", "    move(tx)", `("shop", "billing")`, `("bank_a", "bank_b")`,

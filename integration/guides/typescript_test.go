@@ -18,7 +18,9 @@ func TestTypeScript(t *testing.T) {
 	// A link to the working tree stands in for the clone.
 	r.replace("git clone https://github.com/gavel-tx/gavel", `ln -s "$CLONE" gavel`)
 	r.run(`echo {} >package.json; export npm_config_offline=true npm_config_cache=$PWD/cache
+		export GOBIN=$PWD/bin
 		{{typescript.md: npm install}}
+		bin/gavel version
 		ln -s "$LIBRARIES"/* "$STOCK"/{express,@nestjs,rxjs} node_modules`)
 	r.startTLSProxy()
 	r.reserveService("http://stock")
