@@ -22,9 +22,8 @@ const statusTimeout = 10 * time.Second
 // RestoreSteps replace the log after a restore. They are printed with the point, because the old
 // log and its declaration about failovers may be gone when the point is needed.
 type RestoreSteps struct {
-	// NewLog is the place of the log that replaces the point's log.
-	NewLog string `json:"new_log"`
-	// Commands create the new log, and roll back the prepared branches.
+	// Commands are lines for one POSIX shell. They choose the place of a new log, create that log,
+	// and roll back the prepared branches.
 	Commands []string `json:"commands"`
 	// Missing describes the values that the operator must add to the commands.
 	Missing []string `json:"missing,omitempty"`
@@ -37,36 +36,43 @@ func (o *options) planRestore(
 ) RestoreSteps {
 	var steps RestoreSteps
 	oldLog := o.coordinator.LogPlace(set)
-	steps.chooseNewLog(io, oldLog, point.Name[strings.LastIndex(point.Name, "-")+1:])
-	shared := append([]string{"--apply", "--data", steps.NewLog},
-		steps.formatResourceFlags(set, o.refs, point.Servers)...)
+	newLog := steps.formatNewLog(io, oldLog, point.Name[strings.LastIndex(point.Name, "-")+1:])
+	shared := ` --apply --data "$NEW_LOG" ` +
+		ui.ShellJoin(steps.formatResourceFlags(set, o.refs, point.Servers)...)
 	rebuild := []string{"gavel", "recover", "--rebuild", "--replaces", point.Log}
 	if isLossless, err := readLossless(ctx, io, oldLog); err != nil {
-		steps.Missing = append(steps.Missing, "Add --lossless to the first command if the old "+
+		steps.Missing = append(steps.Missing, "Add --lossless to --rebuild if the old "+
 			"log was declared lossless. The declaration could not be read: "+
 			ui.SanitizeLine(err.Error()))
 	} else if isLossless {
 		rebuild = append(rebuild, "--lossless")
 	}
-	rollBack := []string{"gavel", "recover", "--roll-back", point.Log}
-	steps.Commands = []string{ui.ShellJoin(append(rebuild, shared...)...),
-		ui.ShellJoin(append(rollBack, shared...)...)}
+	steps.Commands = []string{"NEW_LOG=" + newLog, strings.Join(rebuild, " ") + shared,
+		"gavel recover --roll-back " + point.Log + shared}
 	return steps
 }
 
-func (s *RestoreSteps) chooseNewLog(io ui.IO, oldLog, suffix string) {
-	var err error
-	s.NewLog, err = logstore.FormatRestoredPlace(oldLog, suffix, io.Getenv)
+// formatNewLog returns a shell word for the new log's place. The word includes the time of the
+// restore. A second restore to the point would otherwise reuse the first restore's log, which
+// reports the undone transactions as committed.
+func (s *RestoreSteps) formatNewLog(io ui.IO, oldLog, suffix string) string {
+	at, err := logstore.FormatRestoredPlace(oldLog, suffix, io.Getenv)
 	switch {
 	case oldLog == "" || err != nil:
-		s.NewLog = "NEW_PLACE"
 		s.Missing = append(s.Missing, "Replace NEW_PLACE with a new directory, with the old "+
 			"log's PostgreSQL URL and another gavel_log=NAME, or with its etcd URL and another "+
-			"name. Add --lossless to the first command if the old log was declared lossless.")
+			"name. Add --lossless to --rebuild if the old log was declared lossless.")
+		return "NEW_PLACE"
 	case logstore.InPostgres(oldLog) && dsn.IsReference(oldLog):
 		s.Missing = append(s.Missing, "If "+oldLog+" contains a password, add "+
 			"password=env:VARIABLE to the URL of the new log.")
 	}
+	before, after, _ := strings.Cut(at, suffix)
+	word := ui.ShellJoin(before+suffix) + "-$(date +%s)"
+	if after != "" {
+		word += ui.ShellJoin(after)
+	}
+	return word
 }
 
 // formatResourceFlags names only the resources that the point covers. --config would also roll
@@ -136,14 +142,13 @@ func printRestoreSteps(out io.Writer, point RestorePoint) error {
 			"     recovery_target_timeline = '%d'\n     recovery_target_action = 'promote'\n",
 			strings.Join(s.Resources, ", "), point.Name, s.Timeline)
 	}
-	fmt.Fprintf(&text, "3. Create a new log, and roll back the prepared branches. If you have "+
-		"restored to this point\n   before, change the name of the new log.\n     %s\n",
+	fmt.Fprintf(&text, "3. Create a new log, and roll back the prepared branches.\n     %s\n",
 		strings.Join(point.Restore.Commands, "\n     "))
 	for _, missing := range point.Restore.Missing {
 		fmt.Fprintf(&text, "   %s\n", missing)
 	}
-	fmt.Fprintf(&text, "4. Change the settings file. Start the coordinators, then the "+
-		"applications.\n     data: %s\n", point.Restore.NewLog)
+	text.WriteString("4. Set data to the new log in the settings file. Start the coordinators, " +
+		"then the applications.\n")
 	_, err := io.WriteString(out, text.String())
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/snapshot"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -34,6 +36,8 @@ type restoreRig struct {
 	t       *testing.T
 	servers []*backups
 	client  *client.Client
+	// newLog is the place of the last restore's log.
+	newLog string
 }
 
 func newRestoreRig(t *testing.T, log rig.LogKind, coordinators int) *restoreRig {
@@ -156,16 +160,19 @@ func (r *restoreRig) restore(point snapshot.RestorePoint) []int64 {
 			fmt.Sprintf("recovery_target_timeline = '%d'\n", point.Servers[i].Timeline))
 		r.Databases[i].Pool.Reset()
 	}
-	newLog := point.Restore.NewLog
+	out, err := exec.CommandContext(t.Context(), "sh", "-c",
+		point.Restore.Commands[0]+`; printf %s "$NEW_LOG"`).Output()
+	rig.Must(t, err)
+	r.newLog = string(out)
 	// Exit code 1 means that prepared branches remain.
-	rebuilt := clitest.Paste(t, point.Restore.Commands[0], "gavel recover")
+	rebuilt := r.paste(point.Restore.Commands[1], r.newLog)
 	if rebuilt.Code != exit.OK {
 		rebuilt.Want(t, exit.Failure, "to one restore point", "--roll-back "+point.Log)
 	}
-	clitest.Paste(t, point.Restore.Commands[1], "gavel recover").Want(t, exit.OK, "data: "+newLog)
+	r.paste(point.Restore.Commands[2], r.newLog).Want(t, exit.OK, "data: "+r.newLog)
 	restored := r.wantWholeTransfers()
 
-	s := clitest.Start(t, "coordinator", "--config", r.SettingsFile, "--data", newLog)
+	s := clitest.Start(t, "coordinator", "--config", r.SettingsFile, "--data", r.newLog)
 	conn := dialServer(t, s)
 	rig.Must(t, rig.AwaitResources(t.Context(), conn, r.Names()...))
 	rig.Must(t, r.Transfer(t.Context(), client.New(conn)))
@@ -178,6 +185,13 @@ func (r *restoreRig) restore(point snapshot.RestorePoint) []int64 {
 		t.Errorf("the new coordinator has raised an alarm:\n%s", stopped.Err)
 	}
 	return restored
+}
+
+// paste runs a printed command with a value for NEW_LOG.
+func (r *restoreRig) paste(command, newLog string) clitest.Result {
+	r.t.Helper()
+	return clitest.Paste(r.t, strings.Replace(command, `"$NEW_LOG"`, ui.ShellJoin(newLog), 1),
+		"gavel recover")
 }
 
 func (r *restoreRig) wantWholeTransfers() []int64 {

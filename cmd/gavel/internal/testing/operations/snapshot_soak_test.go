@@ -5,10 +5,10 @@ package operations_test
 import (
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/snapshot"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
@@ -46,16 +46,27 @@ func TestRestoreKeepsTheLosslessDeclaration(t *testing.T) {
 	}
 	undeclared, declared := declare("--lossless=false"), declare("--lossless")
 	r.restore(declared)
-	clitest.Run(t, "log", "stat", declared.Restore.NewLog).Want(t, exit.OK, "are declared lossless")
+	clitest.Run(t, "log", "stat", r.newLog).Want(t, exit.OK, "are declared lossless")
 	r.restore(undeclared)
-	clitest.Run(t, "log", "stat", undeclared.Restore.NewLog).Want(t, exit.OK, "are not declared")
+	clitest.Run(t, "log", "stat", r.newLog).Want(t, exit.OK, "are not declared")
 
-	rebuild := undeclared.Restore.Commands[0] + " --data "
-	clitest.Paste(t, rebuild+ui.ShellJoin(r.Log), "gavel recover").
-		Want(t, exit.Usage, "gavel_log=NAME")
-	noted := clitest.Paste(t, rebuild+ui.ShellJoin(r.Log+"&gavel_log=other"), "gavel recover").
-		Want(t, exit.OK)
+	rebuild := undeclared.Restore.Commands[1]
+	r.paste(rebuild, r.Log).Want(t, exit.Usage, "gavel_log=NAME")
+	noted := r.paste(rebuild, r.Log+"&gavel_log=other").Want(t, exit.OK)
 	clitest.Paste(t, noted.Err, "gavel log accept").Want(t, exit.OK, "are declared lossless")
+}
+
+// A reused log would report the transactions between the two restores as committed.
+func TestSecondRestoreToAPointGetsANewLog(t *testing.T) {
+	t.Parallel()
+	r := newRestoreRig(t, rig.LogInDirectory, 1)
+	point := r.awaitArchived(clitest.Run(t, r.pointArgs()...))
+	r.restore(point)
+	first, second := r.newLog, time.Now().Unix()
+	clitest.Eventually(t, "the next second", func() bool { return time.Now().Unix() > second })
+	if r.restore(point); r.newLog == first {
+		t.Errorf("both restores use the log %s", first)
+	}
 }
 
 func TestEveryRestorePointIsConsistent(t *testing.T) {
