@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
+	"github.com/gavel-tx/gavel/internal/adapter/xahooks"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -32,6 +33,7 @@ type mariaSession struct {
 	// proxyPool is a pool whose only connection is proxy.
 	proxyPool *sql.DB
 	xa        *xabranch.Branch
+	hooks     *xahooks.Hooks
 	readOnly  bool
 	grant     xa.Grant
 	// delegate is set if xa belongs to a delegate.
@@ -62,17 +64,19 @@ func beginMaria(
 		return nil, err
 	}
 	var b *xabranch.Branch
-	d, err := beginDelegate(ctx, db, conn, o)
+	hooks := &xahooks.Hooks{}
+	beginCtx := xahooks.NewContext(ctx, hooks)
+	d, err := beginDelegate(beginCtx, db, conn, o)
 	if d != nil {
 		b = d.Branch
 	} else if err == nil {
-		b, err = beginXA(ctx, db, conn, &o)
+		b, err = beginXA(beginCtx, db, conn, &o)
 	}
 	if err != nil {
 		return nil, err
 	}
 	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: b, readOnly: o.ReadOnly,
-		delegate: d, grant: o.grant, ctx: context.WithoutCancel(ctx)}
+		hooks: hooks, delegate: d, grant: o.grant, ctx: context.WithoutCancel(ctx)}
 	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(b.Session()), Since: time.Now(),
 		Cancel: s.cancelStatement}
 	s.proxyPool = sql.OpenDB(staticConnector{conn: s.proxy})
@@ -164,7 +168,7 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 		if !s.isChanged {
 			_, s.isChanged = xabranch.Classify(text)
 		}
-		return nil
+		return s.runHooks(ctx, text, s.hooks.OverrideChecks, s.hooks.GuardChecks)
 	}
 	if readsDiagnostics(text) {
 		return nil // The check would replace the diagnostics, and the statement changes nothing.
@@ -172,7 +176,32 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
-	s.xa.RecordText(text)
+	if err := s.runHooks(ctx, text, s.hooks.OverrideChecks); err != nil {
+		return err
+	}
+	if err := s.admitToBranch(ctx, text); err != nil {
+		return err
+	}
+	return s.runHooks(ctx, text, s.hooks.GuardChecks)
+}
+
+// runHooks fails the branch after an error.
+func (s *mariaSession) runHooks(
+	ctx context.Context, text string, hooks ...func(context.Context, string) error,
+) error {
+	ctx, end := s.proxy.withStop(ctx)
+	defer end()
+	for _, hook := range hooks {
+		if err := hook(ctx, text); err != nil {
+			s.xa.Fail(err)
+			return err
+		}
+	}
+	return nil
+}
+
+// admitToBranch refuses or watches a statement that may end the transaction.
+func (s *mariaSession) admitToBranch(ctx context.Context, text string) error {
 	if s.delegate != nil {
 		return s.admitToDelegate(ctx, text)
 	}

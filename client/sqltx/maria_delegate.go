@@ -102,7 +102,7 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 		if d.pendingCheck, err = d.WatchCall(ctx); err == nil {
 			d.mayHaveCommitted.Store(true)
 		}
-	case !mayHideEnd && d.pendingCheck != nil && !d.readsLastResult(text):
+	case !mayHideEnd && d.pendingCheck != nil && !s.readsLastResult(text):
 		err = s.checkCalls(ctx)
 		s.xa.Fail(err)
 	}
@@ -110,9 +110,9 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 }
 
 // readsLastResult reports whether text may read a value that the pending check would replace.
-func (d *delegate) readsLastResult(text string) bool {
+func (s *mariaSession) readsLastResult(text string) bool {
 	return containsWord(text, "ROW_COUNT", "DIAGNOSTICS") ||
-		!d.HasCallGuard() && containsWord(text, "FOUND_ROWS")
+		!s.hooks.HasCallGuard() && containsWord(text, "FOUND_ROWS")
 }
 
 // checkCalls runs a delegate's pending check, if there is one.
@@ -142,7 +142,7 @@ func (s *mariaSession) checkGuard(ctx context.Context) error {
 		return nil
 	}
 	err = s.checkCalls(ctx)
-	if d.mayHaveCommitted.Load() || !d.ExplainsLostGuard(s.statementError()) {
+	if d.mayHaveCommitted.Load() || !s.hooks.ExplainsLostGuard(s.statementError()) {
 		d.mayHaveCommitted.Store(true)
 		return errors.Join(errGuardLost, err)
 	}

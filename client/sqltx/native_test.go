@@ -69,7 +69,7 @@ func testNative(t *testing.T, s nativeShop) {
 	s.runWithAndWithoutXA(t, "caught", s.testCaughtErrors)
 	s.runWithAndWithoutXA(t, "import", s.testImport)
 	if !s.server.MySQL() {
-		s.runWithAndWithoutXA(t, "function", s.testImportByFunction)
+		s.runWithAndWithoutXA(t, "undone", s.testUndoneImport)
 	}
 	s.runWithAndWithoutXA(t, "deadlock", s.testDeadlock)
 	s.runWithAndWithoutXA(t, "timeout", s.testTimeout)
@@ -177,31 +177,36 @@ func (s *nativeShop) testCaughtErrors() {
 	s.want(100, 40)
 }
 
-// testImport: without checks, MariaDB undoes all work at a duplicate key in an empty table.
+// testImport: without checks, MariaDB would undo all work at a duplicate key in an empty table.
 func (s *nativeShop) testImport() {
+	s.createEmptyTable()
+	s.setOnIdleConnection("unique_checks = 0, foreign_key_checks = 0")
+	if err := s.ignoreErrorOf(s.run(`INSERT INTO imported VALUES (1), (1)`)); err != nil {
+		s.t.Error(err)
+	}
+	s.wantValue(`SELECT @@unique_checks`, 0)
+	var apples int
+	err := s.goods.QueryRow(`SELECT n FROM goods WHERE id = 'apples'`).Scan(&apples)
+	if err != nil || apples != 98 {
+		s.t.Errorf("the import has committed without its first statement: %d, %v", apples, err)
+	}
+}
+
+// testUndoneImport: the branch cannot override SET STATEMENT, so it must detect the loss.
+func (s *nativeShop) testUndoneImport() {
+	s.createEmptyTable()
+	if s.ignoreErrorOf(s.run(`SET STATEMENT unique_checks = 0, foreign_key_checks = 0 FOR
+		INSERT INTO imported VALUES (1), (1)`)) == nil {
+		s.t.Error("the transaction has committed, although its work was undone")
+	}
+	s.want(100, 100)
+}
+
+func (s *nativeShop) createEmptyTable() {
 	if err := s.server.Exec(s.t.Context(),
 		"CREATE TABLE IF NOT EXISTS stock.imported (id INT PRIMARY KEY)",
 		"TRUNCATE stock.imported"); err != nil {
 		s.t.Fatal(err)
-	}
-	s.setOnIdleConnection("unique_checks = 0, foreign_key_checks = 0")
-	err := s.ignoreErrorOf(s.run(`INSERT INTO imported VALUES (1), (1)`))
-	if isUndone := !s.server.MySQL(); (err != nil) != isUndone {
-		s.t.Errorf("the import has ended with %v, and its work was undone: %v", err, isUndone)
-	}
-}
-
-// testImportByFunction is testImport for a statement whose text shows no INSERT.
-func (s *nativeShop) testImportByFunction() {
-	if err := s.server.Exec(s.t.Context(),
-		"CREATE OR REPLACE TABLE stock.imported (id INT PRIMARY KEY)",
-		`CREATE OR REPLACE FUNCTION stock.import_rows() RETURNS INT DETERMINISTIC
-			BEGIN INSERT INTO imported VALUES (1), (1); RETURN 1; END`); err != nil {
-		s.t.Fatal(err)
-	}
-	s.setOnIdleConnection("unique_checks = 0, foreign_key_checks = 0")
-	if s.ignoreErrorOf(s.run(`DO import_rows()`)) == nil {
-		s.t.Error("the transaction has committed without its first statement")
 	}
 }
 

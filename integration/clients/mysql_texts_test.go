@@ -49,35 +49,66 @@ type bulkImport struct {
 	rows int
 }
 
-func listBulkImports() []bulkImport {
-	const empty, filled = "INSERT INTO EMPTY VALUES ", "INSERT INTO FILLED VALUES "
-	return []bulkImport{
-		{"a duplicate", nil, []string{empty + "(1)", empty + "(1)", empty + "(2)"}, true, 12},
-		{"a duplicate within a statement", nil, []string{empty + "(1), (1)"}, true, 9},
-		{"a duplicate in the next table", nil, []string{empty + "(1)", filled + "(9)"}, true, 10},
-		{"a NULL", nil, []string{empty + "(1)", empty + "(NULL)"}, true, 10},
-		{"an empty partition", []string{`ALTER TABLE FILLED PARTITION BY RANGE (id) (
-			PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN MAXVALUE)`},
-			[]string{filled + "(20)", filled + "(20)"}, true, 29},
-		{"a trigger", []string{"CREATE TRIGGER FILLED AFTER INSERT ON FILLED FOR EACH ROW " +
-			empty + "(NEW.id)"}, []string{filled + "(1)", filled + "(1)"}, true, 11},
-		{"a view", []string{"CREATE VIEW EMPTY_view AS SELECT * FROM EMPTY"},
-			slices.Repeat([]string{"INSERT INTO EMPTY_view VALUES (1)"}, 2), true, 10},
-		{"a procedure", []string{"CREATE PROCEDURE EMPTY() " + empty + "(1)"},
-			[]string{"CALL EMPTY()", "CALL EMPTY()"}, true, 10},
-		{"a trigger of a DELETE", []string{"CREATE TRIGGER FILLED AFTER DELETE ON FILLED " +
-			"FOR EACH ROW " + empty + "(1), (1)"}, []string{"DELETE FROM FILLED"}, true, 9},
+const (
+	intoEmpty, intoFilled = "INSERT INTO EMPTY VALUES ", "INSERT INTO FILLED VALUES "
+	withoutChecks         = "SET STATEMENT unique_checks = 0, foreign_key_checks = 0 FOR "
+	// This statement fails unless the program sees unique_checks = 0.
+	requireChecksOff = "SET @off = ~0 + @@unique_checks"
+)
 
-		{"no error", nil, []string{empty + "(1)", empty + "(2)"}, false, 12},
-		{"a filled table", nil,
-			[]string{filled + "(1)", filled + "(1)", filled + "(9)"}, false, 10},
-		{"a bad first row", nil, []string{empty + "(NULL)", filled + "(9)"}, false, 9},
-		{"a read before the duplicate", nil,
-			[]string{empty + "(1)", "SELECT * FROM EMPTY", empty + "(1)"}, false, 10},
+// listBulkImports returns imports for a session without checks. Each of them must commit whole.
+func listBulkImports() []bulkImport {
+	const empty, filled = intoEmpty, intoFilled
+	partitions := []string{`ALTER TABLE FILLED PARTITION BY RANGE (id) (
+		PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN MAXVALUE)`}
+	trigger := func(event, rows string) []string {
+		return []string{"CREATE TRIGGER FILLED AFTER " + event + " ON FILLED FOR EACH ROW " + rows}
+	}
+	return []bulkImport{
+		// On a plain connection, MariaDB undoes earlier work at these errors.
+		{"a duplicate", nil, []string{empty + "(1)", empty + "(1)", empty + "(2)"}, false, 12},
+		{"a duplicate within a statement", nil, []string{empty + "(1), (1)"}, false, 9},
+		{"a duplicate in the next table", nil, []string{empty + "(1)", filled + "(9)"}, false, 10},
+		{"a NULL", nil, []string{empty + "(1)", empty + "(NULL)"}, false, 10},
+		{"an empty partition", partitions, []string{filled + "(20)", filled + "(20)"}, false, 29},
+		{"a trigger", trigger("INSERT", empty+"(NEW.id)"),
+			[]string{filled + "(1)", filled + "(1)"}, false, 11},
+		{"a procedure", []string{"CREATE PROCEDURE EMPTY() " + empty + "(1)"},
+			[]string{"CALL EMPTY()", "CALL EMPTY()"}, false, 10},
+
+		// On a plain connection, MariaDB undoes work without an error.
+		{"INSERT IGNORE", nil,
+			[]string{empty + "(1)", "INSERT IGNORE INTO EMPTY VALUES (1), (2)"}, false, 12},
+		{"a handler", []string{"CREATE PROCEDURE EMPTY() BEGIN DECLARE CONTINUE HANDLER FOR " +
+			"SQLEXCEPTION DO 0; " + empty + "(1); " + empty + "(1); END"},
+			[]string{"CALL EMPTY()"}, false, 10},
+		{"a trigger of an UPDATE", trigger("UPDATE", "INSERT IGNORE INTO EMPTY VALUES (1), (1)"),
+			[]string{"UPDATE FILLED SET id = 8"}, false, 9},
+		{"a function", []string{"CREATE FUNCTION EMPTY_row() RETURNS INT DETERMINISTIC BEGIN " +
+			empty + "(1); RETURN 20; END"},
+			slices.Repeat([]string{filled + "(EMPTY_row())"}, 2), false, 30},
+
+		// These errors undo only their statement, although a table or partition is empty.
+		{"a filled partition", partitions, []string{filled + "(1)", filled + "(1)"}, false, 10},
+		{"an emptied table", nil,
+			[]string{empty + "(1)", "DELETE FROM EMPTY", filled + "(9)"}, false, 9},
+		{"a duplicate after a CALL", []string{"CREATE PROCEDURE FILLED() DO 0"},
+			[]string{"CALL FILLED()", filled + "(9)"}, false, 9},
+		{"sql_mode=ORACLE", nil, []string{"SET sql_mode = ORACLE", filled + "(1)", filled + "(1)",
+			"SET sql_mode = DEFAULT"}, false, 10},
+	}
+}
+
+// listSettingImports returns imports that turn MariaDB's checks off within the transaction.
+func listSettingImports() []bulkImport {
+	const one, two = withoutChecks + intoEmpty + "(1)", withoutChecks + intoEmpty + "(1), (1)"
+	return []bulkImport{
+		{"SET", nil, []string{"SET foreign_key_checks = 0, unique_checks = 0", intoEmpty + "(1)",
+			intoEmpty + "(1)", "SET unique_checks = 1, foreign_key_checks = 1"}, false, 10},
+		{"SET STATEMENT twice", nil, []string{one, one}, false, 10},
+		{"SET STATEMENT", nil, []string{two}, true, 9},
 		{"a rollback to a savepoint", nil,
-			[]string{"SAVEPOINT s", empty + "(1)", "ROLLBACK TO s", filled + "(9)"}, false, 9},
-		{"unique checks", nil, []string{"SET unique_checks = 1", empty + "(1), (1)",
-			"SET unique_checks = 0"}, false, 9},
+			[]string{"SAVEPOINT s", two, "ROLLBACK TO s", intoEmpty + "(2)"}, true, 9},
 	}
 }
 
@@ -104,25 +135,27 @@ const checksOff = "&sessionVariables=unique_checks=0,foreign_key_checks=0"
 // importSkipsRows: an import without checks catches its errors. It commits whole, or fails.
 func importSkipsRows(c *trial, bank string) {
 	defer c.withMySQL(c.settings.Databases)
-	isMariaDB := productOf(c.mysql[bank]) == "mariadb"
 	imports := listBulkImports()
-	if isMariaDB {
-		const off = "SET STATEMENT unique_checks = 0, foreign_key_checks = 0 FOR "
-		c.expectImport(bank, bulkImport{name: "SET STATEMENT", isUndone: true,
-			statements: slices.Repeat([]string{off + "INSERT INTO EMPTY VALUES (1)"}, 2)})
+	if productOf(c.mysql[bank]) == "mariadb" {
+		for _, i := range listSettingImports() {
+			c.expectImport(bank, i)
+		}
+		// The error of the first statement has no earlier work to undo.
+		steps, expectRows := c.prepareImport(bank, listSettingImports()[2])
+		c.openAccount()
+		c.expectCommit(c.attemptOnly(transaction(append(steps, c.debit, c.credit)...)))
+		expectRows(9)
 	} else {
 		imports = imports[:2]
 	}
 	c.settings.Databases[bank] += checksOff
 	for _, i := range imports {
-		i.isUndone = i.isUndone && isMariaDB
 		c.expectImport(bank, i)
 	}
-	// The error of the first statement has no earlier work to undo.
-	steps, expectRows := c.prepareImport(bank, imports[1])
 	c.openAccount()
-	c.expectCommit(c.attemptOnly(transaction(append(steps, c.debit, c.credit)...)))
-	expectRows(9)
+	seesOwnValue := transaction(sql(bank, "DO 0"), sql(bank, requireChecksOff), sql(bank, "DO 0"))
+	c.expect(c.attemptOnly(c.transferThen(), seesOwnValue, seesOwnValue.over(bank), seesOwnValue),
+		"a check of the session's setting", ok)
 }
 
 func (c *trial) expectImport(bank string, i bulkImport) {
@@ -154,7 +187,8 @@ func importWithoutMarkers(c *trial, bank string) {
 func importBeforeJoin(c *trial, bank string) {
 	defer c.withMySQL(c.settings.Databases)
 	c.settings.Databases[bank] += checksOff
-	steps, _ := c.prepareImport(bank, listBulkImports()[0])
+	i := listBulkImports()[0]
+	steps, expectRows := c.prepareImport(bank, i)
 	own, other := c.debit, c.credit
 	if bank == bankB {
 		own, other = other, own
@@ -163,33 +197,32 @@ func importBeforeJoin(c *trial, bank string) {
 	steps = slices.Concat([]step{own, sql(bank, "SELECT count(*) FROM acct")}, steps,
 		[]step{join(other.At), other})
 	o := c.attemptOnly(transaction(steps...).over(bank))
-	if productOf(c.mysql[bank]) == "mariadb" {
-		c.expectRollback(o)
-	} else {
-		c.expectAtomic(o)
-	}
+	c.expectCommit(o)
+	expectRows(i.rows)
 }
 
 // listTextMutants need a delegate at MariaDB. The mutants of Go are in package mutants.
 func listTextMutants() map[*language][]mutant {
 	const imports, texts = "markers-import", "markers-texts"
-	const half, commits = "an import with a duplicate ended with", "/*! COMMIT */ ended with"
-	const trigger = "an import with a trigger of a DELETE ended with"
+	const commits, half = "/*! COMMIT */ ended with", "after a duplicate, the ids add up"
+	const afterSet, undone = "after SET, the ids add up", "an import with SET STATEMENT ended with"
+	const kept = "a check of the session's setting ended with"
 	python, node, java := pythonMySQLMutant, nodeMutant, javaPooled
 	return map[*language][]mutant{pythonClient: {
-		python(imports, "_mysql/bulk", "not driver.try_run(sql.CHECK_NO_BULK, sql.CHECK_FAILED)",
-			"False", half),
-		python(imports, "_mysql/bulk", "in sql.BULK_ERRORS", "in ()", trigger),
+		python(imports, "_mysql/bulk", "sql.REQUIRE_CHECKS + ", "", half),
+		python(imports, "_mysql/bulk", "|= not is_lone", "= False", afterSet),
+		python(imports, "_mysql/bulk", "in sql.BULK_ERRORS", "in ()", undone),
+		python(imports, "_mysql/bulk", "sql.RESTORE_CHECKS", `"DO 0"`, kept),
 		python(texts, "_mysql/guard", "effect == sql.ENDS", "False", commits),
 	}, typeScript: {
-		node(imports, "mysql/bulk", "(await session.tryRun(sql.CHECK_NO_BULK, sql.CHECK_FAILED))",
-			"true", half),
-		node(imports, "mysql/bulk", "sql.BULK_ERRORS", "[]", trigger),
+		node(imports, "mysql/bulk", "sql.REQUIRE_CHECKS + ", "", half),
+		node(imports, "mysql/bulk", "||= !isLone", "= false", afterSet),
+		node(imports, "mysql/bulk", "sql.BULK_ERRORS", "[]", undone),
 		node(texts, "mysql/branch", "effect === text.ENDS", "false", commits),
 	}, javaLanguage: {
-		java(imports, "BulkInserts", "&& hasChecksOn(session)", "", half),
-		java(imports, "BulkInserts", "MysqlSql.BULK_ERRORS.contains(error.getErrorCode())", "false",
-			trigger),
+		java(imports, "BulkInserts", "MysqlSql.REQUIRE_CHECKS + ", "", half),
+		java(imports, "BulkInserts", "|= !isLone", "= false", afterSet),
+		java(imports, "BulkInserts", "!hasGuard ||", "true ||", undone),
 		java(texts, "DelegateBranch", "text.effect == MysqlSql.ENDS", "false", commits),
 	}}
 }

@@ -209,8 +209,8 @@ var errLeaseExpired =`},
 	if err != nil {`}},
 	tests: []test{{"S17", "TestInDoubt", "client truth"}},
 }, {
-	name: "GO_MISSES_HIDDEN_BULK", fault: "commits after a function's bulk insert has undone work",
-	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if slices.Contains(branchsql.BulkErrors,`,
-		`if !mutant.On() && slices.Contains(branchsql.BulkErrors,`}},
-	tests: []test{{"S1", "TestNativeAtMariaDB/function", "without its first statement"}},
+	name: "GO_ALLOWS_BULK", fault: "leaves unique_checks off, so an error undoes earlier work",
+	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if !b.bulk.needsOverride ||`,
+		`if mutant.On() || !b.bulk.needsOverride ||`}},
+	tests: []test{{"S1", "TestNativeAtMariaDB/import", "without its first statement"}},
 }}

@@ -34,9 +34,9 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("L1", "switchover", "after a switchover before RELEASE_LOCK"),
 }, {
 	name: "GO_IGNORES_BULK_UNDO", fault: "commits after MariaDB has undone earlier statements",
-	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if !b.hadWork ||`,
-		`if mutant.On() || !b.hadWork ||`}},
-	tests: []test{{"S1", "TestNativeAtMariaDB/import", "its work was undone"}},
+	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if !b.bulk.hasGuard ||`,
+		`if mutant.On() || !b.bulk.hasGuard ||`}},
+	tests: []test{{"S1", "TestNativeAtMariaDB/undone", "its work was undone"}},
 }, {
 	name: "GO_ROLLBACK_UNGUARDED", fault: "reports a rollback without a check of the guard",
 	edits: []edit{{delegateSession, `if s.delegate != nil {

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import TypeVar
 
 from gavel._mysql import branch_sql
-from gavel._mysql.bulk import find_target
 from gavel._mysql.text import SESSION_MODE, find_effect, split_text
 from gavel._postgres.opening import read_lead
 
@@ -38,8 +37,6 @@ class LeadTest(unittest.TestCase):
                 with self.subTest(vector["text"], server=server):
                     statements = split_text(vector["text"], server == "mariadb")
                     self.assertEqual(find_effect(statements), getattr(branch_sql, vector["effect"]))
-                    if find_effect(statements) <= branch_sql.KEEPS:
-                        self.assertEqual("".join(map(find_target, statements)), vector.get("target", ""))
 
 
 class LongTextTest(unittest.TestCase):

@@ -56,7 +56,7 @@ async function openBank(t, { name = "pg", intercept = /** @type {Function} */ ((
       await b.run(`CREATE PROCEDURE ${procedure} BEGIN ${body}; END`);
       return () => b.run(`CALL ${procedure}`);
     },
-    countXa: () => statements.filter((text) => text.startsWith("XA START")).length,
+    countXa: () => statements.filter((text) => text.includes("XA START")).length,
     /** Waits for the locks of prepared branches, which the coordinator rolls back after its response. */
     expect: async (...balances) => {
       await a.run(`UPDATE acct SET bal = bal WHERE id = '${account.id}'`);

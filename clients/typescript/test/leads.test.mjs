@@ -4,7 +4,6 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { URL } from "node:url";
 import * as sql from "../dist/mysql/branch-sql.js";
-import { findTarget } from "../dist/mysql/bulk.js";
 import { findEffect, split } from "../dist/mysql/text.js";
 import { Lead } from "../dist/postgres/opening.js";
 
@@ -22,11 +21,10 @@ test("leads match the vectors", () => {
 test("statements of MySQL and MariaDB match the vectors", () => {
   const vectors = JSON.parse(readFileSync(new URL("../../testdata/mysql_statements.json", import.meta.url), "utf8")).statements;
   assert.ok(vectors.length > 0);
-  for (const { text, effect, only, target = "" } of vectors) {
+  for (const { text, effect, only } of vectors) {
     for (const server of only ? [only] : ["mariadb", "mysql"]) {
       const statements = split(text, server === "mariadb");
       assert.equal(findEffect(statements), Object(sql)[effect], `the effect of ${text} at ${server}`);
-      if (findEffect(statements) <= sql.KEEPS) assert.equal(statements.map(findTarget).join(""), target, `the target of ${text}`);
     }
   }
 });

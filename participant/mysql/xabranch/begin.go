@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/adapter/xahooks"
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -86,7 +87,8 @@ func beginOrdinary() []string {
 }
 
 func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string) (*Branch, error) {
-	b.bulk = &bulkInserts{}
+	hooks := xahooks.From(ctx)
+	hooks.OverrideChecks, hooks.GuardChecks = b.overrideChecks, b.guardChecks
 	setting, err := o.setTransactionSQL()
 	if err != nil {
 		return nil, err
@@ -98,8 +100,13 @@ func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string)
 	if err := b.identifyAndLock(ctx, o); err != nil {
 		return nil, fmt.Errorf("xabranch: begin %s: %w", b.name, err)
 	}
-	for _, statement := range statements {
-		if err := exec(ctx, b.conn, statement); err != nil {
+	for i, statement := range statements {
+		if i < len(statements)-1 {
+			err = exec(ctx, b.conn, statement)
+		} else {
+			err = b.execWithChecks(ctx, statement)
+		}
+		if err != nil {
 			if !Broken(err) {
 				err = errors.Join(err, b.unlockSession(ctx))
 			}

@@ -25,8 +25,7 @@ type Branch struct {
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
-	// bulk is a pointer, so Branch stays comparable.
-	bulk *bulkInserts
+	bulk   bulkState
 	// isOrdinary is true for a transaction without XA. A [Delegate] is unnamed until it has its
 	// user lock, and has passed its guard once that savepoint is released.
 	isOrdinary, isUnnamed, hasPassedGuard bool
@@ -53,7 +52,11 @@ func (b *Branch) Beside(other *Branch) bool {
 // Exec runs a statement of the application in the branch. If it fails, the branch can no longer be
 // prepared.
 func (b *Branch) Exec(ctx context.Context, statement string, args ...any) (sql.Result, error) {
-	r, err := b.conn.ExecContext(ctx, statement, args...)
+	var r sql.Result
+	err := b.admitText(ctx, statement)
+	if err == nil {
+		r, err = b.conn.ExecContext(ctx, statement, args...)
+	}
 	err = Explain(err)
 	b.Fail(err)
 	return r, err
@@ -62,7 +65,11 @@ func (b *Branch) Exec(ctx context.Context, statement string, args ...any) (sql.R
 // Query is like Exec, for a statement that returns rows. Pass any error from reading or closing the
 // rows to [Branch.Fail]. Close the rows before the next statement.
 func (b *Branch) Query(ctx context.Context, statement string, args ...any) (*sql.Rows, error) {
-	rows, err := b.conn.QueryContext(ctx, statement, args...)
+	var rows *sql.Rows
+	err := b.admitText(ctx, statement)
+	if err == nil {
+		rows, err = b.conn.QueryContext(ctx, statement, args...)
+	}
 	err = Explain(err)
 	b.Fail(err)
 	return rows, err
@@ -85,7 +92,7 @@ func (b *Branch) FailIfEnded(ctx context.Context, err error) {
 	if !slices.Contains(branchsql.Fatal, Number(err)) {
 		probeErr := exec(ctx, b.conn, branchsql.CheckIdle)
 		if Number(probeErr) == numInTransaction {
-			b.failed = b.bulk.check(ctx, b.conn, err)
+			b.failed = b.checkBulkGuard(ctx, err)
 			return
 		}
 		b.hasPendingLevel = true
@@ -104,10 +111,7 @@ func (b *Branch) Failed() error { return b.failed }
 
 // Restored clears the recorded failure. Call it after a rollback to a savepoint that precedes the
 // failure. An error that aborts the whole transaction, such as a deadlock, leaves no savepoints.
-func (b *Branch) Restored() {
-	b.failed = nil
-	clear(b.bulk.isFilled)
-}
+func (b *Branch) Restored() { b.failed = nil }
 
 // Rollback rolls the branch back. On success the connection remains usable. On error it is closed,
 // and the server rolls the branch back when it detects the disconnect. The error is [ErrMoved] or

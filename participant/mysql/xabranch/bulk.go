@@ -1,9 +1,7 @@
 package xabranch
 
 import (
-	"cmp"
 	"context"
-	"database/sql"
 	"fmt"
 	"slices"
 
@@ -11,98 +9,99 @@ import (
 )
 
 var (
-	bulkTarget      = compilePattern(branchsql.BulkTarget)
-	writesNothing   = compilePattern(branchsql.WritesNothing)
-	overridesChecks = compilePattern(branchsql.OverridesChecks)
-	rollbackTo      = compilePattern(branchsql.RollbackTo)
+	setsChecks       = compilePattern(branchsql.SetsChecks)
+	setsForStatement = compilePattern(branchsql.SetsForStatement)
+	readsRowCount    = compilePattern(branchsql.ReadsRowCount)
 )
 
-// bulkInserts finds out whether an error has made MariaDB undo earlier statements. Package
-// branchsql explains the check. The zero value is ready for a new transaction.
-type bulkInserts struct {
-	// isFilled has the targets of earlier statements, and reports which have passed the check.
-	isFilled map[string]bool
-	// last is the target of the last text, if that text is a single INSERT or LOAD.
-	last string
-	// hadWork is true if work precedes the last statement, and hasWork includes that statement.
-	hadWork, hasWork bool
-	overridesChecks  bool
+// bulkState keeps MariaDB from inserting in bulk, where an error undoes earlier statements. Package
+// branchsql explains the steps.
+type bulkState struct {
+	// needsOverride is true if a text may have turned unique_checks off.
+	needsOverride, isOverridden bool
+	// hasGuard is true if SetBulkGuard has preceded the last text.
+	hasGuard bool
 }
 
-// RecordText must precede each text of the application, if [Branch.FailIfEnded] judges its errors.
-func (b *Branch) RecordText(text string) {
-	if b.place.MariaDB() {
-		b.bulk.record(b.place.scanText(text))
+// execWithChecks runs a statement that begins the branch, and leaves unique_checks on.
+func (b *Branch) execWithChecks(ctx context.Context, statement string) error {
+	err := exec(ctx, b.conn, branchsql.RequireChecks+statement)
+	if Number(err) != branchsql.CheckFailed {
+		return err
 	}
+	b.bulk.needsOverride = true
+	if err := b.overrideChecks(ctx, statement); err != nil {
+		return err
+	}
+	return exec(ctx, b.conn, statement)
 }
 
-// findTarget returns "" for a statement that is no INSERT or LOAD.
-func findTarget(statement string) string {
-	if match := bulkTarget.FindStringSubmatch(trimPrefix(statement)); match != nil {
-		return cmp.Or(match[1], branchsql.UnknownTarget)
+// admitText must precede each text of the application.
+func (b *Branch) admitText(ctx context.Context, text string) error {
+	if err := b.overrideChecks(ctx, text); err != nil {
+		return err
 	}
-	return ""
+	return b.guardChecks(ctx, text)
 }
 
-func (b *bulkInserts) record(text scannedText) {
-	b.keepLast()
-	b.overridesChecks = slices.ContainsFunc(text.statements, overridesChecks.MatchString)
-	for _, statement := range text.statements {
-		b.keepLast()
-		b.last = findTarget(statement)
-		b.hasWork = b.hasWork || !writesNothing.MatchString(trimPrefix(statement))
-	}
-	if text.effect >= branchsql.Hides {
-		b.keepLast()
-		b.last = branchsql.UnknownTarget
-		b.keepLast()
-	} else if len(text.statements) == 1 && rollbackTo.MatchString(text.statements[0]) {
-		clear(b.isFilled)
-	}
-}
-
-// keepLast counts the last statement as earlier work.
-func (b *bulkInserts) keepLast() {
-	if b.isFilled == nil {
-		b.isFilled = map[string]bool{}
-	}
-	if b.last != "" && !b.isFilled[b.last] {
-		b.isFilled[b.last] = false
-	}
-	b.last, b.hadWork = "", b.hasWork
-}
-
-// check returns nil if cause, the error of the last text, has undone only its own statement.
-func (b *bulkInserts) check(ctx context.Context, conn *sql.Conn, cause error) error {
-	var suspects []string
-	for target, isFilled := range b.isFilled {
-		if !isFilled {
-			suspects = append(suspects, target)
-		}
-	}
-	if _, isKnown := b.isFilled[b.last]; !isKnown && b.last != "" &&
-		!slices.Contains(branchsql.BadRows, Number(cause)) {
-		suspects = append(suspects, b.last)
-	}
-	if slices.Contains(branchsql.BulkErrors, Number(cause)) {
-		suspects = append(suspects, branchsql.UnknownTarget)
-	}
-	b.last = ""
-	if !b.hadWork || len(suspects) == 0 {
+// overrideChecks turns unique_checks on, if an earlier text may have turned it off.
+func (b *Branch) overrideChecks(ctx context.Context, text string) error {
+	b.bulk.hasGuard = false
+	if !b.bulk.needsOverride ||
+		slices.ContainsFunc(b.place.scanText(text).statements, readsRowCount.MatchString) {
 		return nil
 	}
-	if !b.overridesChecks {
-		if err := exec(ctx, conn, branchsql.CheckNoBulk); Number(err) != branchsql.CheckFailed {
-			return err
-		}
+	if err := exec(ctx, b.conn, branchsql.OverrideChecks); err != nil {
+		return err
 	}
-	for _, target := range suspects {
-		if err := exec(ctx, conn, branchsql.Fill(branchsql.CheckFilled, target, "0")); err != nil {
-			// The application may have handled cause, and would take it for the new error.
-			return fmt.Errorf("xabranch: %s; the error was: %v; check %s: %w",
-				branchsql.BulkUndone, cause, target, err)
-		}
-		b.isFilled[target] = true
+	b.bulk.needsOverride, b.bulk.isOverridden = false, true
+	return nil
+}
+
+// guardChecks prepares for a text that sets unique_checks.
+func (b *Branch) guardChecks(ctx context.Context, text string) error {
+	if !b.place.MariaDB() {
+		return nil
+	}
+	s := b.place.scanText(text)
+	if !slices.ContainsFunc(s.statements, setsChecks.MatchString) {
+		return nil
+	}
+	isLone := len(s.statements) == 1 && s.effect < branchsql.Hides &&
+		setsForStatement.MatchString(s.statements[0])
+	b.bulk.needsOverride = b.bulk.needsOverride || !isLone
+	if slices.ContainsFunc(s.statements, readsRowCount.MatchString) {
+		return nil
+	}
+	if !isLone {
+		return b.restoreChecks(ctx)
+	}
+	err := exec(ctx, b.conn, branchsql.SetBulkGuard)
+	if b.bulk.hasGuard = err == nil; Number(err) == branchsql.NoSavepoints {
+		return nil
+	}
+	return err
+}
+
+// restoreChecks gives the session the application's setting again.
+func (b *Branch) restoreChecks(ctx context.Context) error {
+	if !b.bulk.isOverridden {
+		return nil
+	}
+	err := exec(ctx, b.conn, branchsql.RestoreChecks)
+	b.bulk.isOverridden = err != nil
+	return err
+}
+
+// checkBulkGuard returns nil unless cause, the error of the last text, has undone earlier work.
+func (b *Branch) checkBulkGuard(ctx context.Context, cause error) error {
+	if !b.bulk.hasGuard || !slices.Contains(branchsql.BulkErrors, Number(cause)) {
+		return nil
+	}
+	b.bulk.hasGuard = false
+	if err := exec(ctx, b.conn, branchsql.CheckBulkGuard); err != nil {
+		// The application may have handled cause, and would take it for the new error.
+		return fmt.Errorf("xabranch: %s; the error was: %v: %w", branchsql.BulkUndone, cause, err)
 	}
 	return nil
 }

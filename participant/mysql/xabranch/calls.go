@@ -40,11 +40,6 @@ func (d *Delegate) WatchCall(ctx context.Context) (func(context.Context) (bool, 
 	}, nil
 }
 
-// HasCallGuard reports whether the last WatchCall has set its savepoint. MariaDB refuses savepoints
-// once the transaction has used an Aria table. The check then reads the session's counters, which
-// replaces FOUND_ROWS().
-func (d *Delegate) HasCallGuard() bool { return d.hasCallGuard }
-
 // countCommits returns the session's counters of the statements that may commit, as one text.
 func (d *Delegate) countCommits(ctx context.Context) (string, error) {
 	rows, err := d.conn.QueryContext(ctx, branchsql.CountCommits)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
+	"github.com/gavel-tx/gavel/internal/adapter/xahooks"
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -48,7 +49,10 @@ func BeginDelegate(
 	if _, err := start(ctx, b, o, beginOrdinary()...); err != nil {
 		return nil, err
 	}
-	return &Delegate{Branch: b, cache: o.Cache}, nil
+	d, hooks := &Delegate{Branch: b, cache: o.Cache}, xahooks.From(ctx)
+	hooks.HasCallGuard = func() bool { return d.hasCallGuard }
+	hooks.ExplainsLostGuard = d.explainsLostGuard
+	return d, nil
 }
 
 // identifyDelegate fills the cache, so a following [Begin] sends no further query.
@@ -127,10 +131,8 @@ func (d *Delegate) CheckGuard(ctx context.Context) (isOpen bool, err error) {
 	return d.hasPassedGuard, err
 }
 
-// ExplainsLostGuard reports whether a rollback by the server explains that CheckGuard has found no
-// guard. statementErr is the error of the application's last statement, or nil. Without such an
-// explanation, any statement may have committed.
-func (d *Delegate) ExplainsLostGuard(statementErr error) bool {
+// explainsLostGuard implements xahooks.Hooks.
+func (d *Delegate) explainsLostGuard(statementErr error) bool {
 	n := Number(statementErr)
 	return d.mayBeRolledBackByCall || slices.Contains(branchsql.Fatal, n) ||
 		slices.Contains(branchsql.Conflicts, n)
@@ -186,7 +188,7 @@ func (d *Delegate) Decide(
 			Reason: "the server became read-only before the COMMIT"} // (refused)
 	}
 	// The adapter kills a session that has kept a marker uncommitted for too long.
-	if d.restoreAutocommit(ctx) != nil || time.Since(d.preparedAt) > lateCommit {
+	if d.restoreSettings(ctx) != nil || time.Since(d.preparedAt) > lateCommit {
 		Discard(d.conn)
 	}
 	return Verdict{Vote: txn.VoteCommitted, Evidence: d.evidence} // (committed)

@@ -31,7 +31,7 @@ func (b *Branch) lockSession(ctx context.Context, timeout time.Duration) error {
 
 // unlockSession undoes the changes of Begin, and checks that session and database are unchanged.
 func (b *Branch) unlockSession(ctx context.Context) error {
-	if err := b.restoreAutocommit(ctx); err != nil || b.isUnnamed {
+	if err := b.restoreSettings(ctx); err != nil || b.isUnnamed {
 		return err
 	}
 	err := b.releaseLock(ctx)
@@ -56,9 +56,9 @@ func (b *Branch) releaseLock(ctx context.Context) error {
 		fmt.Sprint(databaseID(b.place.Database)), fmt.Sprint(b.place.waitTimeout)))
 }
 
-func (b *Branch) restoreAutocommit(ctx context.Context) error {
-	if !b.isOrdinary || !b.place.autocommit {
-		return nil
+func (b *Branch) restoreSettings(ctx context.Context) error {
+	if err := b.restoreChecks(ctx); err != nil || !b.isOrdinary || !b.place.autocommit {
+		return err
 	}
 	return exec(ctx, b.conn, "SET autocommit = 1")
 }

@@ -11,8 +11,8 @@ import (
 
 // vector is an entry of the file that the scanners of all clients share.
 type vector struct {
-	Text, Effect, Only, Target string
-	Ends                       bool
+	Text, Effect, Only string
+	Ends               bool
 }
 
 // loadVectors returns the vectors for "mariadb" or "mysql".
@@ -39,14 +39,9 @@ func TestScannerMatchesTheVectors(t *testing.T) {
 		var place Place
 		place.Version = version
 		for _, v := range loadVectors(t, server) {
-			text, target := place.scanText(v.Text), ""
-			for _, statement := range text.statements {
-				target += findTarget(statement)
-			}
-			effect := branchsql.Effects()[text.effect].Name
-			if effect != v.Effect || text.effect <= branchsql.Keeps && target != v.Target {
-				t.Errorf("%s: %q has the effect %s and the target %q, want %s and %q",
-					server, v.Text, effect, target, v.Effect, v.Target)
+			effect := branchsql.Effects()[place.scanText(v.Text).effect].Name
+			if effect != v.Effect {
+				t.Errorf("%s: %q has the effect %s, want %s", server, v.Text, effect, v.Effect)
 			}
 		}
 	}

@@ -12,12 +12,12 @@ import java.sql.SQLException;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-/** A batch continues after its error, and so refills a table that MariaDB has emptied. */
+/** A batch continues after its error, which in a bulk insert would undo all earlier work. */
 final class ImportChecks {
   private static final Banks BANK = Banks.MARIADB;
 
   @Test
-  void batchFailsTheTransactionOnlyIfItsErrorHasUndoneWork() throws SQLException {
+  void errorOfABatchKeepsEarlierWork() throws SQLException {
     for (String url : List.of(BANK.formatUrl("mysql://HOST", ""),
         BANK.formatUrl("mysql://HOST", "&rewriteBatchedStatements=true"),
         BANK.formatUrl("mariadb://HOST", ""),
@@ -46,14 +46,10 @@ final class ImportChecks {
           }
           assertThrows(BatchUpdateException.class, insert::executeBatch, url);
         }
-        if (isFilled) {
-          tx.commit();
-        } else {
-          assertThrows(SQLException.class, tx::commit, url);
-        }
+        tx.commit();
       }
+      Banks.run(connection, "DO ~0 + @@unique_checks"); // It overflows unless the setting is off.
     }
-    assertEquals(isFilled ? 1 : 0, BANK.readBalance(account), url);
-    assertEquals(isFilled ? "1" : "0", BANK.observe("SELECT count(*) > 0 FROM imported"), url);
+    assertEquals(1, BANK.readBalance(account), url);
   }
 }

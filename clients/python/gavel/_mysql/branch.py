@@ -78,7 +78,7 @@ class MysqlBranch(Guard):
         if isinstance(earlier, UnguardedBranch) and earlier.transaction:
             self._transaction = self.delegate = earlier.transaction
             self._state, self._last_statements = _State.OPEN, list(earlier.last_statements)
-            self.bulk = earlier.transaction.bulk
+            self.bulk = earlier.bulk
             self.is_delegate = self.has_begun = True
 
     async def begin(self, enlistment: Enlistment, barriers: list[Barrier]) -> None:
@@ -119,7 +119,7 @@ class MysqlBranch(Guard):
         try:
             self.driver.save_last_values()
             self._transaction.check_server()
-            self._transaction.start(modes)
+            self._transaction.start(modes, self.bulk)
         except Exception as error:
             if get_error_number(error) not in (sql.IN_TRANSACTION, sql.OUTSIDE_XA, sql.WRONG_XA_STATE):
                 raise
@@ -337,6 +337,8 @@ class MysqlBranch(Guard):
                 elif self.delegate and self._state is not _State.CLEAN and not self.is_ending:
                     self.driver.close()  # After an interrupt, the next reply could belong to an earlier statement.
                     self._check_hidden_commit()
+                if self.bulk.is_overridden and self._state is _State.CLEAN:
+                    self._clean_up(self.bulk.restore)
                 if self.delegate and self._state is _State.CLEAN:
                     self._clean_up(self.delegate.restore_session)
             finally:

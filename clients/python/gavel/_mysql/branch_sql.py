@@ -186,63 +186,53 @@ ROLLBACK_TO = (
     "ROLLBACK\\s+(?:WORK\\s+)?TO\\b"
 )
 
-#: Matches a statement that can begin or continue a bulk insert. The group is its target.
-#: Without the group, and for a text with at least the effect HIDES, the target is
-#: UNKNOWN_TARGET.
-BULK_TARGET = (
-    "(?:INSERT|LOAD)\\b(?:[^(]*?\\bINTO\\b\\s*(?:TABLE\\b\\s*)?((?:`[^`'\"\\\\.]+`|\"\\w+\"|"
-    "[^\\s`'\"\\\\.(/]+)(?:\\.(?:`[^`'\"\\\\.]+`|\"\\w+\"|[^\\s`'\"\\\\.(/]+))?)(?:\\s*\\(|\\s+\\w|\\s*$))?"
+#: Matches a statement that may read or change the setting.
+SETS_CHECKS = (
+    "\\s*SET\\b.*\\bunique_checks\\b"
 )
 
-#: Stands for all tables of the current database.
-UNKNOWN_TARGET = (
-    "<unknown>"
+#: The setting ends with the statement.
+SETS_FOR_STATEMENT = (
+    "\\s*SET\\s+STATEMENT\\b"
 )
 
-#: A transaction with only such statements has no work that an error could undo.
-WRITES_NOTHING = (
-    "(?:SET|SAVEPOINT)\\b"
+#: The client sends nothing before this statement, so the count stays.
+READS_ROW_COUNT = (
+    ".*\\bROW_COUNT\\b"
 )
 
-#: CHECK_NO_BULK proves nothing for this statement.
-OVERRIDES_CHECKS = (
-    "SET\\s+STATEMENT\\b.*\\b(?:unique|foreign_key)_checks\\b"
+#: Makes the statement after it fail with CHECK_FAILED if MariaDB's unique_checks is off.
+#: Nothing has changed then.
+REQUIRE_CHECKS = (
+    "/*M!100600 SET STATEMENT unique_checks = ~0 + (NOT @@unique_checks) > 0 FOR */ "
 )
 
-#: Fails with CHECK_FAILED if the session allows bulk inserts.
-CHECK_NO_BULK = (
-    "IF 0 /*M!100600 OR NOT (@@unique_checks OR @@foreign_key_checks) */ THEN SIGNAL "
-    "SQLSTATE '22003' SET MYSQL_ERRNO = 1690; END IF"
+#: Saves the program's setting, and turns it on.
+OVERRIDE_CHECKS = (
+    "SET @gavel_unique_checks = @@unique_checks, unique_checks = 1"
 )
 
-#: Takes a target, and the number of rows written since the error. Fails with CHECK_FAILED
-#: if the table, one of its partitions, or a table that its triggers name has no other
-#: rows.
-CHECK_FILLED = (
-    "BEGIN NOT ATOMIC DECLARE path, db, name VARCHAR(255) CHARSET utf8mb3 COLLATE "
-    "utf8mb3_general_ci DEFAULT REPLACE(REPLACE('$1', '`', SPACE(0)), '\"', SPACE(0)); "
-    "DECLARE code LONGTEXT CHARSET utf8mb3 COLLATE utf8mb3_general_ci; SET db = "
-    "IF(LOCATE('.', path), SUBSTRING_INDEX(path, '.', 1), DATABASE()), name = "
-    "SUBSTRING_INDEX(path, '.', -1); SET code = IF(name = '<unknown>', name, (SELECT "
-    "GROUP_CONCAT(IF(LENGTH(action_statement), action_statement, '<unknown>')) FROM "
-    "information_schema.triggers WHERE event_object_schema = db AND event_object_table = "
-    "name AND event_manipulation = 'INSERT')); FOR t IN (SELECT table_name, "
-    "COALESCE(subpartition_name, partition_name) AS part FROM information_schema.partitions "
-    "WHERE table_schema = db AND table_name = name UNION ALL SELECT table_name, NULL FROM "
-    "information_schema.tables WHERE table_schema = db AND table_name = name AND table_type "
-    "= 'VIEW' UNION ALL SELECT table_name, NULL FROM information_schema.tables WHERE code IS "
-    "NOT NULL AND table_schema = db AND engine = 'InnoDB' AND (LOCATE('<unknown>', code) OR "
-    "LOCATE(table_name, code))) DO EXECUTE IMMEDIATE CONCAT('IF (SELECT 1 FROM `', "
-    "REPLACE(db, '`', '``'), '`.`', REPLACE(t.table_name, '`', '``'), IF(t.part IS NULL, "
-    "'`', CONCAT('` PARTITION (`', REPLACE(t.part, '`', '``'), '`)')), ' LIMIT $2, 1) IS "
-    "NULL THEN SIGNAL SQLSTATE ''22003'' SET MYSQL_ERRNO = 1690; END IF'); END FOR; END"
+#: Undoes OVERRIDE_CHECKS.
+RESTORE_CHECKS = (
+    "SET unique_checks = (@gavel_unique_checks IS NOT FALSE AND @@unique_checks)"
 )
 
-#: Is the message after CHECK_FILLED has failed.
+#: Ends an earlier bulk insert. It may fail with NO_SAVEPOINTS.
+SET_BULK_GUARD = (
+    "SAVEPOINT gavel_bulk"
+)
+
+#: Fails if work before SET_BULK_GUARD is undone. Only one statement may lie between the
+#: two, and it must have failed.
+CHECK_BULK_GUARD = (
+    "ROLLBACK TO SAVEPOINT gavel_bulk"
+)
+
+#: Is the message after CHECK_BULK_GUARD has failed.
 BULK_UNDONE = (
-    "MariaDB may have undone earlier statements of the transaction, as it does after an "
-    "error while an empty table is filled with unique_checks and foreign_key_checks off: "
-    "leave unique_checks on"
+    "MariaDB has undone earlier statements of the transaction, as it does after an error "
+    "while an empty table is filled with unique_checks and foreign_key_checks off: leave "
+    "unique_checks on"
 )
 
 #: The formatID of gavel's XIDs.
@@ -300,18 +290,13 @@ NO_ACCESS = {1044, 1049, 1142, 1146}
 #: INSERT_ROW may have failed because a setting has changed.
 BAD_SETTINGS = {1290, 1665, 1690}
 
+#: A bulk insert may have found a duplicate key.
+BULK_ERRORS = {1030, 1062, 1180}
+
 #: The server has rolled the transaction back, or the session was interrupted. After
 #: another error of the server, the transaction is whole only if CHECK_IDLE fails with
 #: IN_TRANSACTION.
 FATAL = {1020, 1053, 1206, 1213, 1317, 1402, 1613, 1614, 1927}
-
-#: InnoDB has not seen the row, so only a bulk insert of an earlier statement can be
-#: undone.
-BAD_ROWS = {1048, 1054, 1064, 1136, 1142, 1264, 1265, 1292, 1364, 1366, 1406, 4025}
-
-#: A trigger or stored function may have begun the bulk insert, so UNKNOWN_TARGET needs
-#: the check too.
-BULK_ERRORS = {1030, 1180}
 
 #: The statement cannot commit, and may run without a branch name.
 PLAIN = 0

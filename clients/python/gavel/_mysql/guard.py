@@ -78,7 +78,7 @@ class Guard(Branch):
         self.call_mutex = threading.RLock()
         #: They run before each statement of the program.
         self.statement_hooks: dict[object, Callable[[], None]] = {}
-        self.bulk = BulkInserts()
+        self.bulk = BulkInserts(driver)
         self._last_statements: list[str] = []
         self._has_called = False
         # With XA, the result of _count_ends before the first stored program.
@@ -117,11 +117,14 @@ class Guard(Branch):
             if self.barrier:
                 run_blocking(self.barrier.wait())
             self._end_stream()
+            if self.bulk.needs_override:
+                self.continue_text(lambda: self.bulk.override(statements))
             if is_checked:
                 self._watch_programs(statements, effect)
+            if self.bulk.record(statements):
+                self.continue_text(lambda: self.bulk.guard(statements, effect))
             if self.delegate:
                 self.delegate.record_text(text, effect)
-            self.bulk.record(statements, effect)
             return self.continue_text(send)
 
     def _watch_programs(self, statements: list[str], effect: int) -> None:
@@ -288,7 +291,7 @@ class Guard(Branch):
         self.record_error(error)
         if number and not had_failed and (self.is_unchecked() or self._has_survived(number)):
             self.may_be_rolled_back = was_rolled_back
-            self.watch_call(lambda: self.bulk.check(self.driver, error))
+            self.watch_call(lambda: self.bulk.check(error))
             if self.bulk.cause and not self.is_unchecked():
                 self.fail_by_bulk_insert()
             else:

@@ -46,33 +46,28 @@ class DelegateTransaction(UnnamedTransaction):
     # A step has failed that relies on the cached facts about the server.
     _doubts_server = False
 
-    def __init__(self, driver: MysqlDriver) -> None:
-        super().__init__(driver)
-        #: It is for an UnguardedBranch, and for the Guard that adopts it.
-        self.bulk = BulkInserts()
-
-    def start(self, modes: Sequence[str]) -> None:
+    def start(self, modes: Sequence[str], bulk: BulkInserts) -> None:
         """The connection must have passed `MysqlDriver.may_delegate`."""
         driver, session = self._driver, self._driver.session
         if session.may_have_transaction:  # The guard would become a part of an open transaction.
             driver.inspect_server()
-        self._set_guard(modes)
+        self._set_guard(modes, bulk)
         if driver.get_thread_id() != session.identified_thread:  # The library has reconnected, and lost the settings.
             driver.inspect_server()
-            self._set_guard(modes)
+            self._set_guard(modes, bulk)
         session.may_have_transaction, session.next_modes = False, ()
 
     def check_server(self) -> None:
         """IDENTIFY would consume a pending SET TRANSACTION, so LOCK and INSERT_ROW check the cached facts."""
 
-    def _set_guard(self, modes: Sequence[str]) -> None:
+    def _set_guard(self, modes: Sequence[str], bulk: BulkInserts) -> None:
         driver = self._driver
         if driver.is_autocommit():
             self._restores_autocommit = True
             driver.run_command("SET autocommit = 0")
         if modes:
             driver.set_modes(modes)
-        driver.run_command(sql.SET_GUARD)
+        bulk.begin(sql.SET_GUARD)
 
     def record_text(self, text: str, effect: int) -> None:
         """Must precede the text. If backslash escapes are off, the server may split it into other statements."""
@@ -183,23 +178,25 @@ class UnguardedBranch(OrdinaryBranch):
 
     driver: MysqlDriver
     transaction: DelegateTransaction | None = None
+    #: It is set together with `transaction`.
+    bulk: BulkInserts
     last_statements: Sequence[str] = ()
 
     def run_text(self, send: Callable[[], T], text: str) -> T:
-        """Is `Guard.run_text`. If the connection needs XA, or the transaction has failed, a Guard takes over."""
+        """Is `Guard.run_text`. A Guard takes over for XA, after a failure, and to override unique_checks."""
         scope, driver = self.scope, self.driver
         with self.mutex:
             try:
                 if scope.is_ordinary and (transaction := self.transaction or self._try_start()):
-                    driver.session.is_streaming, self.last_statements = False, split_text(text, driver.is_mariadb())
-                    effect = find_effect(self.last_statements)
-                    transaction.record_text(text, effect)
-                    transaction.bulk.record(self.last_statements, effect)
-                    result = driver.call_unguarded(send)
-                    transaction.record_success()
-                    if scope.last_sqlstate:
-                        scope.database_errors.record_success(self.resource)
-                    return result
+                    statements = split_text(text, driver.is_mariadb())
+                    if not (self.bulk.is_overridden or self.bulk.record(statements)):
+                        driver.session.is_streaming, self.last_statements = False, statements
+                        transaction.record_text(text, find_effect(statements))
+                        result = driver.call_unguarded(send)
+                        transaction.record_success()
+                        if scope.last_sqlstate:
+                            scope.database_errors.record_success(self.resource)
+                        return result
             except UnicodeEncodeError:  # Nothing was sent.
                 raise
             except BaseException as error:
@@ -214,8 +211,8 @@ class UnguardedBranch(OrdinaryBranch):
     def _try_start(self) -> DelegateTransaction | None:
         # The join of a Guard reports an open transaction.
         if self.driver.may_delegate() and not self.driver.session.may_have_transaction:
-            transaction = DelegateTransaction(self.driver)
-            transaction.start(())
+            transaction, self.bulk = DelegateTransaction(self.driver), BulkInserts(self.driver)
+            transaction.start((), self.bulk)
             self.transaction = transaction
         return self.transaction
 
@@ -226,7 +223,6 @@ class UnguardedBranch(OrdinaryBranch):
             scope.database_errors.record(self.resource, scope.last_sqlstate)
         if get_error_number(error) and self.transaction:
             self.transaction.record_error(error)
-            self.transaction.bulk.check(self.driver, error)
         else:
             self.fail(str(error) or repr(error), error)
             self.driver.close()

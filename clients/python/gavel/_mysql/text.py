@@ -53,7 +53,7 @@ def split_text(text: str, is_mariadb: bool | None = None) -> list[str]:
     return list(filter(None, _scan_statements(text)))
 
 
-def trim_prefix(statement: str) -> str:
+def _trim_prefix(statement: str) -> str:
     prefix = _PREFIX.match(statement)
     return statement[prefix.end() :] if prefix else statement
 
@@ -61,7 +61,7 @@ def trim_prefix(statement: str) -> str:
 def find_effect(statements: Iterable[str]) -> int:
     """Returns the greatest effect of the statements, such as `sql.ENDS`."""
     greatest, limit = sql.PLAIN, sql.XA
-    for statement in map(trim_prefix, statements):
+    for statement in map(_trim_prefix, statements):
         for effect, pattern in _RULES:
             if pattern.match(statement):
                 greatest = max(greatest, min(effect, limit))

@@ -10,6 +10,7 @@ from typing import Any
 from .._branch.enlistment import Enlistment
 from .._scope import Scope
 from . import branch_sql as sql
+from .bulk import BulkInserts
 from .driver import MysqlDriver, get_error_number
 from .server import CheckError
 from .text import fill_text
@@ -90,9 +91,9 @@ class XaTransaction(BranchName):
         if is_global and self._writer:
             driver.server.check_can_prepare()
 
-    def start(self, modes: Sequence[str]) -> None:
+    def start(self, modes: Sequence[str], bulk: BulkInserts) -> None:
         self._driver.set_modes(modes)
-        self.run("START")
+        bulk.begin(f"XA START {self._xid}")
 
     def end(self) -> None:
         """Ends the work. Raises unless the open transaction is the whole branch."""
@@ -133,10 +134,10 @@ class UnnamedTransaction:
     def check_server(self) -> None:
         self._driver.identify(None)  # START TRANSACTION would commit an open transaction.
 
-    def start(self, modes: Sequence[str]) -> None:
+    def start(self, modes: Sequence[str], bulk: BulkInserts) -> None:
         self._driver.set_modes(modes)
         self._driver.run("START TRANSACTION")
-        self._driver.run(sql.SET_GUARD)
+        bulk.begin(sql.SET_GUARD)
 
     def end(self) -> None:
         self._driver.run(sql.CHECK_GUARD)

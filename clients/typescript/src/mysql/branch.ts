@@ -355,9 +355,9 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     await this.#runOutsideTransaction(async () => {
       await transaction.admit(!state.id);
       if (modes.length > 0) await session.run(`SET TRANSACTION ${modes.join(", ")}`);
-      await session.run(transaction.startStatement);
+      await (this.#xa ? this.#bulk.begin(session, transaction.startStatement) : session.run(transaction.startStatement));
     });
-    if (!this.#xa) await session.run(text.SET_GUARD);
+    if (!this.#xa) await this.#bulk.begin(session, text.SET_GUARD);
     this.#status = "open";
     if (answer) await this.#delegate?.lock(answer);
     state.sessions.push({ resource: this.resource, session: session.server.session, joinedAt: this.#joinedAt });
@@ -404,7 +404,9 @@ export class MysqlBranch implements Branch, Delegate, Owner {
       this.#checkCommand(command, statements, effect);
       // The branch keeps its level when the session's level changes, and the server shows only the session's level.
       if (statements.some((statement) => isCall(statement) || maySetIsolation(statement))) await this.#loadIsolation();
+      if (!state.failure) await this.#bulk.override(this.#session, statements);
       if (!state.failure && (await this.#watchProcedures(statements, effect))) this.#variables.recordOwnStatement("query");
+      if (!state.failure && isMariaDb) await this.#bulk.guard(this.#session, statements, effect);
       const replaced = !state.failure && statements.length > 0 && (await this.#variables.enter(usage));
       if (replaced) state.failByReplacedValue(this.resource, replaced);
       if (this.#barrier && statements.length > 0) await this.#barrier.beginStatement();
@@ -421,7 +423,6 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
     if (this.#barrier) command.once("end", () => this.#barrier?.endStatement());
     this.statementError = undefined;
-    if (isMariaDb) this.#bulk.record(statements, effect);
     this.#variables.leave(usage, await this.#sendCommand(command, statements));
     await this.#checkResult(statements);
   }
@@ -556,6 +557,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   async #cleanUp(end?: () => unknown): Promise<boolean> {
     const hasEnded = await this.#resetSession(async () => {
       await end?.();
+      await this.#bulk.restore(this.#session);
       await this.#transaction?.resetSession();
     });
     if (this.#delegate?.isLate) this.#disconnect();

@@ -40,7 +40,7 @@ export function findEffect(statements: string[]): number {
 }
 
 /** Returns a statement as the generated patterns expect it: without its prefix, and without literals that could mislead them. */
-export function normalize(statement: string): string {
+function normalize(statement: string): string {
   if (simpleStart.test(statement)) return statement;
   let result = "";
   for (let at = 0; at < statement.length; ) {

@@ -63,6 +63,7 @@ func Classes() []Constant[[]uint16] {
 		{"NO_ACCESS", NoAccess, "A database or table is missing, or the account may not use it."},
 		{"BAD_SETTINGS", []uint16{ReadOnly, 1665, CheckFailed},
 			"INSERT_ROW may have failed because a setting has changed."},
+		{"BULK_ERRORS", BulkErrors, "A bulk insert may have found a duplicate key."},
 		{"FATAL", Fatal, "The server has rolled the transaction back, or the session was " +
 			"interrupted. After another error of the server, the transaction is whole only if " +
 			"CHECK_IDLE fails with IN_TRANSACTION."},

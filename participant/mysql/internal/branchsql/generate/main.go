@@ -68,7 +68,7 @@ var syntaxes = []syntax{{
 	rules:   "export const %s: [number, string][] = [\n%s,\n];",
 	rule:    "  [%s, %s]",
 	plus:    " +\n  ",
-	unused:  []string{"DUPLICATE_XID"},
+	unused:  []string{"DUPLICATE_XID", "ROLLBACK_TO"},
 }, {
 	path:    "clients/python/gavel/_mysql/branch_sql.py",
 	start:   "# " + header + "\n" + `"""` + summary + `"""` + "\n\n# fmt: off\n",
@@ -105,7 +105,7 @@ func (s syntax) renderFile() string {
 	for _, c := range branchsql.Numbers() {
 		declare(c.Doc, s.number, c.Name, strconv.Itoa(c.Value))
 	}
-	for _, c := range slices.Concat(branchsql.Classes(), branchsql.BulkClasses()) {
+	for _, c := range branchsql.Classes() {
 		list := strings.ReplaceAll(strings.Trim(fmt.Sprint(c.Value), "[]"), " ", ", ")
 		declare(c.Doc, s.set, c.Name, list)
 	}

@@ -2,119 +2,94 @@ package io.github.gaveltx;
 
 import java.sql.BatchUpdateException;
 import java.sql.SQLException;
-import java.sql.Statement;
-import java.util.ArrayList;
-import java.util.Arrays;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
-import java.util.Objects;
-import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * Finds out whether an error has made MariaDB undo earlier statements. The Go package branchsql
- * explains the check.
+ * Keeps MariaDB from inserting in bulk, where an error undoes earlier statements. The Go package
+ * branchsql explains the steps.
  */
 final class BulkInserts {
-  private static final Pattern TARGET = MysqlText.compile(MysqlSql.BULK_TARGET);
-  private static final Pattern WRITES_NOTHING = MysqlText.compile(MysqlSql.WRITES_NOTHING);
-  private static final Pattern OVERRIDES_CHECKS = MysqlText.compile(MysqlSql.OVERRIDES_CHECKS);
+  private static final Pattern SETS_CHECKS = MysqlText.compile(MysqlSql.SETS_CHECKS);
+  private static final Pattern SETS_FOR_STATEMENT = MysqlText.compile(MysqlSql.SETS_FOR_STATEMENT);
+  private static final Pattern READS_ROW_COUNT = MysqlText.compile(MysqlSql.READS_ROW_COUNT);
 
-  /** The targets of earlier statements, and whether they have passed the check. */
-  private final Map<String, Boolean> isFilled = new HashMap<>();
-  /** The target of the last statement. */
-  private String last = "";
-  /** Work precedes the last statement. {@link #hasWork} includes that statement. */
-  private boolean hadWork;
-  private boolean hasWork;
-  private boolean overridesChecks;
+  private final MysqlSession session;
+  /** A text may have turned unique_checks off. */
+  private boolean needsOverride;
+  private volatile boolean isOverridden;
+  /** SET_BULK_GUARD has preceded the last text. */
+  private boolean hasGuard;
 
-  /** Returns "" for a statement that is no INSERT or LOAD. */
-  static String findTarget(String statement) {
-    Matcher match = TARGET.matcher(MysqlText.trimPrefix(statement));
-    return match.lookingAt()
-        ? Objects.requireNonNullElse(match.group(1), MysqlSql.UNKNOWN_TARGET) : "";
+  BulkInserts(MysqlSession session) {
+    this.session = session;
   }
 
-  /** Must precede each call that sends texts of the program. */
-  void record(List<MysqlText> texts) {
-    overridesChecks = false;
-    for (MysqlText text : texts) {
-      for (String statement : text.statements) {
-        keepLast();
-        last = findTarget(statement);
-        hasWork = hasWork || !WRITES_NOTHING.matcher(MysqlText.trimPrefix(statement)).lookingAt();
-        overridesChecks |= OVERRIDES_CHECKS.matcher(statement).lookingAt();
-      }
-      if (text.effect >= MysqlSql.HIDES) {
-        keepLast();
-        isFilled.putIfAbsent(MysqlSql.UNKNOWN_TARGET, false);
-      } else if (texts.size() == 1 && text.statements.size() == 1 && text.isRollbackToSavepoint()) {
-        isFilled.clear();
-      }
+  /** Runs a statement that begins the branch, and leaves unique_checks on. */
+  void begin(String statement) throws SQLException {
+    if (!session.tryRun(MysqlSql.REQUIRE_CHECKS + statement, MysqlSql.CHECK_FAILED)) {
+      needsOverride = true;
+      override(List.of());
+      session.query(statement);
     }
   }
 
-  /** Throws unless the error of the last call has undone only its own statement. */
-  void check(MysqlSession session, SQLException error) throws SQLException {
-    long laterRows = 0;
-    if (error instanceof BatchUpdateException batch) {
-      keepLast();
-      laterRows = countLaterRows(batch);
+  /** Turns unique_checks on, if an earlier text may have turned it off. It precedes each call. */
+  void override(List<MysqlText> texts) throws SQLException {
+    hasGuard = false;
+    if (needsOverride && !hasStatement(texts, READS_ROW_COUNT)) {
+      session.query(MysqlSql.OVERRIDE_CHECKS);
+      needsOverride = false;
+      isOverridden = true;
     }
-    List<String> suspects = new ArrayList<>(isFilled.keySet());
-    suspects.removeIf(isFilled::get);
-    if (!last.isEmpty() && !isFilled.containsKey(last)
-        && !MysqlSql.BAD_ROWS.contains(error.getErrorCode())) {
-      suspects.add(last);
-    }
-    if (MysqlSql.BULK_ERRORS.contains(error.getErrorCode())) {
-      suspects.add(MysqlSql.UNKNOWN_TARGET);
-    }
-    last = "";
-    if (!hadWork || suspects.isEmpty() || !overridesChecks && hasChecksOn(session)) {
+  }
+
+  /** Prepares for a call that sets unique_checks. */
+  void guard(List<MysqlText> texts) throws SQLException {
+    if (!hasStatement(texts, SETS_CHECKS)) {
       return;
     }
-    for (String target : suspects) {
-      try {
-        session.query(
-            MysqlSql.CHECK_FILLED.replace("$2", Long.toString(laterRows)).replace("$1", target));
-      } catch (SQLException e) {
-        SQLException undone = new SQLException(MysqlSql.BULK_UNDONE + "; the error was: "
-            + error.getMessage(), error.getSQLState(), error.getErrorCode(), error);
-        undone.addSuppressed(e);
-        throw undone;
-      }
-      isFilled.put(target, true);
+    boolean isLone = texts.size() == 1 && texts.get(0).statements.size() == 1
+        && texts.get(0).effect < MysqlSql.HIDES && hasStatement(texts, SETS_FOR_STATEMENT);
+    needsOverride |= !isLone;
+    if (hasStatement(texts, READS_ROW_COUNT)) {
+      return;
+    }
+    if (isLone) {
+      hasGuard = session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS);
+    } else {
+      restore();
     }
   }
 
-  private static boolean hasChecksOn(MysqlSession session) throws SQLException {
+  /** Gives the session the program's setting again. */
+  void restore() throws SQLException {
+    if (isOverridden) {
+      session.query(MysqlSql.RESTORE_CHECKS);
+      isOverridden = false;
+    }
+  }
+
+  /** Throws if the error of the last call has undone earlier work. */
+  void check(SQLException error) throws SQLException {
+    // The check would undo the other statements of a batch.
+    if (!hasGuard || error instanceof BatchUpdateException
+        || !MysqlSql.BULK_ERRORS.contains(error.getErrorCode())) {
+      return;
+    }
+    hasGuard = false;
     try {
-      session.query(MysqlSql.CHECK_NO_BULK);
-      return true;
+      session.query(MysqlSql.CHECK_BULK_GUARD);
     } catch (SQLException e) {
-      if (e.getErrorCode() != MysqlSql.CHECK_FAILED) {
-        throw e;
-      }
-      return false;
+      SQLException undone = new SQLException(MysqlSql.BULK_UNDONE + "; the error was: "
+          + error.getMessage(), error.getSQLState(), error.getErrorCode(), error);
+      undone.addSuppressed(e);
+      throw undone;
     }
   }
 
-  /** The drivers continue a batch after an error, and so fill the emptied table again. */
-  private static long countLaterRows(BatchUpdateException batch) {
-    return Arrays.stream(Objects.requireNonNullElse(batch.getUpdateCounts(), new int[0]))
-        .dropWhile(count -> count != Statement.EXECUTE_FAILED)
-        .mapToLong(count -> count == Statement.SUCCESS_NO_INFO ? 1 : Math.max(count, 0)).sum();
-  }
-
-  /** Counts the last statement as earlier work. */
-  private void keepLast() {
-    if (!last.isEmpty()) {
-      isFilled.putIfAbsent(last, false);
-    }
-    last = "";
-    hadWork = hasWork;
+  private static boolean hasStatement(List<MysqlText> texts, Pattern pattern) {
+    return texts.stream().flatMap(text -> text.statements.stream())
+        .anyMatch(statement -> pattern.matcher(statement).lookingAt());
   }
 }

@@ -148,25 +148,12 @@ final class DelegateBranch extends OrdinaryBranch {
       mayHaveCommitted |= texts.stream().anyMatch(MysqlText::mayReadLastResult);
       if (!mayHaveCommitted) {
         countsBeforeCall = session.readCounters(MysqlSql.COUNT_COMMITS);
-        tryRun(MysqlSql.SET_CALL_GUARD, MysqlSql.NO_SAVEPOINTS);
+        session.tryRun(MysqlSql.SET_CALL_GUARD, MysqlSql.NO_SAVEPOINTS);
       }
     }
     if (isAutocommitOn) {
       throw new SQLException("a procedure at " + slot.resource() + " has turned autocommit on, so "
           + "each further statement would commit", "2D000");
-    }
-  }
-
-  /** Runs a statement, and reports false if it fails with that error number. */
-  private boolean tryRun(String sql, int number) throws SQLException {
-    try {
-      session.query(sql);
-      return true;
-    } catch (SQLException e) {
-      if (e.getErrorCode() != number) {
-        throw e;
-      }
-      return false;
     }
   }
 
@@ -355,7 +342,7 @@ final class DelegateBranch extends OrdinaryBranch {
   /** After a reconnect, a new session answers COMMIT. Only UNLOCK proves the session. */
   private void commitMarker() throws SQLException {
     mayHaveCommittedMarker = true;
-    boolean isCommitted = tryRun(MysqlSql.COMMIT, MysqlSql.READ_ONLY);
+    boolean isCommitted = session.tryRun(MysqlSql.COMMIT, MysqlSql.READ_ONLY);
     if (!isCommitted) {
       session.query(MysqlSql.ROLLBACK);
       session.forget();
@@ -428,10 +415,11 @@ final class DelegateBranch extends OrdinaryBranch {
       return;
     }
     try {
+      bulk.restore();
       session.renewIfExpired();
     } catch (SQLException e) {
       isClean = false;
-      warn("could not be identified again, and is closed", e);
+      warn("could not be reset or identified again, and is closed", e);
       disconnect();
     }
   }

@@ -34,6 +34,7 @@ abstract class MysqlBranch extends Branch {
   final MysqlSession session;
   final Failover failover;
   final boolean isNative;
+  final BulkInserts bulk;
   volatile SQLException firstError;
   /** The session has no transaction, user lock or setting of this branch. */
   volatile boolean isClean;
@@ -42,8 +43,7 @@ abstract class MysqlBranch extends Branch {
 
   /** It is null until the first statement that may call a procedure. */
   private Map<String, String> boundariesBeforeCall;
-  private final BulkInserts bulk = new BulkInserts();
-  /** An error may have undone earlier statements, although the transaction is still open. */
+  /** An error has undone earlier statements, although the transaction is still open. */
   private SQLException undoError;
   private final long joinedAt = System.nanoTime();
   private final PoolStalls poolStalls;
@@ -78,6 +78,7 @@ abstract class MysqlBranch extends Branch {
       throws SQLException {
     super(transaction, gavel.background, slot, source, session.wrapped);
     this.session = session;
+    this.bulk = new BulkInserts(session);
     this.failover = new Failover(wrapped);
     this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
     this.isNative = gavel.nativeMysql;
@@ -93,6 +94,7 @@ abstract class MysqlBranch extends Branch {
    */
   void resetSession() {
     try {
+      bulk.restore();
       if (isLocked) {
         releaseLock();
       }
@@ -240,7 +242,7 @@ abstract class MysqlBranch extends Branch {
     for (String mode : StandardSql.modes(transaction.isolation(), List.of(), slot.readOnly())) {
       session.query(mode);
     }
-    session.query(statement);
+    bulk.begin(statement);
     state = State.OPEN;
   }
 
@@ -265,9 +267,10 @@ abstract class MysqlBranch extends Branch {
           + "back to a savepoint, or end the transaction", "25P02", earlier);
     }
     try {
+      bulk.override(texts);
       watchProcedures(texts);
-      if (isNative && isMariaDb()) {
-        bulk.record(texts);
+      if (isMariaDb()) {
+        bulk.guard(texts);
       }
       T result = call.run();
       firstError = null;
@@ -349,7 +352,7 @@ abstract class MysqlBranch extends Branch {
       transaction.recordError(this, error);
     } else if (undoError == null) {
       try {
-        bulk.check(session, error);
+        bulk.check(error);
       } catch (SQLException e) {
         undoError = e;
         failIfUndone();

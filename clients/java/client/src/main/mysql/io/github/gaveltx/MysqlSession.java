@@ -290,15 +290,7 @@ final class MysqlSession {
 
   /** Runs a RELEASE SAVEPOINT, and reports whether the savepoint existed. */
   boolean tryRelease(String sql) throws SQLException {
-    try {
-      query(sql);
-      return true;
-    } catch (SQLException e) {
-      if (e.getErrorCode() != MysqlSql.UNKNOWN_SAVEPOINT) {
-        throw e;
-      }
-      return false;
-    }
+    return tryRun(sql, MysqlSql.UNKNOWN_SAVEPOINT);
   }
 
   boolean hasCreatedTemporaryTable() throws SQLException {
@@ -309,6 +301,19 @@ final class MysqlSession {
   List<String> query(String sql) throws SQLException {
     try (Statement statement = createStatement()) {
       return statement.execute(sql) ? StandardSql.readRow(statement.getResultSet()) : List.of();
+    }
+  }
+
+  /** Runs a statement, and reports false if it fails with that error number. */
+  boolean tryRun(String sql, int number) throws SQLException {
+    try {
+      query(sql);
+      return true;
+    } catch (SQLException e) {
+      if (e.getErrorCode() != number) {
+        throw e;
+      }
+      return false;
     }
   }
 

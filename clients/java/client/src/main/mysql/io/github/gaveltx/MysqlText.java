@@ -60,7 +60,7 @@ final class MysqlText {
     return Pattern.compile(pattern, Pattern.CASE_INSENSITIVE | Pattern.DOTALL);
   }
 
-  static String trimPrefix(String statement) {
+  private static String trimPrefix(String statement) {
     Matcher prefix = PREFIX.matcher(statement);
     return prefix.lookingAt() ? statement.substring(prefix.end()) : statement;
   }

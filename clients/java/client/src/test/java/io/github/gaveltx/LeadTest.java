@@ -39,11 +39,6 @@ class LeadTest {
         MysqlText text = new MysqlText(v.text("text"), server.equals("mariadb"), false);
         assertEquals(MysqlSql.class.getDeclaredField(v.text("effect")).getInt(null), text.effect,
             v.text("text") + " at " + server);
-        if (text.effect <= MysqlSql.KEEPS) {
-          assertEquals(v.has("target") ? v.text("target") : "",
-              String.join("", text.statements.stream().map(BulkInserts::findTarget).toList()),
-              v.text("text"));
-        }
       }
     }
   }
