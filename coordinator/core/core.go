@@ -278,6 +278,9 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 	case protocol.Commit:
 		c.recordClientSteps(r.Request)
 		c.clearAskingParts(r.Request.ID)
+		if r.Request.Delegate != 0 {
+			c.machine.ReleaseSlot(r.Request.ID, r.Request.Delegate)
+		}
 		c.machine.Step(e)
 	case protocol.Ask:
 		if r.ForDisplay {

@@ -29,6 +29,10 @@ import (
 // that the slot holders need. A transaction that gets its slot after its SQL waits for no lock, so
 // it ends soon and frees the slot. Half of the slots are therefore kept for such requests.
 //
+// A delegate needs no slot, but only the client knows whether a branch at the chosen resource
+// becomes the delegate. So that branch counts like others, until the client leaves it out of a slot
+// request or names it at the commit. A server without slots has no pool: its PREPARE fails.
+//
 // The machine computes "ours" from the branch states. There is no list of slot holders, so an
 // ending transaction cannot leak a slot.
 type slotPool struct {
@@ -282,6 +286,11 @@ func (c *Core) grantSlots(w *waiter) {
 		return
 	}
 	c.setOwners(begun.Branches)
+	for _, b := range begun.Branches {
+		if b.ShouldDelegate && r.Part == "" && !slices.Contains(r.Resources, b.Resource) {
+			c.machine.ReleaseSlot(r.ID, b.Name.Branch)
+		}
+	}
 	c.out.Replies = append(c.out.Replies, protocol.Reply{Req: w.begin.Req, Begun: begun})
 }
 

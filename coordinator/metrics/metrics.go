@@ -117,7 +117,7 @@ func New() *Metrics {
 		used: desc("resource_prepared",
 			"Prepared transactions on the resource's server, in all of its databases.", "resource"),
 		limit: desc("resource_prepared_limit", "Prepared transactions that the resource's server "+
-			"allows; 0 means no limit.", "resource"),
+			"allows; 0 means no limit, or a delegate without slots.", "resource"),
 		room: desc("log_room", "1 if the log's disk has room for new transactions, else 0."),
 		keys: desc("idempotency_keys", "Idempotency keys that the log retains."),
 		maxKeys: desc("idempotency_keys_limit", "Idempotency keys that the log can retain; "+

@@ -73,6 +73,16 @@ func (m *Machine) Asks(id txn.ID, part string, asks bool) {
 	}
 }
 
+// ReleaseSlot stops counting a branch that its client is not going to prepare. The branch counts
+// again if it is prepared anyway.
+func (m *Machine) ReleaseSlot(id txn.ID, no txn.BranchNo) {
+	if t := m.live[id]; t != nil && t.branch(no) != nil {
+		b := t.branch(no)
+		b.asksForSlot = true
+		m.resources.recountSlot(t, b)
+	}
+}
+
 // SetSlotRefusal records why a transaction was refused a prepared slot; nil clears the refusal. A
 // refusal does not end the transaction, because the client may retry.
 func (m *Machine) SetSlotRefusal(id txn.ID, refusal *txn.Refusal) {

@@ -29,12 +29,20 @@ func checkTriggers(ctx context.Context, conn *pgconn.PgConn) (participant.Check,
 		return participant.Check{}, err
 	}
 	if row := rows[0]; row[0] != "0" {
-		return check.Warn("-- in function "+row[2]+", call gavel.pg_notify instead, which gavel "+
-			"init outbox creates:\n\\ef "+row[2], "trigger %s uses NOTIFY, LISTEN or a "+
-			"temporary table: PostgreSQL refuses to prepare a transaction that fires it (%s such "+
-			"triggers)", row[1], row[0]), nil
+		return check.Warn("-- choose this database with gavel init --delegate; or, in function "+
+			row[2]+", call gavel.pg_notify instead, which gavel init outbox creates:\n\\ef "+row[2],
+			"trigger %s uses NOTIFY, LISTEN or a temporary table: PostgreSQL refuses to prepare a "+
+				"transaction that fires it (%s such triggers)", row[1], row[0]), nil
 	}
 	return check.OK("no trigger is known to prevent PREPARE"), nil
+}
+
+// checkStandbys checks whether a failover can lose the decisions of a delegate.
+func checkStandbys(ctx context.Context, conn *pgconn.PgConn) (participant.Check, error) {
+	if isAsync, err := pgserver.HasOnlyAsyncStandbys(ctx, conn); err != nil || !isAsync {
+		return check.OK("the delegate has a synchronous standby, or no standby"), err
+	}
+	return check.Warn(pgserver.AsyncDelegateFix, pgserver.AsyncDelegateRisk), nil
 }
 
 // jobsSQL finds pg_cron jobs that finish prepared transactions regardless of the decision.
@@ -142,8 +150,12 @@ func (r *Resource) checkEnvironment(
 	if found = append(found, tables...); err != nil {
 		found = append(found, failed(err))
 	}
+	checkCommits := checkTriggers
+	if f.isChosen {
+		checkCommits = checkStandbys // A delegate is not prepared, so its triggers may notify.
+	}
 	for _, runCheck := range []func(context.Context, *pgconn.PgConn) (participant.Check, error){
-		checkTriggers, checkJobs, checkClock,
+		checkCommits, checkJobs, checkClock,
 	} {
 		c, err := runCheck(ctx, conn)
 		if err != nil {

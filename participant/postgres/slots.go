@@ -19,10 +19,14 @@ func (f serverFacts) checkSlots() participant.Check {
 	case s.Max == 0 && !s.IsNextKnown && !s.IsOnCommandLine && s.Provider == "":
 		pending = "; a restart may be pending: this role sees that only after a reload"
 	}
-	fix := slotsAdvice(s)
+	fix, restart := slotsAdvice(s), ""
+	if s.IsPending {
+		restart = pending
+	}
 	switch {
 	case f.isDelegateWithoutSlots():
-		return check.OK("max_prepared_transactions is 0: only a delegate's branches can commit")
+		return check.OK("max_prepared_transactions is 0: the delegate needs no slots, but a "+
+			"branch that must be prepared here fails%s", restart)
 	case s.Max == 0:
 		return check.Fail(fix, "max_prepared_transactions is 0: nothing can be prepared%s", pending)
 	case s.IsLow(), s.IsNextKnown && s.Next < min(s.Max, s.MaxConns):

@@ -2,11 +2,12 @@
 // delegate's rows from its markers, or lose both. The adapter's checks and `gavel init markers`
 // report them.
 //
-// Such a setting does not stop transactions, and only a restart of the server changes it. So each
-// finding is a warning.
+// Such a setting does not stop transactions, and may need a restart of the server. So each finding
+// is a warning.
 package mybinlog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -52,10 +53,31 @@ func FindRisks(ctx context.Context, conn *sql.Conn, version, database string) ([
 	}
 	included, ignored, err := readFilters(ctx, conn)
 	risks = append(risks, judgeFilters(included, ignored, database)...)
-	if recoveryErr != nil {
-		return risks, recoveryErr
+	replicaRisks, replicaErr := checkReplicas(ctx, conn)
+	return append(risks, replicaRisks...), cmp.Or(recoveryErr, replicaErr, err)
+}
+
+// checkReplicas warns if the server has replicas, and commits wait for none. An account without
+// PROCESS sees no replicas. MySQL has both names of the status, depending on the plugin.
+func checkReplicas(ctx context.Context, conn *sql.Conn) ([]Risk, error) {
+	var readers int
+	err := conn.QueryRowContext(ctx, `SELECT COUNT(*) FROM information_schema.processlist
+		WHERE command LIKE 'Binlog Dump%'`).Scan(&readers)
+	if err == nil && readers > 0 {
+		var name, value string
+		err = conn.QueryRowContext(ctx, `SHOW GLOBAL STATUS WHERE value = 'ON' AND variable_name
+			IN ('Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status')`).Scan(&name, &value)
 	}
-	return risks, err
+	if errors.Is(err, sql.ErrNoRows) {
+		return []Risk{{"all replicas of the delegate are asynchronous: a failover can lose its " +
+			"half of recent commits, without an alert",
+			"turn semisynchronous replication on, unless no reader of the binary log is ever " +
+				"promoted"}}, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look for replicas: %w", err)
+	}
+	return nil, nil
 }
 
 // cutEffect happens because InnoDB does not sync a commit that the binary log already has. The

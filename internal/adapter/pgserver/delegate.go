@@ -1,5 +1,13 @@
 package pgserver
 
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/internal/base/pgstandby"
+)
+
 // The operator's choice of a database as the delegate is the existence of a view. The catalog
 // survives every dump, reaches standbys, and is readable by every role. Publications leave views
 // out, and creating or dropping the view takes no lock that a transaction waits for. Databases
@@ -16,3 +24,18 @@ const (
 		WHERE relname = '` + ChoiceView + `' AND relkind = 'v'
 		AND relnamespace = pg_catalog.to_regnamespace('gavel'))`
 )
+
+// The warning for a delegate at a server for which [HasOnlyAsyncStandbys] reports true.
+const (
+	AsyncDelegateRisk = "all standbys of the delegate are asynchronous: a failover can lose its " +
+		"half of recent commits, without an alert"
+	AsyncDelegateFix = "make replication synchronous (synchronous_standby_names), and promote " +
+		"only synchronous standbys"
+)
+
+// HasOnlyAsyncStandbys reports whether the server has connected standbys, and commits wait for
+// none of them. Every role may call it on an idle connection.
+func HasOnlyAsyncStandbys(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
+	row, err := queryRow(ctx, conn, pgstandby.CountSQL)
+	return err == nil && string(row[1]) != "0" && string(row[2]) == "0", err
+}

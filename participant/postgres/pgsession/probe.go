@@ -17,6 +17,14 @@ import (
 // Only this test proves that both roles have the necessary privileges.
 func (d *Database) checkPrepare(ctx context.Context) participant.Check {
 	err := d.withConn(ctx, func(c *pgxpool.Conn) error { return d.runProbe(ctx, c.Conn()) })
+	const codeNoSlots = "55000"
+	if pgbranch.SQLState(err) == codeNoSlots {
+		return participant.Check{Level: participant.LevelWarn,
+			What: "max_prepared_transactions is 0: --execute and --sql prepare their branches, " +
+				"also at a delegate",
+			Fix: "set max_prepared_transactions to at least max_connections, at standbys first, " +
+				"and restart the server"}
+	}
 	if err != nil {
 		return participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("a transaction of role %s cannot be prepared and finished: %v",

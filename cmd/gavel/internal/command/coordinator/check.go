@@ -7,9 +7,11 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
+	files "github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
@@ -24,6 +26,15 @@ func runCheck(
 	face := serve.Config{GRPC: set.GRPC, HTTP: set.HTTP, TLS: set.TLS(), Insecure: set.Insecure}
 	if err := face.Validate(); err != nil {
 		return err
+	}
+	if set.Access != "" {
+		policy, _, err := files.Load(set.Access, nil)
+		if err == nil {
+			_, err = access.New(policy)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	opened, err := openResources(ctx, io, set, log, nil)
 	if err != nil {

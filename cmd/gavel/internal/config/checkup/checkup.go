@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/participant"
@@ -33,6 +34,8 @@ type Finding struct {
 	mysqlServer uint64
 	// isMySQLDelegate is set with database, if a MySQL or MariaDB resource has markers.
 	isMySQLDelegate bool
+	// delegate is set with database, if the operator has chosen the resource, of any kind.
+	delegate dbsetup.Delegate
 	// logPlace is set with logDatabase.
 	logPlace string
 	// connections is set in the finding about a server's connections.

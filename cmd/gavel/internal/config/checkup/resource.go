@@ -32,7 +32,24 @@ func CheckResources(ctx context.Context, limit time.Duration, opened []resource.
 	}
 	all.Wait()
 	merged := dropRepeatedWarnings(mergeConnections(slices.Concat(found...)))
-	return append(merged, checkDelegates(merged)...)
+	return slices.Concat(merged, checkDelegates(merged), checkDelegateSlots(merged))
+}
+
+// checkDelegateSlots warns of a delegate without slots that is not the only delegate.
+func checkDelegateSlots(found []Finding) (warnings []Finding) {
+	var all []dbsetup.Delegate
+	for _, f := range found {
+		if f.delegate.Name != "" {
+			all = append(all, f.delegate)
+		}
+	}
+	for i, d := range all {
+		if d.LacksSlots && len(all) > 1 {
+			warnings = append(warnings, Warn(d.Name, dbsetup.RestartFix, "%s",
+				d.DescribeConflict(all[(i+1)%len(all)].Name)))
+		}
+	}
+	return warnings
 }
 
 // checkDelegates warns of the XA that remains with several MySQL or MariaDB delegates. Their
@@ -81,6 +98,7 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	found := []Finding{OK(o.Name, "%s %s, identity %s", d.Kind, d.Version, d.Identity)}
 	found[0].database = d.Identity
 	found[0].isMySQLDelegate = d.Kind == resource.KindMySQL && d.Delegate
+	found[0].delegate, _ = dbsetup.AsDelegate(o.Name, d)
 	for _, c := range d.Findings() {
 		c.Fix = completeSetUpFix(c.Fix, o.Name, d.Owner.Finisher)
 		if strings.HasSuffix(c.Fix, "# prints the fix for that URL") { // See package pgsession.

@@ -160,6 +160,10 @@ func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
 		fmt.Fprintln(io.Err, "without --application, only the coordinator's role may write "+
 			o.table.Contents)
 	}
+	if o.table.AtMySQL != nil && len(o.refs) == 0 {
+		fmt.Fprintln(io.Err, "a MySQL or MariaDB database gets "+o.table.Contents+
+			" only if you name it with --resource")
+	}
 	var atMySQL []MySQL
 	for _, d := range all {
 		if d.mysql != nil {

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -15,15 +16,10 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// DelegatePrice says what an operator accepts by making a MySQL or MariaDB database a delegate.
-const DelegatePrice = `If a MySQL or MariaDB delegate fails during a commit, that
-transaction's rows at other databases stay locked until the server returns, or until you accept its
-successor. Meanwhile, strict and serializable transactions and restore points fail at those
-databases, even on unrelated rows. After a restart of the coordinator, global read committed fails
-too. A backup that blocks the commit also keeps the rows locked.
-
-A transaction has one delegate, so its second MySQL or MariaDB database still gets XA. See
-docs/guides/mysql.md, which also says how to return to XA.`
+// MarkersAdvice adds to [DelegatePrice] what applies only to MySQL and MariaDB.
+const MarkersAdvice = `A transaction has one delegate, so its second MySQL or MariaDB database still
+gets XA. A PostgreSQL delegate is prepared too, so its server first needs max_prepared_transactions
+and a restart. See docs/guides/mysql.md.`
 
 // DescribeRemainingXA returns the warning for several MySQL or MariaDB delegates, and its fix.
 func DescribeRemainingXA(resources []string) (what, fix string) {
@@ -39,20 +35,22 @@ func DescribeRemainingXA(resources []string) (what, fix string) {
 
 // optInDelegates prints or runs the SQL that makes databases delegates.
 func optInDelegates(ctx context.Context, io ui.IO, o Options, all []MySQL) error {
+	if err := refuseIfRestartIsDue(ctx, io, o, all); err != nil {
+		return err
+	}
+	fmt.Fprintln(io.Err, DelegatePrice+"\n\n"+MarkersAdvice)
 	var names []string
-	for i, s := range all {
+	for _, s := range all {
 		if s.Database == "" {
 			return exit.Usagef("End the URL with /DATABASE.",
 				"resource %s: the URL must name a database", s.Name)
 		}
-		if err := s.optIn(ctx, io, o); err != nil {
+		if err := s.printOrOptIn(ctx, io, o); err != nil {
 			return err
 		}
-		if names = append(names, s.Name); i == 0 {
-			fmt.Fprintln(io.Err, DelegatePrice)
-		}
+		names = append(names, s.Name)
 		if o.Apply {
-			s.warnAboutMarkers(ctx, io, o)
+			s.WarnAboutMarkers(ctx, io, o.Timeout)
 		}
 	}
 	if len(names) > 1 {
@@ -62,19 +60,72 @@ func optInDelegates(ctx context.Context, io ui.IO, o Options, all []MySQL) error
 	return nil
 }
 
-func (s *MySQL) optIn(ctx context.Context, io ui.IO, o Options) error {
-	if o.Apply {
-		if err := s.WithConn(ctx, o.Timeout, s.identifyDatabase); err != nil {
-			return err
-		}
+// refuseIfRestartIsDue returns an error if a new delegate would make the transactions of a
+// PostgreSQL delegate fail. It knows the resources of the flags and of the settings file.
+func refuseIfRestartIsDue(ctx context.Context, io ui.IO, o Options, all []MySQL) error {
+	set, err := o.file.Load()
+	if err != nil || !o.Apply {
+		return err
 	}
-	s.statements = append([]string{createNoUser},
-		xabranch.MarkerSchema(s.Database, s.applications...)...)
-	if !o.Apply {
-		fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.Script())
+	refs := map[string]string{}
+	maps.Copy(refs, set.Resource)
+	maps.Copy(refs, o.refs)
+	for _, s := range all {
+		delete(refs, s.Name)
+	}
+	others := FindDelegates(ctx, io, set.Coordinator, refs, o.Timeout)
+	i := slices.IndexFunc(others, func(d Delegate) bool { return d.LacksSlots })
+	if i < 0 {
 		return nil
 	}
-	if _, err := s.Apply(ctx, o.Timeout); err != nil {
+	for _, s := range all {
+		if has, err := s.HasMarkers(ctx, o.Timeout); err != nil {
+			return err
+		} else if !has {
+			return &exit.Error{Code: exit.Refused, Data: "Nothing was changed at " + s.Name + ".",
+				What: others[i].DescribeConflict(s.Name), Do: RestartFix}
+		}
+	}
+	return nil
+}
+
+// OptInScript returns the SQL of [MySQL.OptIn].
+func (s *MySQL) OptInScript() string {
+	only := *s
+	only.useMarkerSchema()
+	return only.Script()
+}
+
+func (s *MySQL) useMarkerSchema() {
+	s.statements = append([]string{createNoUser},
+		xabranch.MarkerSchema(s.Database, s.applications...)...)
+	s.optionalGrants = nil
+}
+
+// OptIn makes the database a delegate, and replaces the statements of s. The server must have
+// gavel's other tables.
+func (s *MySQL) OptIn(ctx context.Context, timeout time.Duration) error {
+	if err := s.WithConn(ctx, timeout, s.identifyDatabase); err != nil {
+		return err
+	}
+	s.useMarkerSchema()
+	_, err := s.Apply(ctx, timeout)
+	return err
+}
+
+// OptOutSQL returns the statement that returns a database to XA. The name must have the server's
+// spelling. Running transactions still need gavel.marker.
+func OptOutSQL(database string) string {
+	return fmt.Sprintf("DELETE FROM gavel.branch WHERE name = "+
+		"CONCAT('delegate.', GREATEST(CRC32(X'%x'), 1))", database)
+}
+
+func (s *MySQL) printOrOptIn(ctx context.Context, io ui.IO, o Options) error {
+	if !o.Apply {
+		fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.OptInScript())
+		return nil
+	}
+	if err := s.OptIn(ctx, o.Timeout); err != nil {
 		return err
 	}
 	fmt.Fprintf(io.Out, "%s: markers are set up for %s\n", s.Name,
@@ -145,9 +196,9 @@ const omittedAccountsSQL = `SELECT COALESCE(GROUP_CONCAT(REPLACE(grantee, '''', 
 	AND privilege_type = 'INSERT' AND table_name IN ('branch', 'marker')
 	GROUP BY grantee HAVING MAX(table_name) = 'branch') AS omitted`
 
-// warnAboutMarkers prints what keeps a new delegate from using markers safely. The set-up has
+// WarnAboutMarkers prints what keeps a new delegate from using markers safely. The set-up has
 // succeeded, so a check that cannot run is a warning too.
-func (s *MySQL) warnAboutMarkers(ctx context.Context, io ui.IO, o Options) {
+func (s *MySQL) WarnAboutMarkers(ctx context.Context, io ui.IO, timeout time.Duration) {
 	if s.Place.BinaryLog && !s.Place.BinaryLogSynced {
 		fmt.Fprintf(io.Err, "%s: one step remains: until sync_binlog is 1, clients use XA, and "+
 			"the coordinator's check of this database fails, so it refuses new transactions "+
@@ -155,7 +206,7 @@ func (s *MySQL) warnAboutMarkers(ctx context.Context, io ui.IO, o Options) {
 	}
 	var omitted string
 	var risks []mybinlog.Risk
-	err := s.WithConn(ctx, o.Timeout, func(ctx context.Context, conn *sql.Conn) error {
+	err := s.WithConn(ctx, timeout, func(ctx context.Context, conn *sql.Conn) error {
 		err := conn.QueryRowContext(ctx, omittedAccountsSQL).Scan(&omitted)
 		if err == nil && s.Place.BinaryLog {
 			risks, err = mybinlog.FindRisks(ctx, conn, s.Place.Version, s.Database)

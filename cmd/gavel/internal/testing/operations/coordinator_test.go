@@ -205,6 +205,8 @@ func TestCheck(t *testing.T) {
 	empty := t.TempDir()
 	clitest.Run(t, "coordinator", "--data", empty, "--check").Want(t, exit.Failure, "FAIL",
 		"fix: ", "gavel log init "+empty)
+	clitest.Run(t, serveArgs(c, "--check", "--access", empty+"/access.yaml")...).
+		Want(t, exit.Usage, "access.yaml")
 	copied := clitest.Copy(t, c.Log)
 	clitest.Run(t, "coordinator", "--data", copied, "--check").Want(t, exit.Failure, "FAIL",
 		"gavel log adopt "+copied)

@@ -27,6 +27,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -52,6 +53,11 @@ You can safely rerun the command after a failure, a restart or an upgrade, or to
 or application. It runs only the missing steps, and never replaces a log, a password or a key.
 Without --resource, it uses the resources in the settings file.
 
+--delegate NAME makes a database the delegate: it commits last, together with the decision, and is
+not prepared. At PostgreSQL, it then needs no restart, and can use NOTIFY and temporary tables. At
+MySQL and MariaDB, it needs no XA. The database stores the choice until --delegate none undoes it.
+` + dbsetup.DelegatePrice + `
+
 To store the log in PostgreSQL, pass an administrator's URL as --data. The command creates the
 database in that URL, and the role gavel_log. If the URL's role cannot create roles, the
 coordinator uses the URL unchanged.
@@ -71,6 +77,7 @@ type options struct {
 	refs         map[string]string
 	applications []string
 	role, file   string
+	delegate     string
 	hosts        []string
 	isLossless   bool
 	apply, sql   bool
@@ -96,6 +103,8 @@ type setup struct {
 	hasFile bool
 
 	databases []*database
+	// otherDelegates are the delegates among the remaining resources of the settings file.
+	otherDelegates []dbsetup.Delegate
 	// passwordFiles has the file of each role at each server, by [database.accountKey].
 	passwordFiles map[string]string
 	// planned has a key for each piece of work that several resources could ask for.
@@ -117,6 +126,7 @@ func Command(io ui.IO, newCoordinator func(ui.IO) *cobra.Command) *cobra.Command
 		Long:  long,
 		Example: `  gavel init --resource orders=env:ORDERS_ADMIN --resource stock=env:STOCK_ADMIN \
     --application app --apply
+  gavel init --resource orders=env:ORDERS_ADMIN --application app --delegate orders --apply
   gavel init --resource orders=env:ORDERS_ADMIN --application app --sql > gavel.sql
   gavel init --config gavel-data/coordinator.yaml --apply
   gavel init --remove --resource orders=env:ORDERS_ADMIN --apply`,
@@ -138,6 +148,8 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"env:NAME, file:PATH, mysql://… or postgres://… (repeat the flag for more)"
 	fs.StringArrayVar(&o.applications, "application", nil, "existing `ROLE` that an application "+
 		"connects as, or NAME=ROLE for one resource (repeat the flag for more)")
+	fs.StringVar(&o.delegate, "delegate", "", "`NAME` of the resource that commits last and is not "+
+		"prepared, or "+noDelegate+" to undo the choice (default: keep the choice)")
 	fs.StringVar(&o.role, "role", "gavel", "`ROLE` that the coordinator connects as; at MariaDB "+
 		"and MySQL also USER@HOST")
 	input.PathVar(fs, &o.file, "config", defaultFile, "settings `FILE` to create or to extend")
@@ -214,6 +226,7 @@ func (s *setup) makePlan(ctx context.Context) error {
 	if s.isRemoval {
 		return s.planRemoval(ctx)
 	}
+	s.surveyOtherDelegates(ctx)
 	if err := s.forEachDatabase(ctx, s.planDatabase); err != nil || s.hasNamesakes() {
 		return err
 	}

@@ -102,14 +102,16 @@ func TestTerminalIsAskedForWhatIsMissing(t *testing.T) {
 	s := newSite(t, "10")
 	s.exec("postgres", "CREATE ROLE gavel LOGIN PASSWORD 'of-gavel'")
 	answers := []string{"no name", "orders", "db-a", s.srv.TCPDSN("orders"), "billing",
-		s.srv.TCPDSN("billing"), "", "app", "", "wrong", "of-gavel", "y"}
+		s.srv.TCPDSN("billing"), "", "app", "", "stock", "orders", "wrong", "of-gavel", "y"}
 	var out bytes.Buffer
 	code := cli.Run(t.Context(), ui.IO{In: strings.NewReader(strings.Join(answers, "\n") + "\n"),
 		Out: &out, Err: &out, Terminal: true, Getenv: os.Getenv, Now: time.Now},
 		[]string{"init", "--config", s.config, "--timeout=1m"})
 	t.Log(&out)
 	clitest.Result{Code: code, Out: out.String()}.Want(t, exit.OK, "a resource name must be",
-		"The login fails", "at orders [app]:", trialPassed+"billing, orders.")
+		"The login fails", "at orders [app]:", "The price:",
+		"the delegate must be one of billing, orders", "choose   this database as the delegate",
+		trialPassed+"billing, orders.")
 	if got := s.files()[s.passwordFile("gavel")]; got != "of-gavel\n" {
 		t.Errorf("the password file has %q", got)
 	}

@@ -31,6 +31,8 @@ type database struct {
 	// additions are the additions that existed before this run.
 	additions []addition
 	inventory dbsetup.Inventory
+	// isDelegate is set if the operator had chosen the database before this run.
+	isDelegate bool
 	// pg or my has the facts of the database's kind.
 	pg *postgresFacts
 	my *mysqlFacts
@@ -104,10 +106,16 @@ func (s *setup) planDatabase(ctx context.Context, d *database) error {
 			return err
 		}
 	}
+	var err error
 	if d.pg != nil {
-		return s.planPostgres(ctx, sec, d)
+		err = s.planPostgres(ctx, sec, d)
+	} else {
+		err = s.planMySQL(sec, d)
 	}
-	return s.planMySQL(sec, d)
+	if err != nil {
+		return err
+	}
+	return s.planDelegate(ctx, sec, d)
 }
 
 // isFirst reports whether a piece of work is not yet in the plan, and notes that it is now.

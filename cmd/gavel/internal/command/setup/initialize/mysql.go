@@ -23,8 +23,6 @@ type mysqlFacts struct {
 	// finishers are the accounts of the coordinator's user.
 	finishers []string
 	state     dbsetup.State
-	// hasMarkers is set if the database has opted in as a delegate.
-	hasMarkers bool
 }
 
 const serverColumn = `CONCAT_WS(' ', @@hostname, @@port, @@socket, @@datadir)`
@@ -48,7 +46,7 @@ func (s *setup) surveyMySQL(ctx context.Context, d *database) error {
 		return err
 	}
 	server.PrintOption, d.my = printOption, &mysqlFacts{}
-	if d.my.hasMarkers, err = server.HasMarkers(ctx, s.timeout); err != nil {
+	if d.isDelegate, err = server.HasMarkers(ctx, s.timeout); err != nil {
 		return err
 	}
 	return server.WithConn(ctx, s.timeout, func(ctx context.Context, conn *sql.Conn) error {
@@ -224,7 +222,7 @@ func inspectMySQL(
 		query, args := applicationGrantsSQL, []any{quoted}
 		if i < len(d.my.finishers) {
 			query, args = finisherGrantsSQL, []any{quoted, quoted, quoted, d.database}
-		} else if d.my.hasMarkers {
+		} else if d.isDelegate {
 			query, args = "SELECT ("+query+") AND ("+markerGrantSQL+")", []any{quoted, quoted}
 		}
 		var hasGrants bool
@@ -242,7 +240,7 @@ func (s *setup) planMySQL(sec *section, d *database) error {
 		return err
 	}
 	server.PrintOption = printOption
-	if d.my.hasMarkers {
+	if d.isDelegate {
 		server.AddMarkerGrants()
 	}
 	finishers := strings.Join(d.my.finishers, ", ")

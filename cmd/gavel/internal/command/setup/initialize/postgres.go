@@ -99,7 +99,7 @@ const factsSQL = `SELECT ` + locationColumns + `, current_setting('server_versio
 	EXISTS (SELECT FROM pg_roles WHERE rolname = $2),
 	has_database_privilege(coalesce((SELECT rolname FROM pg_roles WHERE rolname = $1), 'public'),
 		current_database(), 'CONNECT'),
-	(SELECT ` + isMarkedSQL + ` FROM pg_roles WHERE rolname = $1)`
+	(SELECT ` + isMarkedSQL + ` FROM pg_roles WHERE rolname = $1), ` + pgserver.IsChosenSQL
 
 // isMarkedSQL is a condition on a row of pg_roles.
 const isMarkedSQL = `shobj_description(oid, 'pg_authid') = '` + dbsetup.RoleComment + `'`
@@ -156,7 +156,7 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 		if err := checkServer("resource "+d.name, row[2], row[3] == "t"); err != nil {
 			return err
 		}
-		d.hasRole = row[4] == "t"
+		d.hasRole, d.isDelegate = row[4] == "t", row[8] == "t"
 		d.pg = &postgresFacts{hasOwnerRole: row[5] == "t", canConnect: row[6] == "t",
 			isRoleMarked: row[7] == "t"}
 		if err := surveyMembers(ctx, session, d); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
+	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -14,6 +15,8 @@ import (
 type schemaContents struct {
 	// tables and functions are gavel's, with qualified names. names has their bare names.
 	tables, functions, names []string
+	// hasChoice is set if the view of the delegate exists.
+	hasChoice bool
 	// oids has their object identifiers.
 	oids []string
 	// others describes the remaining objects, such as a log or the user's tables.
@@ -22,9 +25,9 @@ type schemaContents struct {
 
 // contentsSQL lists the objects in the schema. A sequence that belongs to a table is left out.
 const contentsSQL = `SELECT objid, pg_describe_object(classid, objid, 0), c.relname,
-		p.proname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')'
+		p.proname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')', relkind
 	FROM pg_depend d
-	LEFT JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid) AND relkind = 'r'
+	LEFT JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid) AND relkind IN ('r', 'v')
 	LEFT JOIN pg_proc p ON (p.tableoid, p.oid) = (classid, objid)
 	WHERE refclassid = 'pg_namespace'::regclass AND refobjid = to_regnamespace('gavel')
 		AND NOT EXISTS (SELECT FROM pg_depend o JOIN pg_sequence ON seqrelid = o.objid
@@ -40,6 +43,8 @@ func readContents(ctx context.Context, session *dbsetup.Session) (c schemaConten
 	for _, row := range rows {
 		oid, description, table := row[0], row[1], row[2]
 		switch function, signature := row[3], row[4]; {
+		case table == pgserver.ChoiceView && row[5] == "v":
+			c.hasChoice, c.names = true, append(c.names, table)
 		case slices.Contains(found.Own, table):
 			c.tables, c.names = append(c.tables, "gavel."+table), append(c.names, table)
 		case slices.Contains(found.Own, signature):
@@ -167,6 +172,10 @@ func (r *removal) planTableRemoval(
 	if len(c.tables) > 0 {
 		statements = append(statements, "DROP TABLE "+strings.Join(c.tables, ", "))
 		objects = append(objects, "the tables "+strings.Join(c.tables, ", "))
+	}
+	if c.hasChoice {
+		statements = append(statements, pgserver.UndoChoiceSQL)
+		objects = append(objects, "the choice as the delegate")
 	}
 	if len(c.functions) > 0 {
 		statements = append(statements, "DROP FUNCTION "+strings.Join(c.functions, ", "))

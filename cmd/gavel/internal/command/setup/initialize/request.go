@@ -33,7 +33,8 @@ func (s *setup) readRequest(ctx context.Context) error {
 	if err := s.loadSettings(); err != nil {
 		return err
 	}
-	if len(s.refs) == 0 && !s.hasFile && s.prompt != nil && !s.isRemoval {
+	isInteractive := len(s.refs) == 0 && !s.hasFile && s.prompt != nil && !s.isRemoval
+	if isInteractive {
 		if err := s.prompt.askResources(ctx, s.src, s.refs); err != nil {
 			return err
 		}
@@ -49,7 +50,13 @@ func (s *setup) readRequest(ctx context.Context) error {
 			"--resource billing=env:BILLING_ADMIN --application app",
 			"--resource must be given at least once")
 	}
-	return s.assignApplications(ctx)
+	if err := s.assignApplications(ctx); err != nil {
+		return err
+	}
+	if isInteractive && s.delegate == "" {
+		return s.askDelegate(ctx)
+	}
+	return s.checkDelegateName(s.delegate)
 }
 
 func (s *setup) validateFlags() error {
@@ -60,6 +67,8 @@ func (s *setup) validateFlags() error {
 		return exit.Usagef("", "--config must name a file")
 	case s.isLossless && !logstore.InPostgres(s.wanted.Data):
 		return exit.Usagef("", "--lossless needs --data with a place in PostgreSQL")
+	case s.flags.Changed("delegate") && s.delegate == "":
+		return exit.Usagef("", "--delegate must name a resource, or be %s", noDelegate)
 	case len(s.hosts) > 0 && s.wanted.Insecure:
 		return exit.Usagef("", "--host makes certificates, so it must stand without --insecure")
 	}

@@ -3,6 +3,7 @@ package initialize
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
@@ -37,6 +38,10 @@ func (s *setup) planSlots(sec *section, d *database) {
 	if !s.isFirst("slots", d.server) {
 		return
 	}
+	if !s.needsSlots(d) {
+		sec.keep(setting + " = 0: the delegate needs no restart")
+		return
+	}
 	server := "the server of " + s.listNeighbors(d)
 	task := fmt.Sprintf("Restart %s: %s takes effect only then.", server, setting)
 	switch advice, isSQL := f.Advice(); {
@@ -63,6 +68,17 @@ func (s *setup) planSlots(sec *section, d *database) {
 	}
 	task += "\nAfterwards take a new base backup: recovery from an older one stops at this change."
 	s.plan.tasks = append(s.plan.tasks, task)
+}
+
+// needsSlots reports whether ordinary transactions prepare branches at the server of d. A
+// transaction has one delegate, so a delegate needs slots if there is another one.
+func (s *setup) needsSlots(d *database) bool {
+	return len(s.otherDelegates) > 0 || slices.ContainsFunc(s.databases, func(o *database) bool {
+		if o == d {
+			return !s.willDelegate(d)
+		}
+		return o.server == d.server || s.willDelegate(o)
+	})
 }
 
 // setSlotsStep runs ALTER SYSTEM as a superuser. A permission error then means that the server

@@ -112,8 +112,8 @@ func (s *setup) groupForTrial(ctx context.Context, all []*database) ([][]*databa
 }
 
 func (s *setup) isMySQLDelegate(ctx context.Context, d *database) (bool, error) {
-	if !slices.Contains(d.inventory.Own, "marker") || d.admin.Kind != resource.KindMySQL {
-		return false, nil
+	if !d.isMySQL() || !slices.Contains(d.inventory.Own, "marker") {
+		return d.isMySQL() && s.willDelegate(d), nil
 	}
 	t, err := resource.ResolveTarget(s.src, d.name, d.ref)
 	if err != nil {
@@ -344,7 +344,7 @@ func isDenied(err error) bool {
 
 // trialBranch is the trial's work at one database.
 type trialBranch struct {
-	// write makes the branch one that must be prepared, and changes no row.
+	// write makes the branch count as a writer, and changes no row.
 	write func(context.Context) error
 	close func()
 }
@@ -360,6 +360,10 @@ func (s *setup) openTrialBranch(ctx context.Context, d *database) (trialBranch, 
 		db := sqltx.NewMySQL(d.name, pool)
 		return trialBranch{close: func() { _ = pool.Close(); t.Password.Stop() },
 			write: func(ctx context.Context) error {
+				if s.delegate == d.name {
+					// A handle falls back to XA if the coordinator has not seen the markers yet.
+					db = sqltx.NewMySQL(d.name, pool)
+				}
 				// The branch's own row in gavel.branch is its write.
 				_, err := db.ExecContext(ctx, "DO 1")
 				return err

@@ -13,13 +13,15 @@ const long = `Print the SQL that sets up databases as delegates. A delegate stor
 transaction's decision in place of the log. Its branch commits without PREPARE, together with a
 marker: the row that records the decision.
 
-At PostgreSQL, gavel init includes this step, so you need it only for a manual set-up.
+At PostgreSQL, gavel init includes this step, so you need it only for a manual set-up. Only gavel
+init --delegate makes all clients use the database as their delegate.
 
-At MySQL and MariaDB, this step replaces XA with ordinary transactions. Run it after gavel init,
-and name each database with --resource: --config never selects these databases. Write an account
-as USER@HOST, or as USER for USER@%. The coordinator's account needs no further grant.
+At MySQL and MariaDB, this step replaces XA with ordinary transactions, as gavel init --delegate
+does. Run it after gavel init, and name each database with --resource: --config never selects these
+databases. Write an account as USER@HOST, or as USER for USER@%. The coordinator's account needs no
+further grant. With --config, the command refuses if another delegate needs a restart first.
 
-` + dbsetup.DelegatePrice
+` + dbsetup.DelegatePrice + "\n\n" + dbsetup.MarkersAdvice
 
 // Command is `gavel init markers`.
 func Command(io ui.IO) *cobra.Command {

@@ -1,0 +1,64 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// chooseB reports the resource b as the delegate while *isChosen is set.
+func chooseB(isChosen *bool) func(*Call, *Answer) {
+	return func(call *Call, a *Answer) {
+		if call.Resource == "b" {
+			a.Description.Delegate, a.Listing.Delegate = true, true
+			a.Description.ShouldDelegate, a.Listing.ShouldDelegate = *isChosen, *isChosen
+		}
+	}
+}
+
+func TestNewBranchesFollowTheChoice(t *testing.T) {
+	isChosen := false
+	d := narrow(t, 10, chooseB(&isChosen))
+	for _, isChosen = range []bool{false, true, false, true} {
+		d.tick(1e9)
+		if got := d.reply(d.ask(both, 0)).Begun.Branches; got[0].ShouldDelegate ||
+			got[1].ShouldDelegate != isChosen {
+			t.Errorf("b is chosen: %v, and the branches are %+v", isChosen, got)
+		}
+	}
+}
+
+func TestUndoingWithoutSlotsRefusesTransactions(t *testing.T) {
+	isChosen := true
+	d := narrow(t, 0, func(call *Call, a *Answer) {
+		if chooseB(&isChosen)(call, a); call.Resource == "b" && !isChosen {
+			a.Description.Checks = failedChecks
+		}
+	})
+	d.enlists(both, false)
+	isChosen = false
+	d.tick(1e9)
+	d.tick(1e9)
+	d.refused(d.ask(both, 0), txn.ReasonNotReady, "PREPARE failed")
+	isChosen = true
+	d.tick(1e9)
+	d.enlists(both, false)
+}
+
+func TestDelegateLeavesItsSlotToPreparedBranches(t *testing.T) {
+	isChosen := true
+	d := narrow(t, 1, chooseB(&isChosen))
+	asking, named := d.enlists(both, true), d.enlists(both, true)
+	if !d.served(d.ask(txn.BeginRequest{ID: asking, Resources: []string{"a"}, Preparing: true}, 0)) {
+		t.Fatal("the delegate waits for a slot")
+	}
+	d.core.Request(protocol.Commit{Request: txn.CommitRequest{ID: named, Delegate: 2,
+		Votes: []txn.BranchVote{{Branch: 1, Vote: txn.VoteReadOnly}}}})
+	if !d.served(d.prepares(d.enlists(both, true), 0)) {
+		t.Error("a delegate has taken the only slot")
+	}
+	if d.served(d.prepares(d.enlists(both, true), 0)) {
+		t.Error("two prepared branches share the only slot")
+	}
+}
