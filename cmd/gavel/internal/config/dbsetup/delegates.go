@@ -18,7 +18,7 @@ import (
 
 // DelegatePrice says what an operator accepts by choosing a delegate, at any kind of server.
 const DelegatePrice = `The price:
-- While the delegate is down, its last transactions keep their rows at other databases locked.
+- While the delegate is down, the rows of its last transactions stay locked at other databases.
   There, strict and serializable transactions and restore points fail, even on unrelated rows.
 - After an asynchronous failover, recent commits can be half lost without an alert.
 - The delegate's changes are visible before those of the other databases.

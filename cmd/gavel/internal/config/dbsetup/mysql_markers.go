@@ -17,9 +17,9 @@ import (
 )
 
 // MarkersAdvice adds to [DelegatePrice] what applies only to MySQL and MariaDB.
-const MarkersAdvice = `A transaction has one delegate, so its second MySQL or MariaDB database still
-gets XA. A PostgreSQL delegate is prepared too, so its server first needs max_prepared_transactions
-and a restart. See docs/guides/mysql.md.`
+const MarkersAdvice = `A transaction has one delegate, so its second MySQL or MariaDB database
+still gets XA. A PostgreSQL delegate is prepared too, so its server first needs
+max_prepared_transactions and a restart. See docs/guides/mysql.md.`
 
 // DescribeRemainingXA returns the warning for several MySQL or MariaDB delegates, and its fix.
 func DescribeRemainingXA(resources []string) (what, fix string) {
