@@ -56,8 +56,12 @@ class Branch(Claim, abc.ABC):
     has_outer_work = False
     #: The branch can be prepared only if it has had its name from the start.
     needs_name = False
-    #: The branch is an ordinary transaction that cannot be prepared. It commits alone, or last and with a marker.
+    #: The branch is not prepared. It commits alone, or last and with a marker.
     is_delegate = False
+    #: Why the branch is prepared although the operator has chosen its resource as the delegate.
+    prepare_cause = ""
+    #: All branches of the transaction are readers, so global isolation needs none of them prepared.
+    has_only_readers = False
 
     def is_returned(self) -> bool:
         return (self.check_returned or self.driver.is_returned)()
@@ -131,12 +135,20 @@ class Branch(Claim, abc.ABC):
         """Reports whether `is_delegate` may be set before `begin`. Such a branch has a blocking driver."""
         return False
 
+    async def is_reader(self) -> bool:
+        """Must follow `finish_work`. Reports whether the branch is known to have only read."""
+        return False
+
     def insert_marker(self, grant: Mapping[str, Any]) -> None:
-        """Must follow `prepare`. After an error, `end` rolls the delegate back."""
+        """Must follow `prepare`. The INSERT may wait for `commit_marker`. After an error, `end` rolls back."""
         raise NotImplementedError
 
+    async def decide(self) -> dict[str, Any]:
+        """Is `commit_marker` for any driver."""
+        return await self.scope.call(self.commit_marker)
+
     def commit_marker(self) -> dict[str, Any]:
-        """Commits the delegate, which decides the transaction. Returns the vote."""
+        """Commits the delegate, which decides the transaction. Returns the vote, or raises if it is interrupted."""
         raise NotImplementedError
 
     def is_attached(self) -> bool:

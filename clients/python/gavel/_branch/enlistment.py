@@ -25,6 +25,8 @@ class Enlistment:
         self.read_only = bool(description.get("readOnly"))
         #: The coordinator can grant the branch the commit.
         self.may_delegate = bool(description.get("mayDelegate")) and not self.read_only
+        #: The operator has chosen the resource as the delegate, and its server may be unable to prepare.
+        self.should_delegate = bool(description.get("shouldDelegate"))
 
     def restrict_to_reads(self) -> None:
         """Makes the branch a reader of an imported snapshot. It takes no predicate lock, and always rolls back."""

@@ -16,7 +16,7 @@ from .._branch.branch import NO_COORDINATOR, Branch, fail_without_name
 from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
 from .._scope import NOT_OPEN, Scope, State, detached
-from .._tasks import bind_context, run_interleaved
+from .._tasks import bind_context, run_in_thread, run_interleaved
 from .._transport.prefetch import TTL, BeginRequest, Prefetched
 from .._transport.responses import parse_seconds, seconds
 from .._transport.service import TransactionService, Vote
@@ -50,8 +50,9 @@ class Committer:
     With plain commit, a transaction can begin without the coordinator, and then has no id. It is promoted when a second
     database joins. If it still has no id at the end, it skips the prepare step.
 
-    A *delegate* is a branch that cannot be prepared. With an id, the commit step then starts with the coordinator's
-    grant and the delegate's marker. The COMMIT of that marker decides the transaction.
+    A *delegate* is a branch that is not prepared. At MySQL it is chosen at the join, and at PostgreSQL just before the
+    prepare step. With an id, the commit step then starts with the coordinator's grant and the delegate's marker. The
+    COMMIT of that marker decides the transaction.
     """
 
     # The only branch needs a name, so only its reservation can promote the transaction.
@@ -502,7 +503,7 @@ class Committer:
 
     def _find_decider(self) -> Branch | None:
         """Returns the delegate if its marker decides the transaction."""
-        return self._delegate if self.scope.id else None
+        return self._delegate if self.scope.id and self._delegate and self._delegate.is_delegate else None
 
     def _insert_marker(self, delegate: Branch, votes: list[Vote]) -> None:
         """Adds the delegate's vote, which is No until its COMMIT is sent."""
@@ -521,7 +522,7 @@ class Committer:
     async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
         delegate = self._find_decider()
         if delegate:
-            votes[-1] = await self.scope.call(delegate.commit_marker)
+            votes[-1] = await self._commit_marker(delegate, votes)
         try:
             await self._send_votes(votes + self._list_other_votes())
         except Aborted as error:
@@ -531,6 +532,17 @@ class Committer:
                 f"{delegate.resource} has committed with its marker, but the coordinator reports: {error}",
                 id=self.scope.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_MIXED",
             ) from error  # fmt: skip
+
+    async def _commit_marker(self, delegate: Branch, votes: list[Vote]) -> Vote:
+        try:
+            return await delegate.decide()
+        except BaseException:
+            # Without a vote, the other branches would keep their locks until the timeout.
+            unknown = {"branch": votes[-1]["branch"], "vote": "VOTE_UNKNOWN"}
+            known = [*votes[:-1], unknown, *self._list_other_votes()]
+            with contextlib.suppress(RuntimeError):  # A process that exits cannot start a thread.
+                run_in_thread(bind_context(self._service.commit), self.scope.id, known, None, self.has_calls)
+            raise
 
     async def _send_votes(self, votes: list[Vote]) -> None:
         if attached := self._list_attached():
@@ -615,16 +627,46 @@ class Committer:
             self._check_nothing_pending(branches)
             for branch in branches:
                 branch.check_finished()
-            await self._await_slots(list(self._joined))
             for branch in branches:
                 resource = branch.resource
                 await branch.finish_work()
                 if scope.is_test_mode:
                     await branch.check_constraints()
+            prepared = list(self._joined)
+            for branch in self._list_candidates(branches):
+                resource = branch.resource
+                if await self._choose_delegate(branch, branches):
+                    prepared.remove(resource)
+                    branches.sort(key=lambda other: other.is_delegate)  # The others prepare during its check.
+            resource = ""
+            await self._await_slots(prepared)
         except Exception as error:
             raise scope.fail_commit(error, resource)  # noqa: B904 (it has its cause)
         if scope.id:
             await self._collect_votes(branches, votes)
+
+    def _list_candidates(self, branches: list[Branch]) -> list[Branch]:
+        """Returns the branches that can become the delegate at the commit, in their order of precedence."""
+        chosen = [at for at in branches if self._enlistments[at.resource].should_delegate and not at.needs_name]
+        return sorted(chosen, key=lambda branch: branch.resource) if self.scope.id else []
+
+    async def _choose_delegate(self, branch: Branch, branches: list[Branch]) -> bool:
+        """Reports whether a candidate has become the delegate."""
+        if self.scope.is_part:
+            branch.prepare_cause = "it belongs to a called service"
+        elif self._delegate:
+            branch.prepare_cause = f"{self._delegate.resource} is the transaction's delegate"
+        elif self._enlistments[branch.resource].needs_mark:
+            branch.prepare_cause = "the transaction is globally serializable"
+        elif await branch.is_reader():
+            branch.prepare_cause = "it only read, under a named lock or global isolation"
+            if self.scope.is_isolated and not (self.has_calls or self.manual_resources):
+                has_only_readers = all([await other.is_reader() for other in branches])
+                for other in branches:
+                    other.has_only_readers = has_only_readers
+        else:
+            self._delegate, branch.is_delegate = branch, True
+        return branch.is_delegate
 
     def _check_nothing_pending(self, branches: list[Branch]) -> None:
         scope, mutexes = self.scope, [self._enlist_mutex, *self._join_mutexes.values()]

@@ -7,7 +7,7 @@ import contextlib
 import inspect
 import sys
 import weakref
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
@@ -36,6 +36,7 @@ POOL = PrivateNames("asyncpg", "_acquire")
 class AsyncpgDriver(PostgresDriver):
     asynchronous = True
     trusts_rollback_tag = True
+    can_fetch_plan = False
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
@@ -81,6 +82,20 @@ class AsyncpgDriver(PostgresDriver):
         rows = await self._protocol.send_directly("bind_execute", statement, (), "", 0, False, None)
         return [value or "" for value in rows[0].values()]
 
+    async def fetch_at_once(self, statements: Sequence[str]) -> Row:
+        row = bytearray()
+
+        async def receive(data: bytes) -> None:
+            row.extend(data)
+
+        # In a message of several statements, the library discards all rows except the output of COPY.
+        message = "; ".join([*statements[:-1], f"COPY ({statements[-1]}) TO STDOUT"])
+        await self._protocol.send_directly("copy_out", message, receive, None)
+        return row.decode().removesuffix("\n").split("\t")
+
+    def get_plans(self) -> PlanCache:
+        return self._protocol.plans
+
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self._protocol.plans.open_branch(self, statements, self._send_guard)
 
@@ -94,6 +109,15 @@ class AsyncpgDriver(PostgresDriver):
         return int(self._connection.get_server_pid())
 
     async def commit(self, statements: Sequence[str]) -> None:
+        with self._require_standby():
+            await self._send_commit(statements)
+
+    async def commit_and_fetch(self, statements: Sequence[str], query: str) -> Row:
+        with self._require_standby():
+            return await self.fetch_at_once([*statements, "COMMIT", query])
+
+    @contextlib.contextmanager
+    def _require_standby(self) -> Iterator[None]:
         warnings: list[str] = []
 
         def collect(_: object, notice: Any) -> None:
@@ -102,7 +126,7 @@ class AsyncpgDriver(PostgresDriver):
 
         self._connection.add_log_listener(collect)
         try:
-            await self._send_commit(statements)
+            yield
         finally:
             self._connection.remove_log_listener(collect)
         if warnings:
@@ -113,26 +137,20 @@ class AsyncpgDriver(PostgresDriver):
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         warnings: list[str] = []
-        row = bytearray()
 
         def collect(_: object, notice: Any) -> None:
             if notice.severity_en == "WARNING" and not is_from_function(notice):
                 warnings.append(str(notice))
 
-        async def receive(data: bytes) -> None:
-            row.extend(data)
-
-        async def send(first: list[str]) -> None:
-            # In a message of several statements, the library discards all rows except the output of COPY.
-            message = "; ".join([*first, CLOSE_GUARD, request.statement, f"COPY ({READ_RESULT}) TO STDOUT"])
-            await self._protocol.send_directly("copy_out", message, receive, None)
+        async def send(first: list[str]) -> Row:
+            return await self.fetch_at_once([*first, CLOSE_GUARD, request.statement, READ_RESULT])
 
         self._connection.add_log_listener(collect)
         try:
-            await send_with_check(request, self._protocol.plans, send)
+            row = await send_with_check(request, self._protocol.plans, send)
         finally:
             self._connection.remove_log_listener(collect)
-        return parse_result(row.decode().split("\t"), warnings)
+        return parse_result(row, warnings)
 
     async def reset(self) -> None:
         if self._connection._top_xact is self._block:

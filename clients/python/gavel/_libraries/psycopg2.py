@@ -127,6 +127,9 @@ class Psycopg2Driver(PostgresDriver):
             cursor.execute("; ".join(statements))
             return [value or "" for value in cursor.fetchall()[0]]
 
+    def get_plans(self) -> PlanCache:
+        return self._plans
+
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self._plans.open_branch(self, statements, super().set_guard)
 
@@ -154,6 +157,13 @@ class Psycopg2Driver(PostgresDriver):
             raise NotReplicatedError(str(error)) from error
         if warnings:
             raise NotReplicatedError(warnings[0])
+
+    async def commit_and_fetch(self, statements: Sequence[str], query: str) -> Row:
+        with self._record_notices() as notices:
+            row = await self.fetch([*statements, "COMMIT", query])
+        if warnings := _drop_logs(notices):  # A notice's text does not show its source.
+            raise NotReplicatedError(warnings[0])
+        return row
 
     async def _send_commit(self, statements: Sequence[str]) -> list[str]:
         """Returns the notices of the message that has the COMMIT."""

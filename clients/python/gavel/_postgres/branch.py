@@ -19,6 +19,7 @@ from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
 from .driver import PostgresDriver, PrepareResult, Row
 from .guard import Guard
+from .marker import Marker, describe_wrong_database
 from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
 from .ordinary import UnguardedBranch
 from .quoting import fill
@@ -34,7 +35,7 @@ _LOOKUP_STATES = ("42883", "3F000", "42501")
 # PREPARE TRANSACTION uses this code for everything that it rejects, so the advice lists all cures.
 _NOT_SUPPORTED = "0A000"
 _PREPARE_CURES = (
-    "For NOTIFY, use gavel's outbox: call pg_notify after `SET LOCAL search_path = public, gavel, "
+    "Otherwise, for NOTIFY, use gavel's outbox: call pg_notify after `SET LOCAL search_path = public, gavel, "
     "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
     "tables, exported snapshots and postgres_fdw need a transaction at one database, with a plain commit"
 )
@@ -58,6 +59,8 @@ class PostgresBranch(Guard):
     """
 
     statements: Statements
+    _marker: Marker
+    _grant: Mapping[str, Any]
 
     def __init__(self, scope: Scope, resource: str, driver: PostgresDriver) -> None:
         if driver.asynchronous != scope.asynchronous:
@@ -74,6 +77,8 @@ class PostgresBranch(Guard):
         self._ending_thread: int | None = None
         # The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others.
         self._is_reader = False
+        # The result of `_seal_if_reader`, once it has run.
+        self._is_sealed: bool | None = None
         self._may_have_outer_work = False
         # The session's application_name, once the branch has replaced that by its tag.
         self._application: str | None = None
@@ -460,10 +465,12 @@ class PostgresBranch(Guard):
     async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
         """Prepares the branch and returns its vote. See `PostgresDriver.prepare` for `should_pause`."""
         scope, statements = self.scope, self.statements
+        if self.is_delegate and await self._check_delegate():
+            return {}
+        is_isolated = scope.is_isolated and not self.has_only_readers
         # A part returns its connections before the commit, so only PREPARE can keep a reader's locks.
-        must_prepare = self.has_written or statements.needs_mark or scope.locks or scope.is_isolated or scope.is_part
-        if not (statements.read_only or must_prepare):
-            self._is_reader = await self.run_internal(self._seal_if_reader)
+        if not (statements.read_only or statements.needs_mark or scope.locks or is_isolated or scope.is_part):
+            self._is_reader = await self.is_reader()
         if statements.read_only or self._is_reader:
             self.is_open = False
             return {"branch": statements.enlistment.number, "vote": "VOTE_READ_ONLY"}
@@ -488,6 +495,42 @@ class PostgresBranch(Guard):
             "evidence": encode_evidence(check, position),
         }
         return {**vote, "mark": mark} if statements.needs_mark else vote
+
+    async def is_reader(self) -> bool:
+        if self._is_sealed is None and not (self.statements.read_only or self.has_written):
+            self._is_sealed = await self.run_internal(self._seal_if_reader)
+        return self.statements.read_only or bool(self._is_sealed)
+
+    async def _check_delegate(self) -> bool:
+        """Reports whether the branch stays the delegate."""
+        self._marker = Marker(self.resource, self.driver, self.statements)
+        try:
+            self.is_delegate = await self.run_internal(partial(self._marker.check, needs_tag=self.needs_tag))
+        except Exception as error:
+            if sqlstate(error) != _NOT_SUPPORTED:  # The refusal of a foreign table has its own advice.
+                self._translate_check_error(error)
+            raise
+        if not self.is_delegate:
+            self.prepare_cause = "it is read-only, and cannot store the marker"
+        return self.is_delegate
+
+    def insert_marker(self, grant: Mapping[str, Any]) -> None:
+        """The INSERT shares the message of the COMMIT. A cancel request would end its wait for a standby."""
+        with self._mutex:
+            if self.scope.has_failed():
+                raise self.scope.error()
+            self._grant, self.is_ending = grant, True
+
+    async def decide(self) -> dict[str, Any]:
+        async def send() -> dict[str, Any]:
+            self.is_open = False
+            try:
+                return await self._marker.commit(self.scope.id, self._grant)
+            except BaseException:
+                self.driver.close()  # The next reply could belong to the COMMIT.
+                raise
+
+        return await self.run_internal(send)
 
     async def commit(self) -> None:
         """Commits the only branch of a transaction without the coordinator."""
@@ -523,14 +566,15 @@ class PostgresBranch(Guard):
             why = "the role cannot call gavel.insert_mark: run `gavel init` again, with --application for this role"
             raise self.scope.fail(why, resource=self.resource, cause=error) from error
         if code == _NOT_SUPPORTED and self.scope.id:
-            why = f"{str(error).strip()}. {_PREPARE_CURES}"
+            advice = statements.explain_prepare(self.prepare_cause) if self.prepare_cause else sql.DELEGATE_ADVICE
+            why = f"{str(error).strip()}. {advice}. {_PREPARE_CURES}"
             raise self.scope.fail(why, resource=self.resource, cause=error) from error
+        if code == sql.STATE_NO_SLOTS and self.scope.id:
+            cause = f"{statements.explain_prepare(self.prepare_cause)}: " if self.prepare_cause else ""
+            raise self.scope.fail(cause + sql.NO_SLOTS_ADVICE, resource=self.resource, cause=error) from error
         if code == sql.STATE_WRONG_DATABASE:
-            raise self.scope.fail(
-                f"the connection for {self.resource} leads to another database than the one that is registered "
-                f"({statements.registered}): correct its address",
-                resource=self.resource, sqlstate=code,
-            ) from error  # fmt: skip
+            why = describe_wrong_database(self.resource, statements.registered)
+            raise self.scope.fail(why, resource=self.resource, sqlstate=code) from error
         if code == sql.STATE_NO_FINISHER:
             raise self.scope.fail(
                 f"the coordinator's role {statements.finisher} could not finish the branch: make it a member of the "

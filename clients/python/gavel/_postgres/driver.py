@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import abc
 import contextlib
-from collections.abc import AsyncIterator, Sequence
-from typing import NamedTuple
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import NamedTuple, Protocol
 
 from .._branch.driver import Driver
 from .branch_sql import AWAIT_WRITERS
+from .quoting import Filled
 
 #: The columns of a row, as text.
 Row = Sequence[str]
+SendMessage = Callable[[list[str]], Awaitable[Row]]
 
 
 class PrepareRequest(NamedTuple):
@@ -37,6 +39,16 @@ class NotReplicatedError(Exception):
     """A COMMIT has succeeded, but its wait for a synchronous standby was cancelled. A failover may lose it."""
 
 
+class Plans(Protocol):
+    """What a marker needs of `PlanCache`."""
+
+    def rewrite(self, template: str) -> str: ...
+
+    async def send_planned(self, first: list[str], last: Filled, send: SendMessage) -> tuple[Row, bool]: ...
+
+    async def prepare_and_send(self, statement: Filled, send: SendMessage) -> Row: ...
+
+
 class PostgresDriver(Driver):
     """One connection, for the time of one branch. Creating it installs the guard. The methods of a blocking driver
     never suspend, except at the `pause` in `prepare`.
@@ -49,6 +61,8 @@ class PostgresDriver(Driver):
     trusts_rollback_tag = False
     #: Whether the guard misses the fetches of a server-side cursor.
     has_hidden_fetches = False
+    #: Whether an EXECUTE can be the last statement of `fetch_at_once` and `commit_and_fetch`.
+    can_fetch_plan = True
 
     async def undo_begin(self) -> None:
         """Rolls back, so the statements of `begin` can be sent again."""
@@ -71,6 +85,13 @@ class PostgresDriver(Driver):
     async def fetch(self, statements: Sequence[str]) -> Row:
         """Runs statements, and returns the row of the last one."""
 
+    async def fetch_at_once(self, statements: Sequence[str]) -> Row:
+        """Is `fetch` in one message. The last statement must be a query."""
+        return await self.fetch(statements)
+
+    @abc.abstractmethod
+    def get_plans(self) -> Plans: ...
+
     async def set_guard(self, statements: Sequence[str]) -> bool:
         """Runs statements whose last result is the level, and reports whether that level is above READ COMMITTED."""
         return not (await self.fetch(statements))[0].startswith("read ")
@@ -82,6 +103,10 @@ class PostgresDriver(Driver):
     @abc.abstractmethod
     async def commit(self, statements: Sequence[str]) -> None:
         """Runs statements, and commits if they succeed. Raises NotReplicatedError if a standby may lack the commit."""
+
+    @abc.abstractmethod
+    async def commit_and_fetch(self, statements: Sequence[str], query: str) -> Row:
+        """Is `commit` in one message that ends with a query. An error may come from that query."""
 
     @abc.abstractmethod
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:

@@ -15,7 +15,7 @@ from typing import TypeVar
 from .._branch.driver import Status
 from .._errors import is_from_function, sqlstate
 from .branch_sql import CHECK, RECHECK
-from .driver import PostgresDriver, PrepareRequest
+from .driver import PostgresDriver, PrepareRequest, Row, SendMessage
 from .quoting import Filled, fill, literal
 
 T = TypeVar("T")
@@ -23,10 +23,15 @@ T = TypeVar("T")
 # A connection that lives for only a few transactions would not gain from preparing.
 _MIN_USES = 5
 _UNKNOWN_STATEMENT = "26000"
+_SAVEPOINT, _UNDO = "SAVEPOINT gavel_plans", "ROLLBACK TO gavel_plans"
 
 
 def is_missing_plan(error: Exception) -> bool:
     return sqlstate(error) == _UNKNOWN_STATEMENT and not is_from_function(error)
+
+
+def _create_name() -> str:
+    return f"gavel_{secrets.token_hex(6)}"
 
 
 @functools.cache
@@ -91,17 +96,40 @@ class PlanCache:
         template = _wrap_check(wrapper, RECHECK if arguments[1] else CHECK)
         if (check := self._build_execute(template, map(literal, (*arguments, self._pid)))) and is_verified:
             try:
-                result = await send([*first, check] if has_plans else [*first, "SAVEPOINT gavel_plans", check])
+                result = await send([*first, check] if has_plans else [*first, _SAVEPOINT, check])
                 self._verified = arguments[1]
                 return result
             except Exception as error:
                 if has_plans or not is_missing_plan(error):
                     raise
                 self.disable()
-                first = ["ROLLBACK TO gavel_plans"]
+                first = [_UNDO]
         result = await send([*first, fill(_wrap_check(wrapper, CHECK), *request.check_arguments, "")])
         self._verified = arguments[1]
         return result
+
+    async def send_planned(self, first: list[str], last: Filled, send: SendMessage) -> tuple[Row, bool]:
+        """Calls `send` with the statements. Returns its result, and whether the last statement has run a plan."""
+        if planned := self._build_execute(last.template, last.literals):
+            is_safe = self._is_known_intact()
+            try:
+                return await send([*first, planned] if is_safe else [*first, _SAVEPOINT, planned]), True
+            except Exception as error:
+                if is_safe or not is_missing_plan(error):
+                    raise
+                self.disable()
+                first = [_UNDO]
+        return await send([*first, last]), False
+
+    async def prepare_and_send(self, statement: Filled, send: SendMessage) -> Row:
+        """Calls `send` with a statement, which that message prepares if necessary. It must follow the run of a plan."""
+        template, arguments = statement.template, ", ".join(statement.literals)
+        if name := self._find_name(template):
+            return await send([f"EXECUTE {name}({arguments})"])
+        name = _create_name()
+        row = await send([f"PREPARE {name} AS {template}", f"EXECUTE {name}({arguments})"])
+        self._store_name(template, name)
+        return row
 
     def forget_identity(self) -> None:
         """Makes the next check run in full, without a plan."""
@@ -109,6 +137,10 @@ class PlanCache:
 
     def disable(self) -> None:
         self.is_enabled = False
+
+    def _is_known_intact(self) -> bool:
+        """Reports whether the session certainly has the plans that `_find_name` returns."""
+        return False
 
     def _find_name(self, template: str) -> str | None:
         return self._templates.get(template)
@@ -127,7 +159,7 @@ class PlanCache:
         return None
 
     async def _prepare_due(self, driver: PostgresDriver) -> None:
-        due = {text: f"gavel_{secrets.token_hex(6)}" for text, uses in self._uses.items() if self._is_due(uses)}
+        due = {text: _create_name() for text, uses in self._uses.items() if self._is_due(uses)}
         if not due:
             return
         pid = driver.get_announced_pid()  # A pooler invents it.

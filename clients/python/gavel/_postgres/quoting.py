@@ -36,7 +36,7 @@ class Filled(str):
     literals: list[str]
 
 
-def fill(template: str, *values: str) -> str:
+def fill(template: str, *values: str) -> Filled:
     """Replaces $1, $2 and so on by string literals."""
     literals = list(map(literal, values))
     statement = Filled(substitute(template, *literals))

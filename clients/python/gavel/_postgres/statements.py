@@ -31,6 +31,11 @@ RESTORE_IDLE_LIMIT = (
     "FROM pg_catalog.current_setting('gavel.idle_limit', true) AS own WHERE own <> ''"
 )
 
+_REQUIRE_SLOTS_BLOCK = (
+    "BEGIN IF pg_catalog.current_setting('max_prepared_transactions') = '0' THEN "
+    "RAISE USING MESSAGE = $1, ERRCODE = $2; END IF; END"
+)
+
 _local_markers = itertools.count(1)
 
 
@@ -90,6 +95,10 @@ class Statements:
     @property
     def finisher(self) -> str:
         return self._get_owner("finisher")
+
+    @property
+    def owner(self) -> str:
+        return self._get_owner("role")
 
     @property
     def tag(self) -> str:
@@ -158,12 +167,15 @@ class Statements:
         current, limit = int(shown.removesuffix(unit)) * _MILLISECONDS[unit], server_limit(self._milliseconds_left())
         return str(min(current or limit, limit))
 
+    def run_triggers(self, *, needs_tag: bool) -> list[str]:
+        return [self.set_tag(), sql.RUN_TRIGGERS] if needs_tag else [sql.RUN_TRIGGERS]
+
     def prepare(self, *, needs_tag: bool = False) -> PrepareRequest:
-        setup = [self.set_tag(), sql.RUN_TRIGGERS] if needs_tag else [sql.RUN_TRIGGERS]
+        setup = self.run_triggers(needs_tag=needs_tag)
         mark_index = len(setup) if self.needs_mark else None
         if self.needs_mark:
             setup.append(SAVE_MARK)
-        if owner := self._get_owner("role"):
+        if owner := self.owner:
             setup.append(fill(sql.SET_OWNER, owner))
         arguments = (self.marker, self.registered, self.finisher)
         return PrepareRequest(setup, arguments, fill(sql.PREPARE, self.enlistment.name), mark_index)
@@ -177,8 +189,18 @@ class Statements:
             return ["ROLLBACK"]
         request = self.prepare()
         check = f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$"
+        slots = [self._require_slots()] if self.enlistment.should_delegate else []
         # Some drivers reject subclasses of str.
-        return list(map(str, [*request.setup, check, request.statement]))
+        return list(map(str, [*slots, *request.setup, check, request.statement]))
+
+    def explain_prepare(self, cause: str) -> str:
+        resource = self.enlistment.description["resource"]
+        return f"{resource} is the delegate, but this transaction must prepare it, because {cause}"
+
+    def _require_slots(self) -> str:
+        """The program gets the server's error unchanged, so the server must give the advice."""
+        message = f"{self.explain_prepare('the program prepares it')}: {sql.NO_SLOTS_ADVICE}"
+        return f"DO $${fill(_REQUIRE_SLOTS_BLOCK, message, sql.STATE_NO_SLOTS)}$$"
 
     def _get_owner(self, field: str) -> str:
         return str((self.enlistment.description.get("owner") or {}).get(field, ""))

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import sys
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any
@@ -143,6 +143,9 @@ class PsycopgDriver(PostgresDriver):
     async def fetch(self, statements: Sequence[str]) -> Row:
         return _read_row((await self._send_query(statements))[-1])
 
+    def get_plans(self) -> PsycopgPlans:
+        return self._plans
+
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self._plans.open_branch(self, statements, self._send_guard)
 
@@ -161,6 +164,15 @@ class PsycopgDriver(PostgresDriver):
             await cursor
 
     async def commit(self, statements: Sequence[str]) -> None:
+        with self._require_standby():
+            await self._send_query([*statements, "COMMIT"])
+
+    async def commit_and_fetch(self, statements: Sequence[str], query: str) -> Row:
+        with self._require_standby():
+            return await self.fetch([*statements, "COMMIT", query])
+
+    @contextlib.contextmanager
+    def _require_standby(self) -> Iterator[None]:
         warnings: list[str] = []
 
         def collect(notice: errors.Diagnostic) -> None:
@@ -169,7 +181,7 @@ class PsycopgDriver(PostgresDriver):
 
         self._connection.add_notice_handler(collect)
         try:
-            await self._send_query([*statements, "COMMIT"])
+            yield
         finally:
             self._connection.remove_notice_handler(collect)
         if warnings:

@@ -31,6 +31,10 @@ class PsycopgPlans(PlanCache):
         for template in self._templates:
             self._cache._names.pop(_build_key(template), None)
 
+    def _is_known_intact(self) -> bool:
+        """The library notices a DEALLOCATE ALL within the branch, and the opening notices an earlier loss."""
+        return self.was_used
+
     def _find_name(self, template: str) -> str | None:
         return super()._find_name(template) if _build_key(template) in self._cache._names else None
 
