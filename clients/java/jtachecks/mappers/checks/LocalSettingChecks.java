@@ -13,13 +13,21 @@ import static org.springframework.transaction.TransactionDefinition.PROPAGATION_
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelAutoConfiguration;
+import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.Id;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.function.BiConsumer;
 import javax.sql.DataSource;
+import org.hibernate.SessionFactory;
+import org.hibernate.action.spi.BeforeTransactionCompletionProcess;
+import org.hibernate.engine.spi.SessionImplementor;
 import org.jdbi.v3.core.Handle;
 import org.jdbi.v3.core.Jdbi;
 import org.jdbi.v3.core.JdbiException;
@@ -33,11 +41,19 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.postgresql.jdbc.PgConnection;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
+import org.springframework.orm.jpa.JpaTransactionManager;
+import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
+import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -389,15 +405,119 @@ final class LocalSettingChecks extends Checks {
     }
   }
 
-  /** In JTA mode, Hibernate ignores begin and commit, and flushes at the outer commit. */
-  @Test
-  void sessionInJtaModeSharesItsSettings() {
-    newRunner(true).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context -> {
+  @Entity(name = "docs")
+  static class Doc {
+    @Id String tenant;
+
+    Doc() {}
+
+    Doc(String tenant) {
+      this.tenant = tenant;
+    }
+  }
+
+  private static LocalContainerEntityManagerFactoryBean newFactory(DataSource pool) {
+    var factory = new LocalContainerEntityManagerFactoryBean();
+    factory.setDataSource(pool);
+    factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
+    factory.setManagedTypes(PersistenceManagedTypes.of(Doc.class.getName()));
+    factory.setJpaPropertyMap(Map.of("hibernate.default_schema", System.getenv("SCHEMA"),
+        "hibernate.cache.use_second_level_cache", "false"));
+    return factory;
+  }
+
+  static class FactoryOfDocs {
+    @Bean
+    LocalContainerEntityManagerFactoryBean docs(@Qualifier("bank_b") DataSource pool) {
+      return newFactory(pool);
+    }
+  }
+
+  /** Runs a program within a JpaTransactionManager's transaction, and within gavel's. */
+  private void compareJpa(BiConsumer<App, EntityManagerFactory> program) {
+    var local = newFactory(plain);
+    local.afterPropertiesSet();
+    App without = new App(plain, new JpaTransactionManager(local.getObject()));
+    without.inTransaction(() -> program.accept(without, local.getObject()));
+    local.destroy();
+    newRunner(true).withUserConfiguration(FactoryOfDocs.class).run(context -> {
       App app = findApp(context);
-      app.inTransaction(() -> {
-        setInOwnSession(context);
-        assertEquals(2, app.countDocs());
+      app.inTransaction(() -> program.accept(app, context.getBean(EntityManagerFactory.class)));
+    });
+  }
+
+  private static int countDocs(EntityManager session) {
+    return ((Number) session.createNativeQuery(COUNT).getSingleResult()).intValue();
+  }
+
+  @Test
+  void ownSessionEndsItsSettings() {
+    compareJpa((app, factory) -> {
+      try (EntityManager own = factory.createEntityManager()) {
+        assertEquals(0, countDocs(own));
+        own.getTransaction().begin();
+        own.createNativeQuery(SET).getSingleResult();
+        assertEquals(0, app.countDocs());
+        assertEquals(2, countDocs(own));
+        own.getTransaction().commit();
+        assertEquals(0, countDocs(own));
+        own.getTransaction().begin();
+        assertEquals(0, countDocs(own));
+        own.getTransaction().commit();
+      }
+      SessionFactory hibernate = factory.unwrap(SessionFactory.class);
+      hibernate.inTransaction(session -> {
+        session.doWork(connection -> connection.createStatement().execute(SET));
+        assertEquals(2, countDocs(session));
       });
+      hibernate.inStatelessTransaction(
+          session -> session.createNativeQuery(SET, String.class).getSingleResult());
+      assertEquals(0, app.countDocs());
+    });
+  }
+
+  /** The policy refuses a row of another tenant. */
+  @Test
+  void ownSessionFlushesWithItsSettings() {
+    assertDoesNotThrow(() -> compareJpa((app, factory) -> {
+      try (EntityManager own = factory.createEntityManager()) {
+        app.jdbc().execute("SET CONSTRAINTS ALL IMMEDIATE"); // The trigger needs each tenant.
+        for (String tenant : List.of("a" + System.nanoTime(), "b" + System.nanoTime())) {
+          own.getTransaction().begin();
+          own.createNativeQuery("SELECT set_config('app.tenant', ?, true)")
+              .setParameter(1, tenant).getSingleResult();
+          own.persist(new Doc(tenant));
+          own.getTransaction().commit();
+        }
+      }
+    }));
+  }
+
+  /** Envers writes its audit rows in such an action. */
+  @Test
+  void ownSessionCompletesWithItsSettings() {
+    List<Integer> counts = new ArrayList<>();
+    compareJpa((app, factory) -> {
+      try (EntityManager own = factory.createEntityManager()) {
+        own.getTransaction().begin();
+        own.createNativeQuery(SET).getSingleResult();
+        BeforeTransactionCompletionProcess audit = session -> counts.add(session.doReturningWork(
+            connection -> new JdbcTemplate(new SingleConnectionDataSource(connection, true))
+                .queryForObject(COUNT, Integer.class)));
+        own.unwrap(SessionImplementor.class).getActionQueue().registerProcess(audit);
+        own.getTransaction().commit();
+      }
+    });
+    assertEquals(List.of(2, 2), counts);
+  }
+
+  @Test
+  void secondJpaManagerKeepsItsSettings() {
+    compareJpa((app, factory) -> {
+      EntityManager shared = SharedEntityManagerCreator.createSharedEntityManager(factory);
+      run(new TransactionTemplate(new JpaTransactionManager(factory)),
+          () -> shared.createNativeQuery(SET).getSingleResult());
+      assertEquals(2, app.countDocs());
     });
   }
 

@@ -120,6 +120,24 @@ final class BankChecks extends Checks {
     assertEquals("ab/a", where(entry) + "/" + where(entry + 1));
   }
 
+  /**
+   * Atomikos shares the setting, and a resource-local factory does not. gavel replaces both, so it
+   * follows the rule that cannot show a tenant another tenant's rows.
+   */
+  @Test
+  void onlyGavelEndsTheSettingsOfAnOwnTransaction() {
+    boolean isAtomikos = context.containsBean("atomikosManager");
+    bookAndFail(entry, () -> {
+      try (EntityManager own = context.getBean("second", EntityManagerFactory.class)
+          .createEntityManager()) {
+        own.getTransaction().begin();
+        own.createNativeQuery("SELECT set_config('app.tenant', '2', true)").getSingleResult();
+        own.getTransaction().commit();
+      }
+      assertEquals(isAtomikos ? "2" : "", b.queryForObject("SHOW app.tenant", String.class));
+    });
+  }
+
   @Test
   void userTransactionEnclosesMethods() throws Exception {
     UserTransaction user = context.getBean(UserTransaction.class);

@@ -47,7 +47,10 @@ final class Guard implements InvocationHandler {
 
   /** The JTA module sets this client info after a join. It never reaches the driver. */
   private static final String FRAMEWORK = "io.github.gaveltx.framework";
-  /** The JTA module sets this one around each call of an inner transaction on the connection. */
+  /**
+   * The JTA module sets this one around each call of an inner transaction on the connection. It
+   * reads null until an inner transaction has made a local setting.
+   */
   private static final String INNER = "io.github.gaveltx.inner";
   private static final ThreadLocal<String> CALLING_INNER = ThreadLocal.withInitial(() -> "");
 
@@ -131,6 +134,11 @@ final class Guard implements InvocationHandler {
         }
         branch.noteFramework();
         return null;
+      case "getClientInfo":
+        if (args != null && INNER.equals(args[0])) {
+          return branch.switchesSettings() ? "switching" : null;
+        }
+        break;
       case "commit":
         transaction.refuseCommit(branch.slot.resource());
         return null;

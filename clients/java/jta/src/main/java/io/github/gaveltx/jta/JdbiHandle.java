@@ -2,7 +2,6 @@ package io.github.gaveltx.jta;
 
 import java.lang.StackWalker.StackFrame;
 import java.util.List;
-import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * Finds the transactions of a Jdbi handle that has borrowed its own connection.
@@ -19,7 +18,6 @@ final class JdbiHandle {
       JdbiHandle.class.getResource("/" + HANDLE.replace('.', '/') + ".class") != null;
   /** Bounds the search through the wrappers between Jdbi and gavel. */
   private static final int MAX_FRAMES = 64;
-  private static final AtomicLong LAST_NUMBER = new AtomicLong();
 
   /**
    * An open transaction.
@@ -52,8 +50,7 @@ final class JdbiHandle {
       long depth = countTransactions(Long.MAX_VALUE);
       Open outer = open;
       if (outer == null || depth <= outer.depth) {
-        String name = Long.toString(LAST_NUMBER.incrementAndGet());
-        open = new Open(name, Thread.currentThread(), depth);
+        open = new Open(LazyConnection.newInnerName(), Thread.currentThread(), depth);
       }
     }
   }

@@ -5,6 +5,7 @@ import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.concurrent.atomic.AtomicLong;
 import javax.sql.DataSource;
 
 /**
@@ -14,12 +15,14 @@ import javax.sql.DataSource;
 final class LazyConnection implements InvocationHandler {
   /** The client gives the JDBC calls of this thread to the inner transaction with this name. */
   private static final String INNER = "io.github.gaveltx.inner";
+  private static final AtomicLong LAST_INNER = new AtomicLong();
 
   private final JtaTransaction transaction;
   private final EnlistingDataSource source;
   private final DataSource chosenTarget;
-  /** It is null for other borrowers. */
+  /** This field and the next are null for other borrowers. */
   private final JdbiHandle jdbi = JdbiHandle.findBorrower();
+  private final SessionTransactions session = SessionTransactions.findBorrower();
   private volatile boolean closed;
 
   private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
@@ -30,6 +33,19 @@ final class LazyConnection implements InvocationHandler {
 
   static Connection of(JtaTransaction transaction, EnlistingDataSource source) {
     return Proxies.of(Connection.class, new LazyConnection(transaction, source));
+  }
+
+  static String newInnerName() {
+    return Long.toString(LAST_INNER.incrementAndGet());
+  }
+
+  /** Reports whether an inner transaction has made a local setting on a joined connection. */
+  static boolean switchesSettings(Connection joined) {
+    try {
+      return joined.getClientInfo(INNER) != null;
+    } catch (SQLException e) {
+      throw new IllegalStateException("gavel-client is older than gavel-jta", e);
+    }
   }
 
   @Override
@@ -75,7 +91,8 @@ final class LazyConnection implements InvocationHandler {
   }
 
   private Object forwardCall(Connection joined, Method method, Object[] args) throws Throwable {
-    String inner = jdbi == null ? "" : jdbi.findTransaction();
+    String inner = jdbi != null ? jdbi.findTransaction()
+        : session != null ? session.noteCall(joined) : "";
     if (inner.isEmpty()) {
       return Proxies.forward(joined, method, args);
     }

@@ -7,9 +7,9 @@ import org.hibernate.boot.registry.StandardServiceRegistryBuilder;
 import org.hibernate.service.spi.ServiceContributor;
 
 /**
- * Gives a Hibernate factory in JTA mode the platform of its DataSource. It is public only for the
- * service loader. A JtaPlatformProvider sees no DataSource, so it could not choose among the
- * managers of several application contexts.
+ * Gives a Hibernate factory in JTA mode the platform of its DataSource, and gavel's {@link
+ * SessionCoordinator}. It is public only for the service loader. A JtaPlatformProvider sees no
+ * DataSource, so it could not choose among the managers of several application contexts.
  *
  * <p>It uses two names that Hibernate calls internal: the builder's getSettings, and NoJtaPlatform.
  */
@@ -20,6 +20,15 @@ public final class PlatformContributor implements ServiceContributor {
   @Override
   public void contribute(StandardServiceRegistryBuilder registry) {
     Map<String, Object> settings = registry.getSettings();
+    choosePlatform(registry, settings);
+    if (settings.get(PLATFORM) instanceof GavelJtaPlatform platform
+        && SessionCoordinator.Builder.canReplace(settings.get(COORDINATOR))) {
+      registry.applySetting(COORDINATOR, new SessionCoordinator.Builder(platform));
+    }
+  }
+
+  private static void choosePlatform(
+      StandardServiceRegistryBuilder registry, Map<String, Object> settings) {
     Object platform = settings.get(PLATFORM);
     // Spring Boot sets NoJtaPlatform. The coordinator is "jta", or a class in the package jta.
     if (platform != null && !platform.getClass().getSimpleName().equals("NoJtaPlatform")

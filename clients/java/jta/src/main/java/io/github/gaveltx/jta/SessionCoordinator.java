@@ -1,0 +1,163 @@
+package io.github.gaveltx.jta;
+
+import java.lang.StackWalker.StackFrame;
+import org.hibernate.SessionEventListener;
+import org.hibernate.engine.spi.SharedSessionContractImplementor;
+import org.hibernate.resource.jdbc.spi.JdbcSessionContext;
+import org.hibernate.resource.transaction.backend.jta.internal.JtaTransactionCoordinatorBuilderImpl;
+import org.hibernate.resource.transaction.backend.jta.internal.JtaTransactionCoordinatorImpl;
+import org.hibernate.resource.transaction.spi.TransactionCoordinator;
+import org.hibernate.resource.transaction.spi.TransactionCoordinatorBuilder;
+import org.hibernate.resource.transaction.spi.TransactionCoordinatorOwner;
+import org.hibernate.resource.transaction.spi.TransactionStatus;
+
+/**
+ * Reports the begin and commit of a Hibernate session to its {@link SessionTransactions}.
+ *
+ * <p>Within a JTA transaction, Hibernate ignores both calls, and fires no event for them. This
+ * class therefore extends two classes that Hibernate calls internal. The only trace of a begin is
+ * that TransactionImpl asks for the builder.
+ */
+final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
+  private static final String TRANSACTION =
+      "org.hibernate.engine.transaction.internal.TransactionImpl";
+  /** Bounds the search for a transaction manager above the begin. */
+  private static final int MAX_FRAMES = 24;
+
+  private final SessionTransactions transactions = new SessionTransactions();
+
+  /** The value for Hibernate's setting {@code hibernate.transaction.coordinator_class}. */
+  static final class Builder extends JtaTransactionCoordinatorBuilderImpl {
+    private static final long serialVersionUID = 1;
+
+    private final GavelJtaPlatform platform;
+
+    Builder(GavelJtaPlatform platform) {
+      this.platform = platform;
+    }
+
+    /** Reports whether a value of the setting chooses Hibernate's own coordinator for JTA. */
+    static boolean canReplace(Object setting) {
+      Class<?> standard = JtaTransactionCoordinatorBuilderImpl.class;
+      return setting == standard || SHORT_NAME.equals(setting)
+          || standard.getName().equals(setting);
+    }
+
+    @Override
+    public TransactionCoordinator buildTransactionCoordinator(
+        TransactionCoordinatorOwner owner, Options options) {
+      if (!(owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session)) {
+        return super.buildTransactionCoordinator(owner, options); // The factory is starting.
+      }
+      var coordinator = new SessionCoordinator(
+          this, owner, options.shouldAutoJoinTransaction(), session.getJdbcSessionContext());
+      session.getEventListenerManager().addListener(new Borrowing(coordinator.transactions));
+      return coordinator;
+    }
+  }
+
+  private SessionCoordinator(Builder builder, TransactionCoordinatorOwner owner, boolean joins,
+      JdbcSessionContext context) {
+    super(builder, owner, joins, builder.platform, context.isPreferUserTransaction(),
+        context.isJtaTrackByThread());
+  }
+
+  @Override
+  public TransactionCoordinatorBuilder getTransactionCoordinatorBuilder() {
+    if (isInBegin() && !isInSpringManager()) {
+      transactions.begin();
+    }
+    return super.getTransactionCoordinatorBuilder();
+  }
+
+  private static boolean isInBegin() {
+    return StackWalker.getInstance().walk(frames -> frames.limit(3).anyMatch(
+        frame -> frame.getClassName().equals(TRANSACTION) && isCall(frame, "begin")));
+  }
+
+  /** REQUIRED of a JpaTransactionManager joins, as it does without gavel. */
+  private static boolean isInSpringManager() {
+    return StackWalker.getInstance().walk(frames -> frames.limit(MAX_FRAMES).anyMatch(frame ->
+        frame.getClassName().startsWith("org.springframework.orm.") && isCall(frame, "doBegin")));
+  }
+
+  private static boolean isCall(StackFrame frame, String method) {
+    return frame.getMethodName().equals(method);
+  }
+
+  @Override
+  public TransactionDriver getTransactionDriverControl() {
+    return new Driver(super.getTransactionDriverControl());
+  }
+
+  @Override
+  public void beforeCompletion() {
+    transactions.reopenLast();
+    super.beforeCompletion();
+  }
+
+  @Override
+  public void afterCompletion(boolean successful, boolean delayed) {
+    transactions.reset();
+    super.afterCompletion(successful, delayed);
+  }
+
+  private final class Driver implements TransactionDriver {
+    private final TransactionDriver target;
+
+    Driver(TransactionDriver target) {
+      this.target = target;
+    }
+
+    @Override
+    public void begin() {
+      target.begin();
+    }
+
+    @Override
+    public void commit() {
+      transactions.commit(getTransactionCoordinatorOwner()::flushBeforeTransactionCompletion);
+      target.commit();
+    }
+
+    @Override
+    public void rollback() {
+      transactions.reset();
+      target.rollback();
+    }
+
+    @Override
+    public TransactionStatus getStatus() {
+      return target.getStatus();
+    }
+
+    @Override
+    public void markRollbackOnly() {
+      target.markRollbackOnly();
+    }
+  }
+
+  /** Behind a lazy proxy, the session borrows its connection when it prepares a statement. */
+  @SuppressWarnings("serial")
+  private record Borrowing(SessionTransactions transactions) implements SessionEventListener {
+    @Override
+    public void jdbcConnectionAcquisitionStart() {
+      SessionTransactions.setBorrower(transactions);
+    }
+
+    @Override
+    public void jdbcConnectionAcquisitionEnd() {
+      SessionTransactions.setBorrower(null);
+    }
+
+    @Override
+    public void jdbcPrepareStatementStart() {
+      SessionTransactions.setBorrower(transactions);
+    }
+
+    @Override
+    public void jdbcPrepareStatementEnd() {
+      SessionTransactions.setBorrower(null);
+    }
+  }
+}
