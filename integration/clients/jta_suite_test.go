@@ -43,13 +43,15 @@ type jtaSuite struct {
 	base string
 }
 
-func newJTASuite(t *testing.T) jtaSuite {
+func newJTASuite(t *testing.T) jtaSuite { return newJTASuiteIn(t, newWorld(t)) }
+
+func newJTASuiteIn(t *testing.T, w *world) jtaSuite {
 	home, err := filepath.Abs(filepath.Join(root, "clients", "java"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	b := buildJava(t, home)
-	return jtaSuite{w: newWorld(t), home: home, gavel: []string{b.client, b.starter, b.resources},
+	return jtaSuite{w: w, home: home, gavel: []string{b.client, b.starter, b.resources},
 		base: languages.Javac(t, root, append(languages.JavaClient(t, root), b.starter),
 			home+"/driver/checks")}
 }

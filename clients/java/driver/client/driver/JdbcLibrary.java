@@ -6,6 +6,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.ExtendedOptions;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.GlobalLevel;
 import io.github.gaveltx.InDoubtException;
 import io.github.gaveltx.Message;
 import io.github.gaveltx.Options;
@@ -87,7 +88,7 @@ public class JdbcLibrary implements Library {
               step.text("isolation").toUpperCase(Locale.ROOT).replace(' ', '_')));
     }
     if (!step.text("global_isolation").isEmpty()) {
-      options = options.withGlobalIsolation(GlobalIsolation.parse(step.text("global_isolation")));
+      options = options.withGlobalLevel(GlobalLevel.parse(step.text("global_isolation")));
     }
     if (!step.text("key").isEmpty()) {
       options = options.withIdempotencyKey(step.text("key"));

@@ -199,7 +199,15 @@ abstract class Branch {
         + "PostgreSQL resource of the transaction, not at " + slot.resource());
   }
 
-  /** Prepares the branch and returns its evidence, or leaves a reader open and returns null. */
+  /** Reports whether the branch has provably only read. It takes no more writes then. */
+  boolean sealIfReader() throws SQLException {
+    return slot.readOnly();
+  }
+
+  /**
+   * Prepares the branch and returns its evidence, or leaves a reader open and returns null. A
+   * delegate stays open too, and its result is not null.
+   */
   abstract Map<String, ?> vote() throws SQLException;
 
   /** Commits without PREPARE. After any error but InDoubtException, nothing was committed. */
@@ -416,6 +424,17 @@ abstract class Branch {
     });
   }
 
+  /** Reports whether the branch has no changes to commit. An error fails the transaction. */
+  boolean onlyReads() {
+    try {
+      return !hasWritten && runExclusively(false, () -> !hasWork() || sealIfReader());
+    } catch (SQLException e) {
+      transaction.recordError(this, e);
+      transaction.failAt(slot.resource(), e);
+      return false;
+    }
+  }
+
   /** A DataSource may have given the program another way to the connection. */
   private boolean hasWork() throws SQLException {
     if (!isIdle()) {
@@ -425,8 +444,8 @@ abstract class Branch {
   }
 
   /**
-   * Commits the only branch of a transaction. A cancel request would end the server's wait for its
-   * standbys, so the connection is closed instead when the limit is over.
+   * Commits the only branch of a transaction, or its delegate. A cancel request would end the
+   * server's wait for its standbys, so the connection is closed instead when the limit is over.
    */
   void commitPlainly(Duration limit) throws SQLException {
     Background.Task timeout =

@@ -57,6 +57,8 @@ final class Enlistment {
   private String delegate = "";
   /** It is null until the delegate has ended. */
   private BranchVote delegateVote;
+  /** The coordinator's answer to the votes of a rollback, or null. */
+  private GavelException rollbackOutcome;
 
   Enlistment(
       Gavel gavel, ExtendedOptions options, Deadline deadline, Part part, DatabaseErrors errors) {
@@ -576,12 +578,17 @@ final class Enlistment {
             + "rollback of transaction " + id + ", and ends it at its timeout", failure);
       } else {
         endedBy = failure.reason();
+        rollbackOutcome = Outcomes.of(failure);
       }
     }
     // The coordinator itself counts a rollback with any other cause.
     if (endedBy.isEmpty() || endedBy.equals("ROLLED_BACK_BY_CLIENT")) {
       reportFailure();
     }
+  }
+
+  GavelException findRollbackOutcome() {
+    return rollbackOutcome;
   }
 
   /** The plain request follows in every case. It waits for the other branches. */

@@ -39,9 +39,27 @@ final class BranchFactory {
         || last instanceof PostgresBranch && !transaction.deadline.isStarted();
   }
 
+  /** Chooses the delegate at the commit. A branch that already runs without XA comes first. */
+  void chooseDelegate(List<Branch> branches) {
+    String obstacle = null;
+    if (enlistment.isPart()) {
+      obstacle = "it belongs to a called service";
+    } else if (delegate != null && !delegate.slot.readOnly()) {
+      obstacle = PostgresDelegate.describeRival(delegate);
+    } else if (transaction.snapshots.needsMarks()) {
+      obstacle = "the transaction is globally serializable";
+    }
+    PostgresDelegate.choose(transaction, branches, obstacle);
+  }
+
   /** Returns the branch that decides the transaction, or null if the coordinator decides. */
-  DelegateBranch findDelegate() {
-    return delegate == null || delegate.slot.readOnly() ? null : delegate;
+  Delegate findDelegate(List<Branch> branches) {
+    for (Branch branch : branches) {
+      if (branch instanceof PostgresBranch postgres && postgres.delegate != null) {
+        return postgres.delegate;
+      }
+    }
+    return delegate == null || delegate.slot.readOnly() ? null : new MysqlDelegate(delegate);
   }
 
   /** Returns a branch that has not begun. The source is a Connection or a DataSource. */

@@ -65,6 +65,7 @@ public final class Transaction implements AutoCloseable {
   /** It is null while the timeout is deferred. */
   private volatile Background.Task timer;
   private volatile List<String> pending = List.of();
+  private volatile boolean hasOnlyReaders;
 
   Transaction(Gavel gavel, ExtendedOptions extended, List<Lock> locks, Part part) {
     this.part = part;
@@ -335,8 +336,8 @@ public final class Transaction implements AutoCloseable {
       commitPlainly();
       return;
     }
-    DelegateBranch delegate = factory.findDelegate();
-    List<Branch> readers = prepareOrRollBack(delegate);
+    List<Branch> readers = prepareOrRollBack();
+    Delegate delegate = factory.findDelegate(branches);
     if (part != null) { // A reader's locks would block the caller's next request.
       readers.forEach(reader -> reader.endReader(true));
       readers.clear();
@@ -345,7 +346,7 @@ public final class Transaction implements AutoCloseable {
       if (delegate == null) {
         pending = enlistment.commit();
       } else {
-        pending = enlistment.reportDelegate(commitDelegate(delegate));
+        pending = commitByGrant(delegate);
       }
       state = State.COMMITTED;
     } finally {
@@ -353,29 +354,44 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
-  /**
-   * Commits the delegate with its marker. Returns its evidence, or null if the result is unknown.
-   * Only this client can write the marker, so any failure before the COMMIT is a rollback.
-   */
-  private Map<String, ?> commitDelegate(DelegateBranch delegate) throws GavelException {
+  /** Commits the delegate with its marker, and returns the resources that have yet to commit. */
+  private List<String> commitByGrant(Delegate delegate) throws GavelException {
+    Branch branch = delegate.branch();
+    commitDelegate(delegate, branch);
+    branch.release();
     try {
-      delegate.insertMarker(enlistment.requestGrant(delegate.slot));
-      delegate.commitPlainly(deadline.left().plus(patience));
+      return enlistment.reportDelegate(delegate.findProof());
+    } catch (AbortedException e) {
+      SQLException cause = delegate.findLateError(); // The rollback shows that COMMIT has failed.
+      throw cause == null ? e : Outcomes.failedAt(id(), branch.slot.resource(), cause);
+    }
+  }
+
+  /** Only this client can write the marker, so any failure before the COMMIT is a rollback. */
+  private void commitDelegate(Delegate delegate, Branch branch) throws GavelException {
+    try {
+      Json grant = enlistment.requestGrant(branch.slot);
+      delegate.commitGranted(grant, deadline.left().plus(patience));
     } catch (CallFailure refusal) {
       if (refusal.isOutcome()) {
         fail(() -> Outcomes.of(refusal));
       }
       throw abortCommit("the coordinator", Outcomes.of(refusal));
+    } catch (Delegate.DecidedException e) {
+      GavelException outcome = abortCommit(branch.slot.resource(), e, e.getMessage());
+      throw outcome instanceof AbortedException
+          ? Objects.requireNonNullElse(enlistment.findRollbackOutcome(), outcome)
+          : outcome;
     } catch (SQLException | RuntimeException | Error e) {
       if (!delegate.mayHaveCommittedMarker()) {
-        recordError(delegate, e);
-        throw abortCommit(delegate.slot.resource(), e);
+        recordError(branch, e);
+        throw abortCommit(branch.slot.resource(), e);
       }
-      delegate.warn("is closed, and the coordinator finds the outcome from its marker", e);
-      delegate.disconnect();
+      branch.warn("has not confirmed its commit, so the coordinator reads its marker", e);
+      if (delegate.findLateError() == null) {
+        branch.disconnect();
+      }
     }
-    delegate.release();
-    return delegate.findProof();
   }
 
   private void commitPlainly() throws GavelException {
@@ -409,14 +425,17 @@ public final class Transaction implements AutoCloseable {
   }
 
   /** Returns the branches that only read. They are still open, as is the delegate, if any. */
-  private List<Branch> prepareOrRollBack(DelegateBranch delegate) throws GavelException {
+  private List<Branch> prepareOrRollBack() throws GavelException {
     List<Branch> readers = new ArrayList<>();
     try {
       checkNotFailed();
+      factory.chooseDelegate(branches);
+      checkNotFailed();
+      Delegate delegate = factory.findDelegate(branches);
       if (delegate != null) {
         delegate.checkContinuity();
       }
-      enlistment.awaitRoom(branches.stream().filter(b -> !b.slot.readOnly() && b != delegate)
+      enlistment.awaitRoom(branches.stream().filter(b -> !b.slot.readOnly() && !isDelegate(b))
           .map(b -> b.slot.resource()).toList());
       for (Vote vote : Vote.collectAll(branches, background)) {
         String resource = vote.branch().slot.resource();
@@ -428,11 +447,11 @@ public final class Transaction implements AutoCloseable {
           failAt(resource, vote.error());
         } else if (vote.evidence() == null) {
           readers.add(vote.branch());
-        } else if (vote.branch() != delegate) {
+        } else if (!isDelegate(vote.branch())) {
           enlistment.notePrepared(resource, vote.evidence(), vote.branch().mark);
         }
       }
-      if (delegate == null) {
+      if (factory.findDelegate(branches) == null) { // A branch can give the role up in its vote.
         stopTimer();
       } else {
         checkNotFailed(); // The timeout still limits the waits for the grant and the marker.
@@ -440,17 +459,26 @@ public final class Transaction implements AutoCloseable {
     } catch (SQLException | RuntimeException | Error e) {
       throw abortCommit("the coordinator", e);
     }
-    branches.stream().filter(branch -> !readers.contains(branch) && branch != delegate)
+    branches.stream().filter(branch -> !readers.contains(branch) && !isDelegate(branch))
         .forEach(Branch::release);
     return readers;
   }
 
-  /** Rolls back after an error of the commit, and returns the outcome. */
+  private boolean isDelegate(Branch branch) {
+    Delegate delegate = factory.findDelegate(branches);
+    return delegate != null && delegate.branch() == branch;
+  }
+
   private GavelException abortCommit(String resource, Throwable error) {
+    return abortCommit(resource, error, "a branch could not be prepared");
+  }
+
+  /** Rolls back after an error of the commit, and returns the outcome. */
+  private GavelException abortCommit(String resource, Throwable error, String reason) {
     failAt(resource, error);
     GavelException outcome = failure.get().get();
     try {
-      rollBack("a branch could not be prepared");
+      rollBack(reason);
     } catch (HeuristicException heuristic) {
       heuristic.addSuppressed(outcome);
       return heuristic;
@@ -460,7 +488,16 @@ public final class Transaction implements AutoCloseable {
 
   /** Reports whether the locks of a branch that only read must survive a crash of its database. */
   boolean preparesReaders() {
-    return isIsolated || !locks.isEmpty() || snapshots.needsMarks();
+    return isIsolated && !hasOnlyReaders || !locks.isEmpty() || snapshots.needsMarks();
+  }
+
+  /**
+   * Finds out whether any branch has written. Without a writer, global isolation needs no prepared
+   * readers, so such a transaction commits at a delegate without slots.
+   */
+  void checkForWriters() {
+    hasOnlyReaders = isIsolated && locks.isEmpty() && !enlistment.hasRemoteWork()
+        && branches.stream().allMatch(Branch::onlyReads);
   }
 
   /** Returns the barrier of a new branch, or null without global isolation. */

@@ -34,14 +34,20 @@ final class PostgresBranch extends Branch {
   private static final String INVALID_PARAMETER = "22023";
   /** PREPARE uses this state for all work that it rejects, so the advice lists every cure. */
   private static final String NOT_SUPPORTED = "0A000";
-  private static final String PREPARE_CURES = ". For NOTIFY, use gavel's outbox: call "
-      + "pg_notify after SET LOCAL search_path = public, gavel, pg_catalog. Run LISTEN on a "
-      + "separate connection. Close a cursor WITH HOLD before the commit. Temporary tables, "
-      + "exported snapshots and postgres_fdw need a transaction at one database, with plain commit";
+  private static final String PREPARE_CURES = ". For NOTIFY at a prepared database, use gavel's "
+      + "outbox: call pg_notify after SET LOCAL search_path = public, gavel, pg_catalog. Run "
+      + "LISTEN on a separate connection. Close a cursor WITH HOLD before the commit. Temporary "
+      + "tables, exported snapshots and postgres_fdw also work in a transaction at one database, "
+      + "with plain commit";
   /** The function is missing, or the role may not use its schema. */
   private static final List<String> MARK_UNAVAILABLE = List.of("42883", "42501");
 
-  private final Session session;
+  final Session session;
+  /** It is null unless this branch decides its transaction. */
+  volatile PostgresDelegate delegate;
+  /** Why a branch with shouldDelegate must be prepared. It is null for other branches. */
+  volatile String prepareCause;
+
   /** Identifies the server's transaction. It stays when the branch gets another slot. */
   private final String marker;
   private final LocalSettings settings;
@@ -56,6 +62,8 @@ final class PostgresBranch extends Branch {
   private volatile boolean lacksMarker;
   private boolean hasSetReadOnly;
   private volatile boolean lacksGuard;
+  /** It is null until the commit has asked the server whether the branch has only read. */
+  private Boolean isSealed;
 
   PostgresBranch(Gavel gavel, Transaction transaction, Slot slot, Object source, Session session)
       throws SQLException {
@@ -424,16 +432,36 @@ final class PostgresBranch extends Branch {
   }
 
   @Override
-  Map<String, ?> vote() throws SQLException {
+  boolean sealIfReader() throws SQLException {
+    finishWork();
+    return slot.readOnly() || trySeal();
+  }
+
+  private boolean trySeal() throws SQLException {
+    if (isSealed == null) {
+      isSealed = !hasWritten && !session.canWriteElsewhere()
+          && !session.query(Sql.sealReader(marker)).isEmpty();
+    }
+    return isSealed;
+  }
+
+  private void finishWork() throws SQLException {
     checkCanCommit();
     settings.useLatest();
     sendLateMarker();
+  }
+
+  @Override
+  Map<String, ?> vote() throws SQLException {
+    finishWork();
     if (slot.readOnly()) {
       checkReadOnly();
       return null;
     }
-    if (!hasWritten && !transaction.preparesReaders() && !session.canWriteElsewhere()
-        && !session.query(Sql.sealReader(marker)).isEmpty()) {
+    if (delegate != null && checkDelegate()) {
+      return Map.of();
+    }
+    if (!transaction.preparesReaders() && trySeal()) {
       return null;
     }
     // In a replaced transaction, the error of the mark would hide the error of CHECK.
@@ -448,11 +476,39 @@ final class PostgresBranch extends Branch {
           : session.plans().prepareBranch(session, tag, slot, marker);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
-      if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
-        throw new SQLException(e.getMessage() + PREPARE_CURES, NOT_SUPPORTED, e);
-      }
+      adviseOnPrepare(e);
       // CLOSE_GUARD runs after CHECK, so its error proves that the branch was still open.
       throw Session.isFromClose(e) ? e : explainCheck(e);
+    }
+  }
+
+  /** Reports whether the branch stays the delegate. */
+  private boolean checkDelegate() throws SQLException {
+    state = State.ENDED;
+    try {
+      if (delegate.check(marker, hasTag)) {
+        return true;
+      }
+    } catch (SQLException e) {
+      throw explainCheck(e);
+    }
+    delegate = null;
+    prepareCause = "it is read-only, and cannot store the marker";
+    return false;
+  }
+
+  /** Throws an error with the cure if the server has refused the PREPARE itself. */
+  private void adviseOnPrepare(SQLException error) throws SQLException {
+    String sqlState = Session.isFromFunction(error) ? "" : error.getSQLState();
+    String cause = prepareCause == null ? null : slot.resource()
+        + " is the delegate, but this transaction must prepare it, because " + prepareCause;
+    if (BranchSql.STATE_NO_SLOTS.equals(sqlState)) {
+      throw new SQLException(
+          (cause == null ? "" : cause + ": ") + BranchSql.NO_SLOTS_ADVICE, sqlState, error);
+    }
+    if (NOT_SUPPORTED.equals(sqlState)) {
+      throw new SQLException(error.getMessage() + ". "
+          + (cause == null ? BranchSql.DELEGATE_ADVICE : cause) + PREPARE_CURES, sqlState, error);
     }
   }
 
@@ -515,7 +571,7 @@ final class PostgresBranch extends Branch {
   }
 
   /** Translates the errors with which the server reports a failed check. */
-  private SQLException explainCheck(SQLException error) {
+  SQLException explainCheck(SQLException error) {
     return switch (Session.isFromFunction(error) ? "" : String.valueOf(error.getSQLState())) {
       case BranchSql.STATE_ENDED -> endUnproven();
       case BranchSql.STATE_NO_FINISHER -> new SQLException("the coordinator's role "
@@ -530,12 +586,16 @@ final class PostgresBranch extends Branch {
 
   @Override
   void sendCommit() throws SQLException {
+    if (delegate != null) {
+      delegate.sendCommit();
+      return;
+    }
     checkCanCommit();
     settings.useLatest();
     state = State.ENDED;
     try {
       String guarded = transaction.deadline.isStarted() ? Sql.TIMED_COMMIT : Sql.COMMIT;
-      session.commit(lacksGuard ? "COMMIT" : guarded);
+      session.commit(new Bound(lacksGuard ? "COMMIT" : guarded, List.of()));
     } catch (SQLException | RuntimeException | Error e) {
       if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
         throw explainCheck(refusal);

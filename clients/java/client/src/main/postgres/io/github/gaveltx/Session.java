@@ -182,18 +182,38 @@ final class Session {
     }
   }
 
-  /** Commits without PREPARE. It also fails if the wait for a standby was cancelled. */
-  void commit(String text) throws SQLException {
-    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(text)) {
+  /**
+   * Commits without PREPARE, and returns the first row of each query. It also fails if the wait for
+   * a standby was cancelled.
+   */
+  List<List<String>> commit(Bound sql) throws SQLException {
+    try (PreparedStatement statement = wrapped.findDriver().prepareStatement(sql.text())) {
       statement.setFetchSize(0);
-      statement.execute();
-      for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {
-        ServerErrorMessage message = serverMessage(w);
-        if (message != null && BranchSql.STANDBY_WAIT_ROUTINE.equals(message.getRoutine())) {
-          throw new SQLException("a standby may lack the commit: " + w.getMessage(), null, w);
-        }
+      sql.bindTo(statement);
+      return readCommit(statement, statement.execute());
+    }
+  }
+
+  /** Runs like {@link #commit(Bound)}. Each text has at most one query. */
+  List<List<String>> commit(List<String> texts) throws SQLException {
+    List<List<String>> rows = new ArrayList<>();
+    for (String text : listMessages(texts)) {
+      try (Statement statement = newStatement(wrapped.findDriver())) {
+        rows.addAll(readCommit(statement, statement.execute(text)));
       }
     }
+    return rows;
+  }
+
+  private static List<List<String>> readCommit(Statement statement, boolean startsWithRows)
+      throws SQLException {
+    for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {
+      ServerErrorMessage message = serverMessage(w);
+      if (message != null && BranchSql.STANDBY_WAIT_ROUTINE.equals(message.getRoutine())) {
+        throw new SQLException("a standby may lack the commit: " + w.getMessage(), null, w);
+      }
+    }
+    return readResults(statement, startsWithRows);
   }
 
   /**
@@ -216,6 +236,17 @@ final class Session {
     return query(second);
   }
 
+  /** Runs two texts in one message if the driver allows that, and returns the last row. */
+  List<String> queryBoth(Bound first, Bound second) throws SQLException {
+    if (describesFirst()) {
+      query(first);
+      return query(second);
+    }
+    List<String> values = new ArrayList<>(first.values());
+    values.addAll(second.values());
+    return query(new Bound(first.text() + ";" + second.text(), values));
+  }
+
   /** Runs a statement of the program, which a wrapper may rewrite or reject. */
   void repeatStatement(String sql) throws SQLException {
     queryAll(connection, sql, false);
@@ -227,10 +258,21 @@ final class Session {
    */
   List<List<String>> queryDurably(List<String> texts) throws SQLException {
     List<List<String>> rows = new ArrayList<>();
-    for (String text : describesFirst() ? texts : List.of(String.join(";", texts))) {
+    for (String text : listMessages(texts)) {
       rows.addAll(queryAll(wrapped.findDriver(), text, true));
     }
     return rows;
+  }
+
+  private List<String> listMessages(List<String> texts) {
+    return describesFirst() ? texts : List.of(String.join(";", texts));
+  }
+
+  private static Statement newStatement(Connection target) throws SQLException {
+    Statement statement = target.createStatement();
+    statement.setEscapeProcessing(false);
+    statement.setFetchSize(0);
+    return statement;
   }
 
   /**
@@ -243,9 +285,7 @@ final class Session {
 
   private static List<List<String>> queryAll(Connection target, String sql, boolean durably)
       throws SQLException {
-    try (Statement statement = target.createStatement()) {
-      statement.setEscapeProcessing(false);
-      statement.setFetchSize(0);
+    try (Statement statement = newStatement(target)) {
       List<List<String>> rows = readResults(statement, statement.execute(sql));
       for (SQLWarning w = statement.getWarnings(); durably && w != null; w = w.getNextWarning()) {
         // Notices have the class 00.

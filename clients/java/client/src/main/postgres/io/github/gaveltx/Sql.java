@@ -83,8 +83,11 @@ final class Sql {
   }
 
   static Bound sealReader(String marker) {
-    BranchSql.Jdbc seal = BranchSql.SEAL_READER_JDBC;
-    return new Bound(seal.text(), orderArgs(seal, marker));
+    return bind(BranchSql.SEAL_READER_JDBC, marker);
+  }
+
+  static Bound bind(BranchSql.Jdbc statement, String... arguments) {
+    return new Bound(statement.text(), orderArgs(statement, arguments));
   }
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
@@ -109,23 +112,30 @@ final class Sql {
     return texts;
   }
 
-  /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
   static String registered(Slot slot) {
-    Json identity = slot.identity();
+    return formatIdentity(slot.identity());
+  }
+
+  /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
+  static String formatIdentity(Json identity) {
     return identity.has("system")
         ? Long.parseUnsignedLong(identity.text("system")) + "/" + identity.text("database")
         : "";
   }
 
   static Map<String, ?> evidence(List<String> check, String position) {
-    String[] identity = check.get(1).split("/");
+    return evidence(check.get(0), check.get(1), Long.parseLong(check.get(2), 16), position);
+  }
+
+  static Map<String, ?> evidence(String xid, String database, long timeline, String position) {
+    String[] identity = database.split("/");
     String[] halves = position.split("/");
     String system = Long.toUnsignedString(Long.parseLong(identity[0]));
     String lsn =
         Long.toUnsignedString(Long.parseLong(halves[0], 16) << 32 | Long.parseLong(halves[1], 16));
-    return Map.of("xid", check.get(0),
+    return Map.of("xid", xid,
         "identity", Map.of("system", system, "database", identity[1]),
-        "position", Map.of("timeline", Long.parseLong(check.get(2), 16), "lsn", lsn));
+        "position", Map.of("timeline", timeline, "lsn", lsn));
   }
 
   private static List<String> orderArgs(BranchSql.Jdbc statement, String... arguments) {
@@ -136,7 +146,7 @@ final class Sql {
     return values;
   }
 
-  private static String inlineArgs(String text, String... arguments) {
+  static String inlineArgs(String text, String... arguments) {
     List<String> literals = new ArrayList<>();
     for (String argument : arguments) {
       literals.add(quoteLiteral(argument));
