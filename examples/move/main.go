@@ -1,7 +1,10 @@
 // Command move moves a table from bank_a to bank_b while an application writes to it.
-// docs/guides/move-a-table.md explains the steps. Both databases need the table:
+// docs/guides/move-a-table.md explains the steps. The old database has this table, and the new
+// database starts without its last two constraints:
 //
-//	CREATE TABLE stock (id bigint PRIMARY KEY, quantity bigint NOT NULL)
+//	CREATE TABLE person (id bigserial PRIMARY KEY, email text NOT NULL, invited_by bigint,
+//		visits int NOT NULL DEFAULT 0, seen_at timestamptz NOT NULL DEFAULT now(),
+//		UNIQUE (email), FOREIGN KEY (invited_by) REFERENCES person)
 //
 // Set GAVEL_ADDR, BANK_A and BANK_B, and run `go run ./examples/move STEP`:
 //
@@ -12,7 +15,7 @@
 //	new-first  the application with dual writes, reading from the new database
 //	new-only   the application after the move, without gavel
 //
-// The application reads, updates and deletes random rows until it is stopped.
+// The application expects the persons 1 to 5, and serves random requests until it is stopped.
 package main
 
 import (
@@ -21,7 +24,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -33,7 +38,10 @@ import (
 )
 
 func main() {
-	if err := run(context.Background(), strings.Join(os.Args[1:], " ")); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, strings.Join(os.Args[1:], " "))
+	stop()
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
@@ -63,7 +71,8 @@ func run(ctx context.Context, step string) error {
 		return err
 	}
 	defer conn.Close()
-	t := mirroredTable{client.New(conn), pgxtx.New("bank_a", oldPool), pgxtx.New("bank_b", newPool)}
+	t := mirroredTable{client: client.New(conn), leader: pgxtx.New("bank_a", oldPool),
+		mirror: pgxtx.New("bank_b", newPool)}
 	switch step {
 	case "old-first":
 		return runApplication(ctx, oldPool, t.write)
@@ -72,39 +81,45 @@ func run(ctx context.Context, step string) error {
 	case "compare":
 		return t.compare(ctx)
 	case "new-first":
-		t.leader, t.mirror = t.mirror, t.leader
-		return runApplication(ctx, newPool, t.write)
+		return runApplication(ctx, newPool, t.switched().write)
 	}
 	return errors.New("usage: move old-only|old-first|copy|compare|new-first|new-only")
 }
 
-type writeFunc func(ctx context.Context, statement string, id int64) error
+type writeFunc func(ctx context.Context, statement string, args ...any) error
 
 // writeTo writes to one database, without gavel.
 func writeTo(pool *pgxpool.Pool) writeFunc {
-	return func(ctx context.Context, statement string, id int64) error {
-		_, err := pool.Exec(ctx, statement, id)
+	return func(ctx context.Context, statement string, args ...any) error {
+		_, err := pool.Exec(ctx, statement, args...)
 		return err
 	}
 }
 
-// runApplication stands for your application. Each request reads one row, and then changes it.
+// runApplication stands for your application. When ctx ends, it finishes its current request.
 func runApplication(ctx context.Context, reads *pgxpool.Pool, write writeFunc) error {
 	for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-tick {
-		id, statement := rand.Int64N(1000), addSQL
-		if rand.IntN(3) == 0 {
-			statement = deleteSQL
+		if err := serveRequest(context.WithoutCancel(ctx), reads, write); err != nil {
+			fmt.Fprintln(os.Stderr, "request failed:", err)
+		} else {
+			fmt.Println("request served")
 		}
-		var quantity int64
-		err := reads.QueryRow(ctx, readSQL, id).Scan(&quantity)
-		if err == nil || errors.Is(err, pgx.ErrNoRows) {
-			err = write(ctx, statement, id)
-		}
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			continue
-		}
-		fmt.Printf("wrote item %d, which had %d\n", id, quantity)
 	}
-	return ctx.Err()
+	return nil
+}
+
+// serveRequest counts a visit of a busy row, or invites or deletes the owner of an address.
+func serveRequest(ctx context.Context, reads *pgxpool.Pool, write writeFunc) error {
+	if rand.IntN(2) == 0 {
+		return write(ctx, visitSQL, 1)
+	}
+	email := fmt.Sprintf("%d@example.org", rand.IntN(50))
+	var id int64
+	err := reads.QueryRow(ctx, findSQL, email).Scan(&id)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return write(ctx, inviteSQL, 1+rand.IntN(5), email)
+	} else if err != nil {
+		return err
+	}
+	return write(ctx, deleteSQL, id)
 }

@@ -13,7 +13,7 @@ var exemptions = []exemption{
 	{"java.md", "mvn -f clients/java install", 1,
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
 	{"jta.md", "mvn -f clients/java install", 1, "it is the block of java.md"},
-	{"move-a-table.md", "", 2, "they are parts of examples/move, which has its own tests"},
+	{"move-a-table.md", "", 5, "examples/move has this Go code, and its test runs this SQL"},
 	{"python-client.md", "postgis", 1,
 		"it needs GDAL; TestDjangoEngine combines two backends likewise"},
 }
