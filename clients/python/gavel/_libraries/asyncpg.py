@@ -229,7 +229,8 @@ class _GuardedProtocol:
             if getattr(statement, "name", None) == "" and not hasattr(statement, "mark_unprepared"):
                 send = partial(self._send_unnamed, send, statement, self._operations)
             read_tag = (lambda _: "ROLLBACK") if self._is_rollback_of_pool(statement) else _read_tag
-            return intercept(self._connection(), send, lead=lead, read_tag=read_tag, is_work=is_work)
+            query = getattr(statement, "query", statement)
+            return intercept(self._connection(), send, lead=lead, read_tag=read_tag, is_work=is_work, query=query)
 
         return operation
 

@@ -34,10 +34,14 @@ class Assignment(NamedTuple):
     name: str
 
 
+def is_plain_query(text: object) -> bool:
+    """Reports whether a text is one query that assigns no setting. It is much faster than a pattern."""
+    return type(text) is str and text.startswith(QUERY_STARTS) and ";" not in text and "set_config" not in text.lower()
+
+
 def find_assignments(text: str, executions: Sequence[Any]) -> list[Assignment]:
     """Returns the assignments of a text in their order. `executions` has the parameters of each execution."""
-    is_one_query = text.startswith(QUERY_STARTS) and ";" not in text  # The pattern is much slower.
-    if not ("set_config" in text.lower() if is_one_query else _MAY_SET.search(text)):
+    if is_plain_query(text) or not _MAY_SET.search(text):
         return []
     if not (executions and _SET_CONFIG.search(text)):
         return list(_scan_text(text, ()))

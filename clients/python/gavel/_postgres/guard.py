@@ -37,7 +37,7 @@ _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
 class Settings(Protocol):
     """What a branch needs of `LocalSettings`."""
 
-    async def run(self, send: Send[T], lead: Callable[[], Lead] | None) -> T: ...
+    async def run(self, send: Send[T], lead: Callable[[], Lead] | None, query: object) -> T: ...
 
     async def run_as_outer(self, send: Send[T]) -> T: ...
 
@@ -73,11 +73,12 @@ async def intercept(
     lead: Callable[[], Lead] | None = Lead,
     read_tag: Callable[[T], str | None] = lambda _: None,
     is_work: bool = True,
+    query: object = None,
 ) -> T:
     """Makes a call of a library under the guard of its connection, if there is one.
 
     `lead` reads the call's text, and is None if the call has none. `read_tag` reads the command tag of its result.
-    A call that is not work is allowed on a connection that has not joined.
+    A call that is not work is allowed on a connection that has not joined. `query` is the call's unparsed text.
     """
     sender = _sender.get()
     if sender is not None and sender.target is connection and sender.is_held():
@@ -105,9 +106,9 @@ async def intercept(
         if is_work and kind is Kind.STATEMENT and connection in unjoined_checks:
             unjoined_checks[connection](connection)
         if fixture_settings and _uses_settings(kind, lead) and (settings := fixture_settings.get(id(connection))):
-            return await settings.run(send, lead)
+            return await settings.run(send, lead, query)
         return await send()
-    return await guard.run(send, kind, lead, read_tag)
+    return await guard.run(send, kind, lead, read_tag, query)
 
 
 def _uses_settings(kind: Kind, lead: Callable[[], Lead] | None) -> bool:
@@ -190,7 +191,12 @@ class Guard(Branch):
             await self.run_internal(self._set_missing_tag)
 
     async def run(
-        self, send: Send[T], kind: Kind, lead: Callable[[], Lead] | None, read_tag: Callable[[T], str | None]
+        self,
+        send: Send[T],
+        kind: Kind,
+        lead: Callable[[], Lead] | None,
+        read_tag: Callable[[T], str | None],
+        query: object,
     ) -> T:
         """Makes a call of the program."""
         with self._mutex:
@@ -209,7 +215,7 @@ class Guard(Branch):
                 if (self.opening or self.is_nested or self.is_promoted) and lead and kind is not Kind.ROLLBACK:
                     send = partial(self._run_promoted_text if self.is_promoted else self._run_text, send, lead())
                 if self.settings and _uses_settings(kind, lead):
-                    send = partial(self.settings.run, send, lead)
+                    send = partial(self.settings.run, send, lead, query)
                 if self.barrier:
                     with self.barrier.count_statement():
                         result = await send()

@@ -20,7 +20,7 @@ from .._branch.driver import Status
 from .._errors import sqlstate, warn_once
 from .._tasks import run_blocking
 from . import branch_sql as sql
-from .assignments import Assignment, find_assignments, fold_case
+from .assignments import Assignment, find_assignments, fold_case, is_plain_query
 from .branch import IN_FAILED_TRANSACTION, PostgresBranch
 from .driver import PostgresDriver
 from .guard import Send, fixture_settings
@@ -141,11 +141,13 @@ class LocalSettings:
         finally:
             _sender.reset(token)
 
-    async def run(self, send: Send[T], lead: Callable[[], Lead] | None) -> T:
+    async def run(self, send: Send[T], lead: Callable[[], Lead] | None, query: object) -> T:
         """Makes a call of the program with the values of its sender."""
         if _is_own_call.get():
             return await send()
         with self._mutex:
+            if not self._base and is_plain_query(query):
+                return await send()
             given = _sender.get()
             sender = self._resolve(given if given and given.settings is self else self.borrower)
             text = lead() if lead and (self._base or sender is not self.outer) else None
@@ -167,14 +169,14 @@ class LocalSettings:
 
     def prepare_hidden_calls(self, sender: Sender) -> None:
         """Switches at once if the driver has calls that do not pass `run`."""
-        if self._driver.has_hidden_fetches:
+        if self._base and self._driver.has_hidden_fetches:
             with self._mutex:
                 if self._needs_switch(values := self._resolve(sender).values):
                     run_blocking(self._interpose(partial(self._switch, values)))
 
     async def apply_latest(self) -> None:
         """Gives deferred triggers the last value that was set for each name."""
-        if self._needs_switch(values := ChainMap(self._latest, self._base)):
+        if self._base and self._needs_switch(values := ChainMap(self._latest, self._base)):
             await self._interpose(partial(self._switch, values))
 
     async def end_branch(self, *, committed: bool) -> None:

@@ -357,7 +357,8 @@ class _Wait:
         arguments = dict(operation.gi_frame.f_locals) if name in _OPERATIONS_WITH_TEXT else {}
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
         is_work = not name.startswith(("_set_", "_close_gen"))  # Modes and the close of a cursor change no data.
-        call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
+        query = arguments.get("query")
+        call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work, query=query)
         if name == "_exit_gen" and connection._num_transactions == 1 and self.on_block_exit:
             hook, self.on_block_exit = self.on_block_exit, None
             return await hook(call, arguments["self"], arguments["exc_val"])

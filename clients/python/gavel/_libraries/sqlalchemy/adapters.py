@@ -383,7 +383,7 @@ def _owns_transaction(session: Any, connection: Any) -> bool:
 def find_branch(connection: Connection) -> Branch | None:
     """Returns the branch of a connection that has joined without a session."""
     claim = find_claim(connection)
-    return next((link.branch for link in claim.adapter._links), None) if isinstance(claim, _Claim) else None
+    return claim.adapter._links[0].branch if isinstance(claim, _Claim) and claim.adapter._links else None
 
 
 def has_changes(session: Session) -> bool:

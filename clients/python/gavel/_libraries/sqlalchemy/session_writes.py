@@ -18,7 +18,7 @@ from ..branches import create_write_detector
 from .adapters import find_branch
 from .pools import run_from_library
 from .session_block import BlockSession
-from .views import wrap_fetches
+from .views import is_stream, wrap_fetches
 
 # The matcher needs memory for each comment. After too many comments, a text counts as a write.
 _QUERY = re.compile(
@@ -74,8 +74,8 @@ class StatementWatch:
         self._record_writes()
 
     def follow_stream(self, result: object) -> None:
-        if isinstance(result, Result):
-            wrap_fetches(getattr(result, "raw", result), self.enclose())
+        if isinstance(result, Result) and is_stream(raw := getattr(result, "raw", result)):
+            wrap_fetches(raw, self.enclose())
 
     def _record_writes(self) -> None:
         while self._detectors:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 import sys
 from collections.abc import Callable
-from typing import Any, cast
+from typing import Any
 
 from sqlalchemy.engine import Connection, CursorResult
 
@@ -24,13 +24,13 @@ _ENGINE_GLOBALS = vars(sys.modules[Connection.__module__])
 _Wrapper = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
-def create_view(connection: Any, sender: Sender) -> Connection:
+def create_view(connection: Any, sender: Sender) -> Any:
     """Returns a connection whose statements belong to an inner transaction."""
     set_outer(connection, sender.settings.outer)
-    view = object.__new__(_derive_view_class(connection.__class__))
+    view: Any = object.__new__(_derive_view_class(connection.__class__))
     view.__dict__, view._gavel_sender, view._gavel_original = vars(connection), sender, connection
     sender.settings.kept.append(view)  # It may be a weak key that a listener needs at the block's commit.
-    return cast(Connection, view)
+    return view
 
 
 def set_outer(connection: Any, outer: Sender) -> None:
@@ -44,13 +44,16 @@ def get_original(bind: Any) -> Any:
     return getattr(bind, "_gavel_original", bind)
 
 
-def wrap_fetches(result: object, wrap: _Wrapper) -> None:
-    """The server runs a streamed query while the program fetches its rows."""
-    if isinstance(result, CursorResult) and result.cursor is not None:
-        streams_by_default = getattr(result.dialect, "server_side_cursors", False)
-        if result.context.execution_options.get("stream_results", streams_by_default):
-            cursor: Any = _WatchedCursor(result.cursor, wrap)
-            result.cursor = cursor
+def is_stream(result: object) -> bool:
+    """Reports whether the server runs the query while the program fetches its rows."""
+    if not isinstance(result, CursorResult) or result.cursor is None:
+        return False
+    streams_by_default = getattr(result.dialect, "server_side_cursors", False)
+    return bool(result.context.execution_options.get("stream_results", streams_by_default))
+
+
+def wrap_fetches(stream: Any, wrap: _Wrapper) -> None:
+    stream.cursor = _WatchedCursor(stream.cursor, wrap)
 
 
 class _WatchedCursor:
@@ -75,7 +78,8 @@ def _derive_sending_class(base: Any) -> Any:
         def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
             sender = connection._gavel_sender
             result = sender.call(getattr(base, name), connection, *args, **kwargs)
-            wrap_fetches(result, lambda fetch: functools.partial(_fetch_rows, sender, fetch))
+            if is_stream(result):
+                wrap_fetches(result, lambda fetch: functools.partial(_fetch_rows, sender, fetch))
             return result
 
         return method
