@@ -32,9 +32,10 @@ func TestEveryFigureIsReported(t *testing.T) {
 			"| default | READ COMMITTED | REPEATABLE READ | STRICT | SERIALIZABLE |",
 			"| at one database | 32 | **", "| coordinator process | 1 | **",
 			"| coordinator process | 32 | **", "| embedded coordinator | 32 | **"}},
-		"overhead": {"./overhead -workers overhead -only Django|Spring", []string{
+		"overhead": {"./overhead -workers overhead -only Django|Spring|psycopg2", []string{
 			"| Django | **", "| Django, held cursor | **", "| Django on psycopg2 | **",
-			"| Spring with JPA | **", "| Spring with JPA, against Narayana | **"}},
+			"| SQLAlchemy on psycopg2 | **", "| Spring with JPA | **",
+			"| Spring with JPA, against Narayana | **"}},
 		"etcd": {"./shared " + faults + "-duration 50ms -takeovers 1 -records 1000", []string{
 			"| records forced", "| p50 of a transfer", "| kill -9 of", "owner hangs",
 			"with 1,000 records", "a log in etcd 3."}},

@@ -41,6 +41,7 @@ var frameworks = []framework{
 	{"Django on psycopg2", "python django psycopg2", false},
 	{"SQLAlchemy", "python sqlalchemy", false},
 	{"SQLAlchemy, two binds", "python sqlalchemy-binds", false},
+	{"SQLAlchemy on psycopg2", "python sqlalchemy psycopg2", false},
 	{spring, "spring/run", false},
 	{"MariaDB, Django on mysqlclient", "python django mysqldb", true},
 	{"MariaDB, Django on PyMySQL", "python django pymysql", true},

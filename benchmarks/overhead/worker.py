@@ -1,7 +1,7 @@
 """Runs transactions at one of two configured databases.
 
 worker.py django|django-cursor [psycopg2|mysqldb|pymysql] own|gavel
-worker.py sqlalchemy|sqlalchemy-binds [mysqldb|pymysql] own|gavel
+worker.py sqlalchemy|sqlalchemy-binds [psycopg2|mysqldb|pymysql] own|gavel
 """
 
 from __future__ import annotations
@@ -89,7 +89,8 @@ def start_sqlalchemy(uses_gavel: bool, has_binds: bool) -> tuple[Workload, int]:
     class OtherBase(orm.DeclarativeBase):
         pass
 
-    dialects = {"postgres": "postgresql+psycopg", "mysql": f"mysql+{DRIVER}"}
+    postgres_driver = "psycopg2" if DRIVER == "psycopg2" else "psycopg"
+    dialects = {"postgres": f"postgresql+{postgres_driver}", "mysql": f"mysql+{DRIVER}"}
     a, b = (sa.create_engine(url.set(drivername=dialects[url.drivername])) for url in map(sa.make_url, URLS.values()))
     options: dict[str, Any] = {"binds": {Base: a, OtherBase: b}} if has_binds else {"bind": a}
     if uses_gavel:

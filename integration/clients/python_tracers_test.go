@@ -91,7 +91,8 @@ func (p *pythonTraces) checkAndClear(t *testing.T, tracer string, l *library) {
 	if !regexp.MustCompile(want).MatchString(p.bodies.String()) {
 		t.Errorf("%d bytes of traces lack %q", p.bodies.Len(), want)
 	}
-	own := regexp.MustCompile(`PREPARE TRANSACTION|gavel\.branch|WITH HOLD|pg_foreign_data_wrapper`)
+	own := regexp.MustCompile(`PREPARE TRANSACTION|gavel\.(branch|ordinary)|WITH HOLD|` +
+		`pg_foreign_data_wrapper`)
 	if found := own.FindString(p.bodies.String()); found != "" {
 		t.Errorf("the traces have a statement of gavel with %q", found)
 	}

@@ -1,40 +1,39 @@
-"""A connection of psycopg2 that gavel can guard completely.
+"""A connection of psycopg2 whose calls and cursors gavel guards.
 
 connection = psycopg2.connect(dsn, connection_factory=gavel.psycopg2.Connection)
 """
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from psycopg2 import extensions
 
-from ._libraries.psycopg2 import GuardedConnection, call_guarded, guard_cursors
-from ._postgres.guard import Kind, note_hidden_reads
+from ._libraries.psycopg2_connection import GuardedConnection
 
 __all__ = ["Connection"]
 
 
-class Connection(extensions.connection, GuardedConnection):
-    """Works as a plain connection. Its commit(), rollback() and cursors of any class pass the guard."""
+class Connection(GuardedConnection, extensions.connection):
+    """Works as a plain connection. Its commit(), rollback() and cursors of any class pass the guard.
+
+    A cursor from a constructor, as in DictCursor(connection), bypasses this class.
+    """
+
+    _gavel_is_strict = True
 
     def cursor(self, name: Any = None, cursor_factory: Any = None, *args: Any, **kwargs: Any) -> Any:
-        default: Any = self.cursor_factory
-        base = cursor_factory or default or extensions.cursor
-        if not isinstance(base, type):
-            raise TypeError(f"cursor_factory must be a class (got {base!r})")
-        return super().cursor(name, guard_cursors(base), *args, **kwargs)
+        """Raises TypeError unless the factory is a class."""
+        return super().cursor(name, cursor_factory, *args, **kwargs)
 
     def lobject(self, *args: Any, **kwargs: Any) -> Any:
-        note_hidden_reads(self)
-        return call_guarded(self, partial(super().lobject, *args, **kwargs))
+        """Is refused wherever a statement would be."""
+        return super().lobject(*args, **kwargs)
 
     def commit(self) -> None:
-        call_guarded(self, super().commit, Kind.COMMIT)
+        """Within a transaction of gavel, it commits nothing and raises Aborted."""
+        super().commit()
 
     def rollback(self) -> None:
-        if self.closed or self.get_transaction_status() == extensions.TRANSACTION_STATUS_IDLE:
-            super().rollback()
-        else:
-            call_guarded(self, super().rollback, Kind.ROLLBACK)
+        """Within a transaction of gavel, it makes the transaction fail."""
+        super().rollback()

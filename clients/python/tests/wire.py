@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 import socketserver
 import threading
@@ -46,6 +47,7 @@ class Wire(socketserver.ThreadingTCPServer):
     def take_words(self) -> str:
         """Returns the first word of each statement since the last call. A comma separates the messages."""
         texts, self._texts = self._texts, []
+        texts = [re.sub(r"/\*.*?\*/", "", text) for text in texts]  # A tracer may add comments.
         return ", ".join(" ".join(part.split()[0] for part in text.split(";") if part.strip()) for text in texts)
 
     def finish_request(self, request: object, client_address: object) -> None:

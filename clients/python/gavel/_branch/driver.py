@@ -37,6 +37,8 @@ class Driver(abc.ABC):
     asynchronous = False
     #: Whether the program can send statements that the guard does not see.
     allows_hidden_calls = False
+    #: Whether the constructor of a cursor bypasses gavel. The driver then detects such a cursor's calls afterwards.
+    has_hidden_cursors = False
     #: Whether a transaction block of the library encloses the join.
     is_enclosed = False
     #: Whether that block is known to have a savepoint, which it could not release after a commit.
@@ -94,6 +96,18 @@ class Driver(abc.ABC):
         After False, an ordinary transaction gets its guard before the program gets such a handle.
         """
         return self.allows_hidden_calls
+
+    def has_library_transaction(self) -> bool:
+        """With `has_hidden_cursors`: reports whether the library has sent BEGIN, and knows of no end."""
+        raise NotImplementedError
+
+    def suspend_autocommit(self) -> None:
+        """With `has_hidden_cursors`: makes a statement in autocommit mode begin a transaction. It sends nothing."""
+        raise NotImplementedError
+
+    def resume_autocommit(self) -> None:
+        """Reverses `suspend_autocommit`, and rolls back such a transaction."""
+        raise NotImplementedError
 
     def is_returned(self) -> bool:
         """Reports whether the connection went back to its pool since it has joined."""

@@ -14,6 +14,7 @@ from .._mysql.driver import MysqlDriver
 from .._postgres import writes
 from .._postgres.branch import PostgresBranch
 from .._postgres.driver import PostgresDriver
+from .._postgres.flagged import FlaggedBranch
 from .._postgres.guard import is_stray_commit
 from .._postgres.message import insert_message
 from .._postgres.ordinary import UnguardedBranch
@@ -30,6 +31,8 @@ TEXTS = Texts(Statements, insert_message, is_stray_commit)
 
 
 def create_ordinary_branch(scope: Scope, resource: str, driver: Any, *more: Any) -> OrdinaryBranch:
+    if driver.has_hidden_cursors:
+        return FlaggedBranch(scope, resource, driver, *more)
     create = mysql_ordinary.UnguardedBranch if isinstance(driver, MysqlDriver) else UnguardedBranch
     return create(scope, resource, driver, *more)
 

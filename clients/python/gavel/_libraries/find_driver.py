@@ -56,6 +56,13 @@ def watch_new_connection(target: Any) -> None:
         watch_pgconn(connection)
 
 
+def get_psycopg2_factory() -> type:
+    """Returns a `connection_factory` that has the effect of `watch_new_connection`."""
+    from .psycopg2_connection import GuardedConnection
+
+    return GuardedConnection
+
+
 def find_driver(target: Any) -> Driver:
     """Returns the driver of a connection, which may be inside a wrapper."""
     connection = unwrap(target)

@@ -1,15 +1,14 @@
 """psycopg2. Its connection is a type of C whose methods cannot be replaced, so the guard is in the cursors.
 
 The guard of a plain connection sees neither commit() and rollback(), nor cursors that were made before the first join
-or with a `cursor_factory` argument. gavel.psycopg2.Connection has no such gaps.
+or with a `cursor_factory` argument. On a GuardedConnection, only a cursor from a constructor bypasses the guard.
 """
 
 from __future__ import annotations
 
 import contextlib
-import functools
 import weakref
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
 from typing import Any
 
@@ -20,13 +19,13 @@ from .._branch.driver import Status, shut_down
 from .._errors import Aborted
 from .._postgres.branch_sql import AWAIT_STANDBY, CLOSE_GUARD
 from .._postgres.driver import NotReplicatedError, PostgresDriver, PrepareRequest, PrepareResult, Row
-from .._postgres.guard import Kind, intercept, note_hidden_reads
-from .._postgres.opening import Lead, list_executions, read_lead
 from .._postgres.plans import PlanCache
 from .._postgres.prepare_message import READ_RESULT, parse_result, send_with_check
 from .._tasks import pause, run_blocking, run_in_thread
 from .._threads import has_greenlets
 from .compatibility import require_version
+from .psycopg2_connection import GuardedConnection, set_autocommit
+from .psycopg2_cursors import get_library_status, guard_cursors, has_mark, set_mark
 
 _LEVELS = {
     extensions.ISOLATION_LEVEL_READ_UNCOMMITTED: "READ UNCOMMITTED",
@@ -41,8 +40,8 @@ _SEND_SEPARATOR = f"DO $$BEGIN RAISE INFO '{_SEPARATOR}'; END$$"
 # The library keeps this many notices in a list.
 _MAX_NOTICES = 50
 
-# libpq keeps the text of a connection's last error until its next call. That is the only trace of a hidden SET.
-_MARK = "gavel's mark"
+# Indexing is much faster than calling the enum.
+_STATUSES = tuple(Status)
 
 _plans: weakref.WeakKeyDictionary[object, PlanCache] = weakref.WeakKeyDictionary()
 
@@ -51,57 +50,77 @@ def _drop_logs(notices: list[str]) -> list[str]:
     return [text for text in notices if not text.startswith(("LOG:", "DEBUG:"))]
 
 
-def _set_mark(connection: Any) -> None:
-    """Causes an error within libpq. Nothing is sent."""
-    with contextlib.suppress(Error):
-        extensions.encrypt_password("", "", connection, _MARK)
-
-
-def _has_mark(connection: Any) -> bool:
-    return _MARK in (connection.info.error_message or "")
-
-
-class GuardedConnection:
-    """Marks gavel.psycopg2.Connection."""
-
-
 class Psycopg2Driver(PostgresDriver):
-    has_hidden_fetches = True
+    has_hidden_fetches = has_hidden_cursors = True
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
-        require_version("psycopg2", psycopg2.__version__.split()[0], "2.8")  # type: ignore[attr-defined]
+        version: str = psycopg2.__version__.split()[0]  # type: ignore[attr-defined]
+        require_version("psycopg2", version, "2.8")
         if connection.async_:
             raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
         self._connection = connection
         self._plans = _plans.get(connection) or _plans.setdefault(connection, PlanCache())
-        self.allows_hidden_calls = not isinstance(connection, GuardedConnection)
-        # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
-        self._sealed = False
+        is_guarded = isinstance(connection, GuardedConnection)
+        self.allows_hidden_calls = not (is_guarded and connection._gavel_is_strict)
+        # Version 2.8 cannot suspend autocommit.
+        self._can_be_ordinary = is_guarded and not version.startswith("2.8")
+        self._cursor_class: type | None = None
+        self._is_suspended = False
+        #: Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
+        self.has_seal = False
         self.renew()
 
     def renew(self) -> None:
         connection = self._connection
         self._read_only: bool | None = connection.readonly
-        with connection.cursor() as cursor:
+        if self._cursor_class is None or connection.cursor_factory is not self._cursor_class:
             # The class of the connection may have a default other than its cursor_factory.
-            base: type = type(cursor)
-        connection.cursor_factory = guard_cursors(base)
+            is_guarded = isinstance(connection, GuardedConnection) and self.allows_hidden_calls
+            with extensions.connection.cursor(connection) if is_guarded else connection.cursor() as cursor:
+                connection.cursor_factory = self._cursor_class = guard_cursors(type(cursor), True)
 
     def is_autocommit(self) -> bool:
         return bool(self._connection.autocommit)
 
     def set_idle_autocommit(self, is_on: bool) -> None:
-        self._connection.autocommit = is_on
+        set_autocommit(self._connection, is_on)
 
     def needs_guard_from_begin(self) -> bool:
-        return True  # A cursor's constructor, as in DictCursor(connection), calls no method of the connection.
+        return not self._can_be_ordinary or self._connection._gavel_has_lent_handle
+
+    def has_library_transaction(self) -> bool:
+        return get_library_status(self._connection) == extensions.STATUS_BEGIN
+
+    def suspend_autocommit(self) -> None:
+        """Within `with connection`, the library begins a transaction in autocommit mode too."""
+        try:
+            self._is_suspended = True
+            extensions.connection.__enter__(self._connection)
+        except Error:  # The connection is closed, or the program has entered it.
+            self._is_suspended = False
+
+    def resume_autocommit(self) -> None:
+        if self._is_suspended:
+            try:
+                extensions.connection.__exit__(self._connection, Error, None, None)
+            except Error:  # The server rolls back, and the next use reports the loss.
+                self._connection.close()
+            self._is_suspended = False
+
+    def seal(self) -> None:
+        """Follows a call that has ended the branch. `begin` cannot seal a transaction that is open already."""
+        connection = self._connection
+        if not connection.autocommit:
+            if not self.has_seal:
+                self._read_only = connection.readonly
+            connection.readonly = self.has_seal = True
 
     def blocks_greenlets(self) -> bool:
         return has_greenlets() and extensions.get_wait_callback() is None
 
     def status(self) -> Status:
-        return Status.CLOSED if self._connection.closed else Status(self._connection.get_transaction_status())
+        return Status.CLOSED if self._connection.closed else _STATUSES[self._connection.get_transaction_status()]
 
     async def begin(self) -> list[str]:
         connection = self._connection
@@ -114,7 +133,7 @@ class Psycopg2Driver(PostgresDriver):
         setting = connection.get_parameter_status
         default = "on" in (setting("default_transaction_read_only"), setting("in_hot_standby"))
         read_only = default if self._read_only is None else self._read_only
-        connection.readonly = self._sealed = True
+        connection.readonly = self.has_seal = True
         return [f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}"]
 
     async def execute(self, statements: Sequence[str]) -> str:
@@ -134,7 +153,7 @@ class Psycopg2Driver(PostgresDriver):
         return await self._plans.open_branch(self, statements, super().set_guard)
 
     async def undo_begin(self) -> None:
-        if self._connection.status == extensions.STATUS_READY:
+        if get_library_status(self._connection) == extensions.STATUS_READY:
             await super().undo_begin()
         else:  # The library must send its BEGIN again.
             extensions.connection.rollback(self._connection)
@@ -167,7 +186,9 @@ class Psycopg2Driver(PostgresDriver):
 
     async def _send_commit(self, statements: Sequence[str]) -> list[str]:
         """Returns the notices of the message that has the COMMIT."""
-        if self._connection.status == extensions.STATUS_READY:  # The library has not begun this transaction.
+        if (
+            get_library_status(self._connection) == extensions.STATUS_READY
+        ):  # The library has not begun this transaction.
             with self._record_notices() as notices:
                 await self.execute([*statements, "COMMIT"])
         else:
@@ -221,7 +242,7 @@ class Psycopg2Driver(PostgresDriver):
 
     async def reset(self) -> None:
         connection = self._connection
-        if connection.status == extensions.STATUS_READY:
+        if get_library_status(connection) == extensions.STATUS_READY:
             if self.status() is not Status.IDLE:
                 await self.execute(["ROLLBACK"])
         else:
@@ -230,8 +251,8 @@ class Psycopg2Driver(PostgresDriver):
             if self.status() is Status.IDLE:
                 await self.execute(["BEGIN"])
             connection.rollback()
-        if self._sealed:
-            connection.readonly, self._sealed = self._read_only, False
+        if self.has_seal:
+            connection.readonly, self.has_seal = self._read_only, False
 
     def native_error(self, aborted: Aborted) -> Exception:
         from psycopg2 import errors  # Versions that are too old lack the module.
@@ -257,86 +278,21 @@ class Psycopg2Driver(PostgresDriver):
         self._connection.close()
 
     def watch_hidden_calls(self) -> None:
-        if self.allows_hidden_calls:
-            _set_mark(self._connection)
+        set_mark(self._connection)
 
     def has_hidden_calls(self) -> bool:
-        return self.allows_hidden_calls and not _has_mark(self._connection)
+        return not has_mark(self._connection)
 
     def is_running_unguarded(self) -> bool:
         return self.status() is Status.ACTIVE
 
     async def is_sealed(self) -> bool:
-        return self._sealed and not self.may_lose_cursor and await self.fetch(["SHOW transaction_read_only"]) == ["on"]
+        return self.has_seal and not self.may_lose_cursor and await self.fetch(["SHOW transaction_read_only"]) == ["on"]
 
     def proves_rollback(self) -> bool:
         # The library knows of the end, so it was rollback(), or a commit() that the guard's cursor made fail.
-        return self._sealed and not self.may_lose_cursor and self._connection.status == extensions.STATUS_READY
-
-
-def call_guarded(
-    connection: Any,
-    call: Callable[[], Any],
-    kind: Kind = Kind.STATEMENT,
-    *,
-    lead: Callable[[], Lead] = Lead,
-    cursor: Any = None,
-) -> Any:
-    """Makes a call of the library under the guard."""
-
-    async def send() -> Any:
-        return call()
-
-    return run_blocking(
-        intercept(connection, send, kind, lead=lead, read_tag=lambda _: getattr(cursor, "statusmessage", None))
-    )
-
-
-def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lead:
-    query = args[0] if args else kwargs.get("query", kwargs.get("sql"))
-    parameters = args[1] if args[1:] else kwargs.get("vars", kwargs.get("vars_list"))
-    if method == "callproc" and str(query).lower().endswith("set_config"):
-        return Lead("SELECT set_config($1, $2, $3)", executions=[parameters])
-    if method not in ("execute", "executemany", "copy_expert") or not query:
-        return Lead()
-
-    def render(params: Any) -> str:
-        return str(cursor.mogrify(query, params).decode(extensions.encodings[cursor.connection.encoding], "replace"))
-
-    lead = read_lead(render(None), has_placeholders=method == "executemany")
-    if method == "execute" and lead.statements:
-        return read_lead(render(parameters))
-    lead.executions = list_executions(parameters, is_batch=method == "executemany")
-    return lead
-
-
-class _GuardedCursor:
-    """Marks the classes that `guard_cursors` makes."""
-
-
-@functools.lru_cache(maxsize=256)
-def guard_cursors(base: type) -> type:
-    """Returns a subclass of a cursor class, whose statements pass the guard."""
-    if issubclass(base, _GuardedCursor):
-        return base
-
-    def guard(name: str) -> Callable[..., Any]:
-        def method(self: Any, *args: Any, **kwargs: Any) -> Any:
-            if self.name:
-                note_hidden_reads(self.connection)
-            call = functools.partial(getattr(base, name), self, *args, **kwargs)
-            lead = functools.partial(_read_lead, self, name, args, kwargs)
-            return call_guarded(self.connection, call, lead=lead, cursor=self)
-
-        return method
-
-    def mogrify(self: Any, *args: Any, **kwargs: Any) -> Any:
-        had_mark = _has_mark(self.connection)
-        try:
-            return base.mogrify(self, *args, **kwargs)  # type: ignore[attr-defined]
-        finally:
-            if had_mark:
-                _set_mark(self.connection)  # Quoting removes it.
-
-    names = ("execute", "executemany", "callproc", "copy_from", "copy_to", "copy_expert")
-    return type(base.__name__, (base, _GuardedCursor), {"mogrify": mogrify, **{name: guard(name) for name in names}})
+        return (
+            self.has_seal
+            and not self.may_lose_cursor
+            and get_library_status(self._connection) == extensions.STATUS_READY
+        )

@@ -132,6 +132,7 @@ class PostgresBranch(Guard):
         assert isinstance(ordinary, UnguardedBranch)
         self.statements, self.has_written = Statements(self.scope, enlistment), ordinary.has_written
         try:
+            ordinary.check_hidden_calls()
             if not ordinary.has_begun and driver.status() is Status.IDLE:
                 driver.renew()
                 await self.begin(enlistment, [])
@@ -145,6 +146,8 @@ class PostgresBranch(Guard):
             if ordinary.has_early_guard:
                 await self.run_internal(self._close_early_guard)
             await self.run_internal(self._guard_unless_failed)
+            if not ordinary.has_hidden_calls:
+                driver.watch_hidden_calls()
         except BaseException as error:
             self.scope.fail(f"its guard could not be set: {error!r}", resource=self.resource, cause=error)
             if not isinstance(error, Exception):
@@ -237,7 +240,7 @@ class PostgresBranch(Guard):
 
     async def before_opening_text(self, opening: Opening, lead: Lead) -> None:
         if self.driver.has_hidden_calls():
-            await self._check_hidden_calls(opening)
+            await (self._check_hidden_calls if self.driver.allows_hidden_calls else self._keep_hidden_writes)(opening)
         strict = opening.cut_at_passive(lead)
         if strict is not lead and lead.assigns_number and (lead.sets_serializable or await self._is_serializable()):
             # Before the snapshot, this lock would be refused.
@@ -295,6 +298,10 @@ class PostgresBranch(Guard):
     async def _restore_marker(self) -> None:
         """Without its marker, only the start time distinguishes the branch from a transaction that has replaced it."""
         self.lacks_marker = True
+        if not self._start_time and isinstance(self._ordinary, UnguardedBranch):  # It may have been adopted as failed.
+            self._ordinary.check_hidden_calls()
+            if self.scope.hazard:
+                raise self.scope.error()
         marker, start_time = await self.driver.fetch([_READ_MARKER_AND_START])
         if self._start_time not in ("", start_time):
             self.note_end(proven=False)
@@ -415,6 +422,11 @@ class PostgresBranch(Guard):
             self.opening = None  # They have had a query.
         warn_once(_EARLY_SNAPSHOT)
 
+    async def _keep_hidden_writes(self, opening: Opening) -> None:
+        """A restart would undo the writes of a hidden cursor. The guard's cursor has taken the snapshot already."""
+        if opening.can_restart and self.has_cursor and self.driver.status() is Status.OPEN:
+            opening.can_restart = await self.driver.fetch([sql.READ_XID]) == [""]
+
     def _report_late_lock(self, *, follows_passive: bool) -> None:
         """Earlier versions have accepted each lock after a passive statement, so that lock only gets a warning."""
         if not follows_passive:
@@ -444,10 +456,10 @@ class PostgresBranch(Guard):
             await self.settings.apply_latest()
         if self.is_enclosed:
             return
-        if (opening := self.opening) and self.driver.has_hidden_calls():
+        if (opening := self.opening) and self.driver.allows_hidden_calls and self.driver.has_hidden_calls():
             await self.run_internal(lambda: self._check_hidden_calls(opening))
         # CHECK compares the marker too, but its error would destroy the proof that a hidden call has only rolled back.
-        if self.statements.read_only or self.driver.allows_hidden_calls:
+        if self.statements.read_only or self.driver.allows_hidden_calls or self._may_have_lost_marker():
             await self._check_marker()
         if self.statements.read_only:
             if self.is_promoted and await self.run_internal(lambda: self.driver.fetch([sql.READ_XID])) != [""]:
@@ -631,8 +643,16 @@ class PostgresBranch(Guard):
                 log.debug("the branch at %s is not as it was: %r", self.resource, error)
         await self.run_internal(self.driver.reset)
 
+    def _may_have_lost_marker(self) -> bool:
+        """Reports whether a hidden cursor may have rolled back to a savepoint from before the adoption."""
+        return self.may_lose_marker and self.driver.has_hidden_cursors
+
     async def _check_marker(self) -> None:
         """Raises if the open transaction is not the one that `begin` has marked."""
+        if self._may_have_lost_marker():
+            await self.run_internal(self.restore_cursor)
+            if not self.lacks_marker:
+                return
         if await self.run_internal(lambda: self.driver.fetch([sql.READ_MARKER])) != [self.statements.marker]:
             self.note_end(proven=await self.run_internal(self.driver.is_sealed))
             raise self.scope.error()

@@ -40,6 +40,8 @@ class UnguardedBranch(OrdinaryBranch):
     has_queried = False
     has_written = False
     may_have_savepoint = False
+    #: The program may have run statements that the branch has not seen.
+    has_hidden_calls = False
     #: The driver has declared the guard's cursor at a time when it could not wait for the adoption.
     has_early_guard = False
     #: The statements before the first query, if there were any.
@@ -61,7 +63,7 @@ class UnguardedBranch(OrdinaryBranch):
         if not lead.text or lead.ends_transaction:
             return False
         # The guard takes the snapshot. Before the first query, a Branch must be able to begin again.
-        if not self.has_queried and (lead.locks or lead.sets_mode or not lead.is_literal):
+        if not (self.has_queried or self.has_hidden_calls) and (lead.locks or lead.sets_mode or not lead.is_literal):
             return False
         self.has_queried |= lead.has_query
         self.may_have_savepoint |= _SAVEPOINT.search(lead.text) is not None
@@ -89,6 +91,9 @@ class UnguardedBranch(OrdinaryBranch):
     def is_intact(self) -> bool:
         has_failed = self.scope.last_sqlstate and self.scope.database_errors.is_unrecovered(self.resource)
         return not (has_failed or self.running_calls) and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
+
+    def check_hidden_calls(self) -> None:
+        """Updates the fields, and records a hazard if a hidden call has replaced the transaction."""
 
     async def commit(self) -> None:
         try:

@@ -35,7 +35,7 @@ class WriteDetector:
         branch, driver, scope = self._branch, self._branch.driver, self._branch.scope
         if not scope.open or scope.has_failed() or driver.status() is not Status.OPEN:
             return True
-        if branch.opening and branch.opening.has_only_leads and not driver.has_hidden_calls():
+        if branch.opening and branch.opening.has_only_leads and not self._has_hidden_calls():
             branch.before_query = self._read_baseline
             return False  # The query would take the snapshot too early.
         branch.before_query = None
@@ -53,8 +53,11 @@ class WriteDetector:
 
     async def _read_baseline(self) -> None:
         """The counts include a leading LOCK TABLE, and the rows of the session's recent transactions."""
-        if not self._branch.driver.has_hidden_calls():  # A hidden call may already have written.
+        if not self._has_hidden_calls():  # A hidden call may already have written.
             await self._update_counts()
+
+    def _has_hidden_calls(self) -> bool:
+        return self._branch.driver.allows_hidden_calls and self._branch.driver.has_hidden_calls()
 
     async def _update_counts(self) -> bool:
         """Reports whether the counts show a write."""

@@ -82,6 +82,9 @@ class OrdinaryBlock(OrdinaryTransaction):
         #: Is `EngineAdapter.blocks`.
         self.blocks: list[Any] = []
         self._inner_blocks: list[_InnerBlock] = []
+        # Dormant databases with their drivers. From the first cursor on, their autocommit is suspended.
+        self._with_hidden_cursors: list[tuple[Any, Driver]] = []
+        self._suspended: list[tuple[Any, Driver]] = []
 
     def __enter__(self) -> None:
         database = self._database
@@ -101,6 +104,8 @@ class OrdinaryBlock(OrdinaryTransaction):
             for other in self._dormant:
                 if other.connection is not None:
                     unjoined_checks[other.gavel_driver.key] = functools.partial(self._refuse_driver_call, other)
+                    if other.gavel_driver.has_hidden_cursors:
+                        self._with_hidden_cursors.append((other, other.gavel_driver))
                 other.gavel_ordinary, other.__class__ = self, _derive_dormant_class(other.__class__)
             self.scope.adopt = self.adopt
             self.scope.enter()
@@ -113,9 +118,13 @@ class OrdinaryBlock(OrdinaryTransaction):
     ) -> None:
         database = self._database
         commits = kind is None and not database.needs_rollback
-        is_simple = not (database.savepoint_ids or isinstance(error, Error) or self._has_unseen_work())
         callbacks, is_adopted = database.run_on_commit, not self.scope.is_ordinary
         try:
+            if self._suspended:
+                self._resume_dormant()
+            elif self.branch is None:
+                self._claim_hidden_work()
+            is_simple = not (database.savepoint_ids or isinstance(error, Error) or self._has_unseen_work())
             if not (is_simple and self.try_close(commits=commits)):
                 is_adopted = True
                 self._exit_adopted(kind, error, trace)
@@ -139,14 +148,14 @@ class OrdinaryBlock(OrdinaryTransaction):
         """Reports whether a statement at the block's database can run without an adoption."""
         if self.branch is None:
             with self.mutex:
+                if self._driver.has_hidden_cursors and self._claim_hidden_work():
+                    return self.scope.is_ordinary
                 if not self.scope.is_ordinary or self._has_unseen_work() or self._driver.needs_guard_from_begin():
                     return False
                 database = self._database
                 if database.needs_rollback:
                     database.validate_no_broken_transaction()
-                self.branch = create_ordinary_branch(
-                    self.scope, get_resource(database), self._driver, self.mutex, self._adopt
-                )
+                self._create_branch()
                 for name in filter(None, database.savepoint_ids):
                     database._savepoint(name)
         return self.scope.is_ordinary
@@ -154,6 +163,7 @@ class OrdinaryBlock(OrdinaryTransaction):
     def enter_inner(self, block: Any) -> bool:
         """Opens an inner block at the block's database, unless that needs an adoption."""
         with self.mutex:
+            self._claim_hidden_work()
             if not self.scope.is_ordinary:
                 return False
             self._call_locally(self._methods.enter, block)
@@ -166,6 +176,9 @@ class OrdinaryBlock(OrdinaryTransaction):
 
     def exit_inner(self, *details: Any) -> None:
         with self.mutex:
+            self._claim_hidden_work()
+            if self._inner_blocks[-1].has_earlier_work and (details[0] or self._database.needs_rollback):
+                fail_as_unjoined(self.scope, get_resource(self._database))
             if not self.scope.is_ordinary:
                 self.adopt()
             inner = self._inner_blocks.pop()
@@ -187,6 +200,7 @@ class OrdinaryBlock(OrdinaryTransaction):
             try:
                 self._is_adopting = True
                 if self._adopted is None:
+                    self._claim_hidden_work()
                     self._adopt_first_database()
                 if database.gavel_ordinary is self and database is connections[database.alias]:
                     self._unmark_databases()
@@ -204,6 +218,44 @@ class OrdinaryBlock(OrdinaryTransaction):
 
     async def _adopt(self) -> None:
         self.adopt()
+
+    def _create_branch(self) -> None:
+        self.branch = create_ordinary_branch(
+            self.scope, get_resource(self._database), self._driver, self.mutex, self._adopt
+        )
+        # At a dormant database, a hidden cursor would commit each statement.
+        for other, driver in self._with_hidden_cursors:
+            self._suspended.append((other, driver))
+            driver.suspend_autocommit()
+
+    def _claim_hidden_work(self) -> bool:
+        """Creates the branch if a hidden cursor has begun the transaction. Reports whether it has done so."""
+        database, driver = self._database, self._driver
+        if self.branch or not (driver.has_hidden_cursors and self.scope.is_ordinary):
+            return False
+        if not driver.has_library_transaction():
+            return False
+        self._create_branch()
+        for inner in self._inner_blocks:
+            inner.has_earlier_work = inner.savepoint is not None
+        for name in filter(None, database.savepoint_ids):
+            if database.needs_rollback or driver.status() is not Status.OPEN:
+                fail_as_unjoined(self.scope, get_resource(database))
+                break
+            database._savepoint(name)
+        if driver.needs_guard_from_begin():
+            self.scope.is_ordinary = False
+        return True
+
+    def _resume_dormant(self) -> None:
+        while self._suspended:
+            other, driver = self._suspended[-1]
+            if driver.has_library_transaction():
+                if driver.status() is Status.IDLE:
+                    self.scope.note_hazard(get_resource(other))
+                fail_as_unjoined(self.scope, get_resource(other))
+            driver.resume_autocommit()
+            self._suspended.pop()  # A signal handler can raise at any point.
 
     def _adopt_first_database(self) -> None:
         settings = self.client.transaction(timeout=self._timeout)
@@ -253,6 +305,8 @@ class OrdinaryBlock(OrdinaryTransaction):
         raise fail_as_unjoined(self.scope, get_resource(database))
 
     def _unmark_databases(self) -> None:
+        if self._suspended:
+            self._resume_dormant()
         for other in self._dormant:
             object.__setattr__(other, "__class__", getattr(type(other), "gavel_base", type(other)))
             other.gavel_ordinary = None
@@ -273,6 +327,8 @@ class _InnerBlock:
     def __init__(self, outer: OrdinaryBlock, savepoint: str | None) -> None:
         self._outer, self.savepoint = outer, savepoint
         self.adopted: Savepoints | None = None
+        #: A hidden cursor has worked within the block before its savepoint was sent.
+        self.has_earlier_work = False
 
     def adopt(self, adapter: EngineAdapter) -> None:
         self.adopted = Savepoints(adapter.scope, savepoint=self.savepoint is not None)

@@ -52,7 +52,7 @@ def start_opentelemetry(url: str) -> Tracer:
         spans = exporter.get_finished_spans()
         exporter.clear()
         with contextlib.closing(http.client.HTTPConnection(urlsplit(url).netloc)) as connection:
-            connection.request("POST", "/", "".join(span.to_json() for span in spans))
+            connection.request("POST", "/", ascii([(span.name, dict(span.attributes)) for span in spans]))
             connection.getresponse().read()
 
     return Tracer(provider.get_tracer("driver").start_as_current_span, flush)
@@ -73,11 +73,14 @@ def start_sentry(url: str) -> Tracer:
     return Tracer(sentry.start_span, lambda: sentry.flush(60))
 
 
+def start_tracer(name: str, url: str) -> Tracer:
+    for key in [key for key in os.environ if key.startswith(("DD_", "OTEL_", "SENTRY_"))]:
+        del os.environ[key]
+    return {"datadog": start_datadog, "opentelemetry": start_opentelemetry, "sentry": start_sentry}[name](url)
+
+
 def main() -> None:
-    for name in [name for name in os.environ if name.startswith(("DD_", "OTEL_", "SENTRY_"))]:
-        del os.environ[name]
-    start = {"datadog": start_datadog, "opentelemetry": start_opentelemetry, "sentry": start_sentry}[sys.argv.pop(1)]
-    tracer = start(sys.argv.pop(1))
+    tracer = start_tracer(sys.argv.pop(1), sys.argv.pop(1))
     from .program import Program  # A tracer must start before the libraries are imported.
 
     run = Program.run
@@ -93,4 +96,5 @@ def main() -> None:
         runpy.run_module("driver")
 
 
-main()
+if __name__ == "__main__":
+    main()

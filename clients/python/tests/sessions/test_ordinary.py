@@ -87,11 +87,9 @@ class Ordinary(Drivers):
             session.commit()
             session.get(Order, 1)
             session.close()
-        if self.driver == "psycopg2":
-            self.assertRegex(self.wire.take_words(), "^BEGIN, SET DECLARE SELECT, SET, ")
-            return
+        begin = "BEGIN, SET" if self.driver == "psycopg2" else "BEGIN,"
         self.assertEqual(
-            self.wire.take_words(), "BEGIN, SET, SAVEPOINT, INSERT, RELEASE, COMMIT, BEGIN, SELECT, ROLLBACK"
+            self.wire.take_words(), f"{begin} SET, SAVEPOINT, INSERT, RELEASE, COMMIT, {begin} SELECT, ROLLBACK"
         )
         line = r"DEBUG:gavel:transaction ended: id=none outcome={} duration_ms=\d+"
         self.assertRegex("\n".join(logs.output), f"{line.format('committed')}\n{line.format('rolled_back')}")
@@ -224,7 +222,7 @@ class Ordinary(Drivers):
         self.expect_guard(pgconn)
 
     def test_plain_psycopg2_has_its_guard_from_begin(self) -> None:
-        self.connect("psycopg2")
+        self.connect("psycopg2", connect_args={"connection_factory": psycopg2.extensions.connection})
         with self.engines[0].connect() as connection:
             raw = connection.connection.driver_connection
         for _ in range(2):
@@ -233,16 +231,6 @@ class Ordinary(Drivers):
                 self.assertRaises(psycopg2.Error, raw.commit)
                 add(session, Invoice)
             self.expect_rows(0, 0)
-
-    def test_cursor_from_a_constructor_cannot_commit_half(self) -> None:
-        self.connect("psycopg2", connect_args={"connection_factory": gavel.psycopg2.Connection})
-        with self.engines[0].connect() as connection:
-            cursor = psycopg2.extensions.cursor(connection.connection.driver_connection)
-        with self.assertRaises(gavel.Error), self.Session.begin() as session:
-            add(session, Order)
-            self.assertRaises(psycopg2.Error, cursor.execute, "COMMIT; BEGIN")
-            add(session, Invoice)
-        self.expect_rows(0, 0)
 
     def test_unseen_end_is_loud(self) -> None:
         self.connect("psycopg")

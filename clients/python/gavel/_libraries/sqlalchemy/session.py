@@ -234,7 +234,7 @@ class _Transaction(orm.SessionTransaction):
         if bind.dialect.name != "postgresql" and not was_delegate(source.client, source.resource):
             return None
         options = _merge_options(bind, session, given)
-        if source.allows_hidden_calls or options.get("isolation_level") == "AUTOCOMMIT":
+        if options.get("isolation_level") == "AUTOCOMMIT":
             return None
         shared.ordinary = OrdinarySession(source, session._gavel_timeout)
         try:

@@ -73,7 +73,6 @@ class OrdinarySession(OrdinaryTransaction):
             self._return_connection()
             raise
         if driver.needs_guard_from_begin():
-            self._source.allows_hidden_calls = driver.allows_hidden_calls
             self.adopt_from_library()
         connection.begin()
         return connection

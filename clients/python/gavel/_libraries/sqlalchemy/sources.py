@@ -19,7 +19,7 @@ from ..._core.source import Source, session_sources
 from ..._scope import Scope, current_scope, is_claimed, list_entered
 from ..branches import LocalSettings, Sender, track_settings
 from ..compatibility import require_version
-from ..find_driver import unwrap, watch_new_connection
+from ..find_driver import get_psycopg2_factory, unwrap, watch_new_connection
 from . import private_names
 from .adapters import (
     check_bind_type,
@@ -41,8 +41,6 @@ BEGUN_OUTSIDE = (
 
 
 class EngineSource(Source):
-    #: Is `Driver.allows_hidden_calls`, once a session has connected. Such transactions cannot stay ordinary.
-    allows_hidden_calls = False
     #: The local settings of the rollback fixture's connection.
     pinned_settings: LocalSettings | None = None
 
@@ -65,7 +63,9 @@ class EngineSource(Source):
         session_sources[id(self)] = self
         if type(self) is EngineSource:  # The variants of an engine share its dialect.
             if not hasattr(blocking.dialect, "_gavel_source"):
-                blocking.dialect.connect = functools.partial(_connect_watched, blocking.dialect.connect)
+                blocking.dialect.connect = functools.partial(
+                    _connect_watched, blocking.driver, blocking.dialect.connect
+                )
             blocking.dialect._gavel_source = self
 
     def has_unjoined_changes(self, scope: Scope) -> bool:
@@ -231,8 +231,10 @@ class SessionSource(EngineSource):
             await self._await_result(self.factory.remove())
 
 
-def _connect_watched(connect: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+def _connect_watched(driver: str, connect: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     """The pool's event "connect" would also report the connections that the program's `creator` has had."""
+    if driver == "psycopg2" and len(args) < 2 and kwargs.get("connection_factory") is None:
+        kwargs["connection_factory"] = get_psycopg2_factory()
     connection = connect(*args, **kwargs)
     watch_new_connection(getattr(connection, "driver_connection", connection))
     return connection

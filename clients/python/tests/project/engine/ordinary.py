@@ -12,15 +12,21 @@ from unittest import mock, skipIf
 from django.db import DataError, IntegrityError, OperationalError, connection, connections, transaction
 from django.test import TransactionTestCase
 from django.test.utils import CaptureQueriesContext
+from psycopg2 import extensions, extras
 from wire import Wire, trace_psycopg
 
 import gavel.django
+from gavel._libraries.find_driver import unwrap
 from gavel.django._registration import get_client
 
 from ..models import Invoice, Order, count_both, create_both
 from .live import query, reconfigure
 
-needs_psycopg3 = skipIf(os.environ.get("DRIVER") == "psycopg2", "psycopg2 always has its guard")
+IS_PSYCOPG2 = os.environ.get("DRIVER") == "psycopg2"
+needs_psycopg3 = skipIf(IS_PSYCOPG2, "it needs psycopg 3")
+#: On psycopg2, the message of the first statement starts with a SET LOCAL.
+BEGIN = "BEGIN, SET" if IS_PSYCOPG2 else "BEGIN,"
+INSERT = "INSERT INTO project_order DEFAULT VALUES"
 
 
 def call_in_thread(function: Callable[[], object]) -> None:
@@ -61,16 +67,13 @@ class TestOrdinary(TransactionTestCase):
         wire, callback = self.open_wire(), mock.Mock()
         with transaction.atomic():
             view()
-        if os.environ.get("DRIVER") == "psycopg2":
-            self.assertRegex(wire.take_words(), "^BEGIN,? [A-Z ]*DECLARE")
-            return
-        self.assertEqual(wire.take_words(), "BEGIN, SELECT, SAVEPOINT, INSERT, RELEASE, COMMIT")
+        self.assertEqual(wire.take_words(), f"{BEGIN} SELECT, SAVEPOINT, INSERT, RELEASE, COMMIT")
         self.assertTrue(connection.connection.autocommit)
         self.client.handler.make_view_atomic(view)()
         with self.assertRaises(KeyError), transaction.atomic():
             query("default", "select 1")
             raise KeyError
-        self.assertEqual(wire.take_words(), "BEGIN, SELECT, COMMIT, BEGIN, select, ROLLBACK")
+        self.assertEqual(wire.take_words(), f"{BEGIN} SELECT, COMMIT, {BEGIN} select, ROLLBACK")
         self.assertEqual(callback.call_count, 2)
 
     def expect_no_guard(self, wire: Wire) -> None:
@@ -78,13 +81,11 @@ class TestOrdinary(TransactionTestCase):
             held.execute("SELECT 1")
             closed.close()
             transaction.atomic(Order.objects.create)()
-        self.assertEqual(wire.take_words(), "SELECT, BEGIN, INSERT, COMMIT")
+        self.assertEqual(wire.take_words(), f"SELECT, {BEGIN} INSERT, COMMIT")
 
-    @needs_psycopg3
     def test_held_cursor_adds_no_statement(self) -> None:
         self.expect_no_guard(self.open_wire())
 
-    @needs_psycopg3
     def test_debug_cursor_adds_no_statement(self) -> None:
         wire = self.open_wire()
         with CaptureQueriesContext(connection) as queries:
@@ -243,3 +244,70 @@ class TestOrdinary(TransactionTestCase):
         wire.loses_commit = True
         self.assertIsInstance(run(lambda: transaction.on_commit(self.fail)), gavel.InDoubt)
         self.assertEqual(count_both(), (2, 0))
+
+
+@skipIf(not IS_PSYCOPG2, "only psycopg2 has such cursors")
+class TestHiddenCursor(TransactionTestCase):
+    databases = frozenset({"default", "billing"})
+
+    def setUp(self) -> None:
+        count_both()
+        self.raw, self.other = (unwrap(connections[alias].connection) for alias in ("default", "billing"))
+
+    def hide(self, statement: str, raw: Any = None) -> None:
+        cursor: Any = extras.DictCursor(raw or self.raw)
+        cursor.execute(statement)
+
+    def test_first_write_belongs_to_the_block(self) -> None:
+        steps: list[Callable[[], object]] = [bool, Order.objects.count, Invoice.objects.count]
+        for done, (step, depth) in enumerate(itertools.product(steps, (1, 2)), 1):
+            for fails in True, False:
+                with contextlib.suppress(KeyError), transaction.atomic():
+                    with transaction.atomic() if depth == 2 else contextlib.nullcontext():
+                        self.hide(INSERT)
+                        step()
+                    if fails:
+                        raise KeyError
+            self.assertEqual(count_both(), (done, 0))
+
+    def test_inner_block_undoes_its_write_or_fails(self) -> None:
+        def fail_inner_block() -> None:
+            with self.assertRaises(KeyError), transaction.atomic():
+                self.hide(INSERT)
+                raise KeyError
+
+        with self.assertRaisesRegex(gavel.Aborted, "before it joined"), transaction.atomic():
+            fail_inner_block()
+        self.setUp()
+        with transaction.atomic():
+            self.hide(INSERT)
+            fail_inner_block()
+        self.assertEqual(count_both(), (1, 0))
+
+    def test_commit_is_heuristic(self) -> None:
+        steps: list[Callable[[], object]] = [bool, Order.objects.create, Invoice.objects.create, lambda: 1 / 0]
+        for done, (step, is_first) in enumerate(itertools.product(steps, (True, False)), 1):
+            with self.assertRaises(gavel.Heuristic), transaction.atomic():
+                if not is_first:
+                    Order.objects.create()
+                self.hide(f"{INSERT}; COMMIT" if is_first else "COMMIT; BEGIN")
+                step()
+            self.assertEqual(count_both(), (done, 0))
+            self.setUp()
+
+    def test_connection_cannot_commit_a_first_write(self) -> None:
+        with self.assertRaises(gavel.Aborted), transaction.atomic(), self.raw:
+            self.hide(INSERT)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_write_at_a_dormant_database_is_refused(self) -> None:
+        for step in bool, Invoice.objects.create:
+            with self.assertRaisesRegex(gavel.Aborted, "before it joined"), transaction.atomic():
+                Order.objects.create()
+                self.hide("INSERT INTO project_invoice DEFAULT VALUES", self.other)
+                step()
+            self.assertEqual(count_both(), (0, 0))
+            self.setUp()
+        transaction.atomic(Order.objects.create)()
+        self.hide("SELECT 1", self.other)
+        self.assertEqual(self.other.get_transaction_status(), extensions.TRANSACTION_STATUS_IDLE)
