@@ -157,7 +157,7 @@ func applicationBehaviours() []behaviour {
 
 func findBehaviour(name string) (behaviour, bool) {
 	all := slices.Concat(behaviours(), mysqlBehaviours(), markerBehaviours(),
-		delegateBehaviours())
+		delegateBehaviours(), []behaviour{cancelledWaitRow})
 	if i := slices.IndexFunc(all, func(b behaviour) bool { return b.name == name }); i >= 0 {
 		return all[i], true
 	}

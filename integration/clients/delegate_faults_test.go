@@ -182,3 +182,48 @@ func (c *trial) endAbandoned(id txn.ID) outcome {
 	}
 	return o
 }
+
+// cancelledWaitRow needs a layout with "+standby".
+var cancelledWaitRow = delegateRow("cancelled-wait", "", delegateCancelledWait)
+
+// delegateCancelledWait: a failover could lose the marker, so the client must not report a commit.
+// The other bank stays prepared until the standby has the marker.
+func delegateCancelledWait(c *trial, bank string) {
+	standby := c.Database(bank).Standby
+	c.transferUntilCommit()
+	var canceller sync.WaitGroup
+	defer canceller.Wait()
+	stop := sync.OnceFunc(func() {
+		c.party.meetOnce(standby.Kill)
+		canceller.Go(func() { c.cancelWait(bank) })
+	})
+	restart := sync.OnceFunc(func() {
+		c.party.meetOnce(func() { c.must(standby.Restart(c.t.Context())) })
+	})
+	c.watchCommitCalls(func(call commitCall) bool {
+		switch {
+		case call.IsGrant && call.IsAfter:
+			stop()
+		case call.HasCommitted:
+			c.errorf("the client has reported a commit that the standby lacks")
+			restart()
+		case !call.IsGrant:
+			restart()
+		}
+		return false
+	})
+	o := c.attemptOnly(c.delegated())
+	restart()
+	c.awaitFree(banks[:]...)
+	c.expectCommit(o)
+}
+
+// cancelWait cancels the COMMIT that has changed the account, when it waits for the standby.
+func (c *trial) cancelWait(bank string) {
+	if !testmain.Poll(c.limit, func() bool {
+		return c.number(bank, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
+			JOIN acct ON xmax = backend_xid WHERE id = $1 AND wait_event = 'SyncRep'`, c.account) > 0
+	}) {
+		c.errorf("the COMMIT has not waited for the standby")
+	}
+}

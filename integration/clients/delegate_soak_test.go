@@ -5,7 +5,6 @@ package clients
 import (
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
@@ -17,34 +16,37 @@ import (
 // delegateLayouts put the delegate at each bank, with and without slots.
 var delegateLayouts = []string{bankA, bankB + "+slots"}
 
-// notAtDelegate has the rows of behaviours that do not apply to a delegate at PostgreSQL, by reason.
+// notAtDelegate has the rows of behaviours that do not run with a delegate, by reason. A reason that
+// starts with a layout applies only to that layout.
 var notAtDelegate = map[string]string{
 	"the row finishes or loses a prepared branch: see delegate-lost": `ended-by-hand
-		evidence-of-rollback killed-after-prepare failover in-doubt`,
-	"a row of delegateBehaviours replaces it": `cannot-prepare`,
+		evidence-of-rollback killed-after-prepare failover in-doubt gateway-reply native-errors`,
+	"the row needs both banks at one server": `silent-database pool-in-outage moved-database
+		round-trips`,
+	"a row of delegateBehaviours replaces it": "cannot-prepare",
+	bankA + ": the row prepares that bank: see delegate-still-prepared": `statement-lists execute
+		plain-commit caller callee callee-killed`,
+	bankB + "+slots: the row is about the checks before that bank's PREPARE": `no-finisher
+		session-reset changed-identity`,
+	bankB + "+slots: only the delegate has a proxy": "plain-in-doubt",
 }
 
-// needsSlots has the rows that prepare a branch at bankA. See delegate-still-prepared.
-var needsSlots = strings.Fields(`statement-lists execute`)
-
-// TestDelegateContract runs the contract and the delegate's rows with a delegate at PostgreSQL.
+// TestDelegateContract runs the delegate's rows with all libraries, and the other rows with some.
 func TestDelegateContract(t *testing.T) {
 	t.Parallel()
-	rows := behaviours()
-	for _, names := range notAtDelegate {
-		rows = slices.DeleteFunc(rows, func(b behaviour) bool {
-			return slices.Contains(strings.Fields(names), b.name)
-		})
-	}
 	for _, layout := range delegateLayouts {
 		t.Run(layout, func(t *testing.T) {
-			w := newDelegateWorld(t, layout)
-			w.runRows(t, append(rows, delegateBehaviours()...), func(l *library, b behaviour) bool {
-				if strings.HasPrefix(b.name, "delegate-") {
-					return l.can(b)
+			var omitted []string
+			for reason, names := range notAtDelegate {
+				if only, _, _ := strings.Cut(reason, ":"); only == layout ||
+					!slices.Contains(delegateLayouts, only) {
+					omitted = append(omitted, strings.Fields(names)...)
 				}
-				return l.can(b) && l != goLibrary && !l.copied &&
-					l.isIn(sampledLibraries+" pg") && (w.hasSlots || !slices.Contains(needsSlots, b.name))
+			}
+			rows := append(behaviours(), delegateBehaviours()...)
+			newDelegateWorld(t, layout).runRows(t, rows, func(l *library, b behaviour) bool {
+				return l.can(b) && (strings.HasPrefix(b.name, "delegate-") ||
+					l.isIn(sampledLibraries+" pg") && !slices.Contains(omitted, b.name))
 			})
 		})
 	}
@@ -60,50 +62,7 @@ func TestDelegateWithStandby(t *testing.T) {
 	rows := delegateFaultRows("failover", "", func(c *trial, p commitPoint) {
 		c.expectOutcomeAfterLoss(p, func() error { return w.Database(bankA).FailOver(t.Context()) })
 	})
-	cancelled := delegateRow("cancelled-wait", "", delegateCancelledWait)
-	w.runRows(t, append([]behaviour{cancelled}, rows...), isDelegateDriver)
-}
-
-// delegateCancelledWait: a failover could lose the marker, so the client must not report a commit.
-// The other bank stays prepared until the standby has the marker.
-func delegateCancelledWait(c *trial, bank string) {
-	standby := c.Database(bank).Standby
-	c.transferUntilCommit()
-	var canceller sync.WaitGroup
-	defer canceller.Wait()
-	stop := sync.OnceFunc(func() {
-		c.party.meetOnce(standby.Kill)
-		canceller.Go(func() { c.cancelWait(bank) })
-	})
-	restart := sync.OnceFunc(func() {
-		c.party.meetOnce(func() { c.must(standby.Restart(c.t.Context())) })
-	})
-	c.watchCommitCalls(func(call commitCall) bool {
-		switch {
-		case call.IsGrant && call.IsAfter:
-			stop()
-		case call.HasCommitted:
-			c.errorf("the client has reported a commit that the standby lacks")
-			restart()
-		case !call.IsGrant:
-			restart()
-		}
-		return false
-	})
-	o := c.attemptOnly(c.delegated())
-	restart()
-	c.awaitFree(banks[:]...)
-	c.expectCommit(o)
-}
-
-// cancelWait cancels the COMMIT that has changed the account, when it waits for the standby.
-func (c *trial) cancelWait(bank string) {
-	if !testmain.Poll(c.limit, func() bool {
-		return c.number(bank, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-			JOIN acct ON xmax = backend_xid WHERE id = $1 AND wait_event = 'SyncRep'`, c.account) > 0
-	}) {
-		c.errorf("the COMMIT has not waited for the standby")
-	}
+	w.runRows(t, append([]behaviour{cancelledWaitRow}, rows...), isDelegateDriver)
 }
 
 // TestDelegateWithOlderCoordinator replaces the coordinators by 0.7.0 at each point of the commit.

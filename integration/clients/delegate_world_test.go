@@ -29,12 +29,16 @@ func newDelegateWorld(t *testing.T, layout string, options ...func(*rig.Config))
 	delegate, _, _ := strings.Cut(layout, "+")
 	hasSlots, hasStandby := strings.Contains(layout, "+slots"), strings.Contains(layout, "+standby")
 	config := newServerConfig(nil)
+	if !hasSlots {
+		config = testdb.WithoutSlots(config)
+	}
 	if hasStandby {
 		config.Settings["synchronous_standby_names"] = "*"
 		config.Settings["wal_keep_size"] = "64MB"
 	}
 	other := testdb.StartPostgres(t, newServerConfig(nil), "CREATE ROLE stranger")
 	w := newWorldAt(t, testdb.StartPostgres(t, config), append(options, func(c *rig.Config) {
+		c.InitFlags = append(c.InitFlags, "--delegate", delegate)
 		for i := range c.Databases {
 			if d := &c.Databases[i]; d.Database != delegate {
 				d.Server = other
@@ -45,15 +49,6 @@ func newDelegateWorld(t *testing.T, layout string, options ...func(*rig.Config))
 	})...)
 	w.delegate, w.hasSlots, w.direct = delegate, hasSlots, w.Database(delegate).Addr()
 	rig.Must(t, w.Database(delegate).Exec(t.Context(), delegateSchema))
-	if !hasSlots {
-		rig.Must(t, w.server.Configure(t.Context(), testdb.WithoutSlots(config).Settings))
-		testdb.Exec(t, w.server, delegate, "CHECKPOINT")
-		w.server.Kill()
-		rig.Must(t, w.server.Restart(t.Context()))
-		w.admin[unregistered].Reset()
-	}
-	testdb.ChooseDelegate(t, w.server, delegate)
-	rig.Must(t, w.failOver())
 	return w
 }
 

@@ -127,12 +127,12 @@ func failureReports(c *trial) {
 	g.expectTotals("bank_b 53100", want)
 
 	// One PREPARE succeeds, and the other fails at a deferred constraint.
+	c.stopIntercepting()
 	fails(transaction(debit, c.update(bankB, 200_000)))
 	maps.Copy(want, reportTotals{"bank_b P0001": 1, "bank_b P0001 begun": 1})
 	g.expectTotals("bank_b P0001", want)
 
 	if c.library.isIn("psycopg asyncpg django pg typeorm") {
-		c.stopIntercepting()
 		c.settings.Registered = true
 		url := c.startService()
 		fails(single(request(url, refuseWith(bankB, "40001"))),
