@@ -287,7 +287,7 @@ func softTimeLimit(c *trial) {
 func cannotPrepare(c *trial) {
 	const plain = `(?i)plain.?commit`
 	for text, cure := range map[string]string{
-		"SELECT 1 FROM pg_notify('jobs', '')":        "search_path",
+		"SELECT 1 FROM pg_notify('jobs', '')":        "--delegate",
 		"LISTEN jobs":                                "(?i)(separate|another) connection",
 		temporaryTable(bankB).Text:                   plain,
 		"DECLARE held CURSOR WITH HOLD FOR SELECT 1": "(?i)close",

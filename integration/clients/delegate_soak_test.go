@@ -136,3 +136,31 @@ func TestDelegateWithClassicCoordinator(t *testing.T) {
 		})
 	}
 }
+
+// TestDelegateBesideMySQL: a branch with XA is prepared. A branch without XA stays the delegate.
+func TestDelegateBesideMySQL(t *testing.T) {
+	t.Parallel()
+	withXA := slices.Concat([]behaviour{delegateRow("commits", "", delegateCommits),
+		delegateRow("notifies", "", delegateNotifies)},
+		delegateFaultRows("lost-connection", "", loseDelegateMessage))
+	withMarkers := markerRow("stay", "", func(c *trial, bank string) {
+		c.expectDelegation(bank)
+		o := c.attempt(c.delegated())
+		c.expectRollback(o, aborted)
+		if c.expectState(o, "0A000", false); !strings.Contains(o.Message, bank+" is the") {
+			c.errorf("the error does not name the transaction's delegate: %s", o.Message)
+		}
+	})
+	for layout, rows := range map[string][]behaviour{"postgres-mariadb": withXA,
+		"postgres-mariadb+markers": {withMarkers}} {
+		t.Run(layout, func(t *testing.T) {
+			w := newMixedWorld(t, layout,
+				func(c *rig.Config) { c.InitFlags = []string{"--delegate", bankA} })
+			w.delegate, w.hasSlots = bankA, true
+			// Python's bare drivers support only one kind of server.
+			w.runRows(t, rows, func(l *library, _ behaviour) bool {
+				return l.isIn("pgx jdbc pg sqlalchemy-session")
+			})
+		})
+	}
+}

@@ -351,17 +351,18 @@ func delegateTask(c *trial, bank string) {
 	c.expectChanges(0, 0)
 }
 
-const foreignSchema = `CREATE EXTENSION IF NOT EXISTS postgres_fdw;
-	CREATE SERVER IF NOT EXISTS far FOREIGN DATA WRAPPER postgres_fdw
+const foreignSchema = `CREATE EXTENSION postgres_fdw;
+	CREATE SERVER far FOREIGN DATA WRAPPER postgres_fdw
 		OPTIONS (host '127.0.0.1', port '%d', dbname '` + unregistered + `');
-	CREATE USER MAPPING IF NOT EXISTS FOR app SERVER far
+	CREATE USER MAPPING FOR app SERVER far
 		OPTIONS (user 'app', password 'secret', password_required 'false');
-	CREATE FOREIGN TABLE IF NOT EXISTS far_acct (id text, bal bigint) SERVER far
+	CREATE FOREIGN TABLE far_acct (id text, bal bigint) SERVER far
 		OPTIONS (table_name 'acct')`
 
 // delegateForeignTable: the delegate's COMMIT would commit the remote side first.
 func delegateForeignTable(c *trial, bank string) {
 	c.party.meetOnce(func() { c.exec(bank, fmt.Sprintf(foreignSchema, c.server.Port())) })
+	defer c.party.meetOnce(func() { c.exec(bank, "DROP EXTENSION postgres_fdw CASCADE") })
 	c.usePlainCommit().Cut() // An older connection may not know of the foreign server.
 	c.transferUntilCommit()
 	id := newName()

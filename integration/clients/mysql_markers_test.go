@@ -108,6 +108,9 @@ func (w *world) delegateBank() string {
 	if w.mysql[bankA] != nil {
 		return bankA
 	}
+	if w.mysql[bankB] != nil && w.hasMarkers {
+		return bankB
+	}
 	return cmp.Or(w.delegate, bankB)
 }
 

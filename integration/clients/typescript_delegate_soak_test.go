@@ -5,6 +5,9 @@ package clients
 import (
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 func TestTypeScriptDelegateAtMySQL(t *testing.T) {
@@ -25,4 +28,25 @@ func TestTypeScriptDelegateMutants(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTypeScriptPostgresDelegateMutants(t *testing.T) {
+	t.Parallel()
+	w := newDelegateWorld(t, bankA+"+standby")
+	mutants := nodePostgresDelegateMutants()
+	mutants = append(mutants, nodeMutant("delegate-cancelled-wait", "postgres/delegate",
+		" && standbyWarning === undefined", "", "the standby lacks"))
+	for _, m := range mutants {
+		t.Run(m.behaviour, func(t *testing.T) { w.killMutant(t, typeScript, m) })
+	}
+}
+
+// TestGraphileWorker also runs the program in the guide.
+func TestGraphileWorker(t *testing.T) {
+	t.Parallel()
+	w, dir := newDelegateWorld(t, bankA), copyClient(t, t.TempDir(), typeScript)
+	rig.Must(t, w.Database(bankA).Exec(t.Context(), "GRANT CREATE ON DATABASE bank_a TO app"))
+	command := append([]string{"env", "GUIDE=" + root + "/docs/guides/typescript.md",
+		"SOAK_MODULES=" + languages.NodeModules(t, root, "soak")}, w.nodeTestCommand(t, dir)...)
+	t.Log(languages.Output(t, append(command, dir+"/driver/soak/graphile-worker.test.js")...))
 }

@@ -29,7 +29,7 @@ func TestTypeScriptDelegateAtMariaDB(t *testing.T) {
 }
 
 func TestTypeScriptDelegateMutantsFit(t *testing.T) {
-	for _, m := range nodeDelegateMutants() {
+	for _, m := range append(nodeDelegateMutants(), nodePostgresDelegateMutants()...) {
 		if _, _, err := m.apply(clientFolder(t, typeScript)); err != nil {
 			t.Errorf("%s: %v", m.behaviour, err)
 		}

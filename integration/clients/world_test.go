@@ -122,7 +122,7 @@ func (w *world) createUnregistered() {
 // locateBanks returns the banks' addresses for a route to server, such as direct or pooler.
 func (w *world) locateBanks(route string) map[string]string {
 	addresses := w.withMySQL(banksAt(route))
-	if w.delegate != "" {
+	if w.delegate != "" && len(w.mysql) == 0 {
 		other := otherBank(w.delegate)
 		addresses[other] = dsn(w.Database(other).Addr(), other)
 	}

@@ -40,6 +40,16 @@ export function recordWarnings(t) {
   return warnings;
 }
 
+/** Is `startProxies` for a function that only runs before each call. */
+export function observeCalls(t, observe) {
+  return startProxies(t, async (method, body, forward) => {
+    // The proxy does not pass the end of this call on, so the call would outlast the test.
+    if (method === "AwaitDeadlock") return new globalThis.Response("", { status: 502 });
+    await observe(method, body);
+    return forward();
+  });
+}
+
 /** Returns the URLs of a proxy for each coordinator. `handle` gets the method, the body and a function that forwards the call. */
 export function startProxies(t, handle) {
   return Promise.all(String(process.env.GAVEL_URL).split(",").map(async (target) => {
