@@ -194,6 +194,9 @@ func TestTableMovesWithoutAFailedRequest(t *testing.T) {
 	m.runGuideSQL(m.oldDB, "DROP CONSTRAINT")
 	m.deploy(instances, "new-only")
 	rig.Must(t, m.AwaitNothingPrepared(ctx))
+	testmain.Await(t, "the removal of the markers", func() bool {
+		return rig.Value[int](t, m.oldDB, `SELECT count(decision) FROM gavel.marker`) == 0
+	})
 	rig.Must(t, m.Coordinators[0].Stop(ctx))
 	testproc.MustRun(t, m.Command(ctx, "init", "--remove", "--apply", "--config", m.SettingsFile,
 		"--resource", "bank_a="+m.oldDB.AdminURL(), "--resource", "bank_b="+m.newDB.AdminURL()))
