@@ -246,7 +246,7 @@ test("a deadlock that a procedure has swallowed is retryable", async (t) => {
 
 test("a connection that is lost before COMMIT rolls back", async (t) => {
   const { transfer, after, expect } = await openBank(t);
-  for (const step of [/^SET autocommit = 0/, /^SAVEPOINT/, /GET_LOCK/, /^RELEASE SAVEPOINT/, insertRow, insertMarker]) {
+  for (const step of [/^SET autocommit = 0/, /\*\/ SAVEPOINT/, /GET_LOCK/, /^RELEASE SAVEPOINT/, insertRow, insertMarker]) {
     for (const fault of Object.values(faults)) {
       after(step, fault);
       await assert.rejects(transfer(), AbortedError, String(step));
