@@ -110,12 +110,11 @@ class Markers(Shop):
             return self.count_at_pool(0) - before
 
         count(self.Session, 1, True)
-        # After an error, one statement asks MariaDB whether it may have undone earlier work.
-        for first, fails, check in (10, False, {}), (20, True, {"Com_compound_sql": 1}):
+        for first, fails in (10, False), (20, True):
             expected = count(orm.sessionmaker(binds=self.binds), first, fails)
             for id, choose_path in enumerate(self.list_paths(), first + 1):
                 choose_path()
-                self.assertEqual(count(self.Session, id, fails) - expected, {"Com_savepoint": 1, **check})
+                self.assertEqual(count(self.Session, id, fails) - expected, {"Com_savepoint": 1})
 
     def test_only_the_second_database_uses_xa(self) -> None:
         for id, choose_path in enumerate(self.list_paths()):
