@@ -50,7 +50,8 @@ func TestDelegateLeavesItsSlotToPreparedBranches(t *testing.T) {
 	isChosen := true
 	d := narrow(t, 1, chooseB(&isChosen))
 	asking, named := d.enlists(both, true), d.enlists(both, true)
-	if !d.served(d.ask(txn.BeginRequest{ID: asking, Resources: []string{"a"}, Preparing: true}, 0)) {
+	withoutDelegate := txn.BeginRequest{ID: asking, Resources: []string{"a"}, Preparing: true}
+	if !d.served(d.ask(withoutDelegate, 0)) {
 		t.Fatal("the delegate waits for a slot")
 	}
 	d.core.Request(protocol.Commit{Request: txn.CommitRequest{ID: named, Delegate: 2,

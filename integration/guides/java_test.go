@@ -70,7 +70,7 @@ func TestMySQL(t *testing.T) {
 		"CREATE TABLE stock.acct (id varchar(9) PRIMARY KEY, bal bigint)",
 		"INSERT INTO stock.acct VALUES ('bob', 0)", "GRANT SELECT, UPDATE ON stock.* TO app"))
 	r.initBank("--resource stock=mysql://admin@127.0.0.1:" + port + "/stock")
-	r.startCoordinator("bank_a", "stock")
+	coordinator := r.startCoordinator("bank_a", "stock")
 
 	r.env["STOCK"] = stock.DSN("app:secret", "stock")
 	r.buildGo()
@@ -87,11 +87,12 @@ func TestMySQL(t *testing.T) {
 	r.must(stock.Exec(t.Context(), "ALTER TABLE stock.acct ADD CHECK (bal = 60)"))
 
 	r.env["STOCK_ADMIN"] = "mysql://admin@127.0.0.1:" + port + "/stock"
-	r.run("{{mysql.md: gavel init markers --resource}}", "stock: markers are set up")
+	coordinator.Kill() // The settings lack its port, so the trials start their own.
+	r.run("{{mysql.md: --delegate stock}}", "is COMMITTED at stock")
 	const forbidOptIn = "ALTER TABLE gavel.branch ADD CHECK (name NOT LIKE 'delegate.%')"
 	if stock.Exec(t.Context(), forbidOptIn) == nil {
 		t.Error("the database has not opted in")
 	}
-	r.replace("'shop'", "'stock'")
-	r.must(stock.Exec(t.Context(), r.expand("{{mysql.md: DELETE FROM gavel.branch}}"), forbidOptIn))
+	r.run("{{mysql.md: --delegate none}}", "is COMMITTED at stock")
+	r.must(stock.Exec(t.Context(), forbidOptIn))
 }

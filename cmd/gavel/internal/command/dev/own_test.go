@@ -266,6 +266,22 @@ func TestDefaultServerNeedsOneRestart(t *testing.T) {
 	wantBalances(t, servers, "101")
 }
 
+func TestChosenDelegateNeedsNoRestart(t *testing.T) {
+	servers, flags := startOwnBanks(t, 1, map[string]string{"max_prepared_transactions": "0"})
+	testdb.Exec(t, servers[0], "bank", "CREATE SCHEMA gavel")
+	testdb.ChooseDelegate(t, servers[0], "bank")
+	d := newDev(t, flags[0], "--watch-stdin")
+	in, _ := d.cmd.StdinPipe()
+	out, _ := d.cmd.StdoutPipe()
+	d.run(out)
+	deposit(t, servers, d, func() {})
+	_ = in.Close()
+	if err := d.cmd.Wait(); err != nil {
+		t.Fatalf("after the end of its input: %v", err)
+	}
+	wantBalances(t, servers, "101")
+}
+
 func TestURLsOfLibrariesAreAccepted(t *testing.T) {
 	servers, _ := startOwnBanks(t, 1, nil)
 	rest := strings.TrimPrefix(servers[0].TCPDSN("bank"), "postgres")

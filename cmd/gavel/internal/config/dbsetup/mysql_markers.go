@@ -113,13 +113,6 @@ func (s *MySQL) OptIn(ctx context.Context, timeout time.Duration) error {
 	return err
 }
 
-// OptOutSQL returns the statement that returns a database to XA. The name must have the server's
-// spelling. Running transactions still need gavel.marker.
-func OptOutSQL(database string) string {
-	return fmt.Sprintf("DELETE FROM gavel.branch WHERE name = "+
-		"CONCAT('delegate.', GREATEST(CRC32(X'%x'), 1))", database)
-}
-
 func (s *MySQL) printOrOptIn(ctx context.Context, io ui.IO, o Options) error {
 	if !o.Apply {
 		fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.OptInScript())

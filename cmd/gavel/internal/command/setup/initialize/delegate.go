@@ -142,7 +142,7 @@ func (s *setup) planUndoing(sec *section, d *database) {
 	statement := pgserver.UndoChoiceSQL
 	undo := d.execStep(statement)
 	if d.isMySQL() {
-		statement = dbsetup.OptOutSQL(d.database)
+		statement = "DELETE FROM " + optInRowSQL(d.database)
 		undo = func(ctx context.Context) error {
 			return s.withMySQL(ctx, d, func(ctx context.Context, conn *sql.Conn) error {
 				_, err := conn.ExecContext(ctx, statement)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -40,6 +41,13 @@ func (s *site) runSQL(database, sql string) func(context.Context) error {
 		_, err := db.Exec(ctx, sql)
 		return err
 	}
+}
+
+// startForTrial starts a coordinator that init finds. The first address in the settings is gRPC's.
+func (in *installation) startForTrial() *clitest.Server {
+	server := in.start()
+	in.write(in.config, strings.Replace(in.files()[in.config], "127.0.0.1:0", server.GRPC, 1))
+	return server
 }
 
 func (s *site) wantChosen(database string, want bool) {
@@ -100,9 +108,7 @@ func TestDelegateIsChosenAndUndoneUnderLoad(t *testing.T) {
 	s.exec("orders", table)
 	s.exec("billing", table)
 	in := &installation{site: s}
-	server := in.start()
-	// The trial must find this coordinator. The first address in the settings is that of gRPC.
-	s.write(s.config, strings.Replace(s.files()[s.config], "127.0.0.1:0", server.GRPC, 1))
+	server := in.startForTrial()
 	order, bill := in.insertOrder(), s.runSQL("billing", "INSERT INTO item VALUES (1)")
 	notify := s.runSQL("orders", "NOTIFY jobs")
 	ctx, stopLoad := context.WithCancel(t.Context())
@@ -162,8 +168,12 @@ func TestMySQLDelegateNeedsNoXA(t *testing.T) {
 		in.commit(m.insert("app", "item"), in.insertOrder())
 	})
 	in.init(m.resource("shop"), "--delegate=none", "--apply").Want(t, exit.OK, "undo ")
-	defer in.start().Stop(t)
+	defer in.startForTrial().Stop(t)
 	m.wantXA(1, func() { in.commit(m.insert("app", "item"), in.insertOrder()) })
+	// The trial starts before the running coordinator has noticed the choice.
+	m.wantXA(0, func() {
+		in.init(m.resource("shop"), "--delegate=stock", "--apply").Want(t, exit.OK, trialPassed)
+	})
 }
 
 func TestMySQLDelegateNeedsSlotsAtPostgresDelegate(t *testing.T) {

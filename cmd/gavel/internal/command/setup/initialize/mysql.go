@@ -111,6 +111,12 @@ func listResolvedDatabases(ctx context.Context, conn *sql.Conn) ([]string, error
 // databaseIDSQL computes the number under which gavel's tables store a database's name.
 func databaseIDSQL(name string) string { return "GREATEST(CRC32(" + name + "), 1)" }
 
+// optInRowSQL follows FROM, and selects the row that makes a database a delegate.
+func optInRowSQL(database string) string {
+	return "gavel.branch WHERE name = CONCAT('delegate.', " +
+		databaseIDSQL(fmt.Sprintf("X'%x'", database)) + ")"
+}
+
 func queryTexts(ctx context.Context, conn *sql.Conn, query string, args ...any) ([]string, error) {
 	rows, err := conn.QueryContext(ctx, query, args...)
 	if err != nil {

@@ -170,8 +170,7 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)))
 	}
 	if slices.Contains(m.d.inventory.Own, "marker") {
-		optIn := "gavel.branch WHERE name = CONCAT('delegate.', " +
-			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)) + ")"
+		optIn := optInRowSQL(m.d.database)
 		rows, err := queryTexts(ctx, m.conn, "SELECT name FROM "+optIn)
 		if err != nil {
 			return nil, err
