@@ -97,7 +97,7 @@ func javaIsolationMutants() []isolationMutant {
 	return []isolationMutant{
 		{"mark-in-vote", client("Enlistment"), "marks.put(resource, mark);", "", skew, passes},
 		{"reading-branch-prepared", client("PostgresBranch"),
-			"!hasWritten && !transaction.preparesReaders()", "!hasWritten || false", skew, passes},
+			"!transaction.preparesReaders() && trySeal()", "!hasWritten", skew, passes},
 		{"sole-branch", client("Enlistment"), `vote.put("mark",`,
 			`if (marks.size() > 1) vote.put("mark",`, sole, passes},
 		{"no-plain-commit", transaction, " && snapshots.level == GlobalLevel.NONE", "", sole,

@@ -3,8 +3,10 @@
 package clients
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
@@ -72,4 +74,27 @@ func TestJavaWithTwoDelegates(t *testing.T) {
 	rig.Must(t, w.failOver())
 	s := newJTASuiteIn(t, w)
 	s.mustRun(t, s.shop(t, "boot3"), junit("TwoDelegatesChecks")...)
+}
+
+func TestJavaDelegateBesideMariaDB(t *testing.T) {
+	t.Parallel()
+	w := newMixedWorld(t, "postgres-mariadb+markers")
+	testdb.ChooseDelegate(t, w.server, bankA)
+	rig.Must(t, w.failOver())
+	jvm := languages.JVM(newJTASuiteIn(t, w).shop(t, "boot3")...)
+	logJUnitCount(t, w.runProgram(t, append(jvm, junit("MixedDelegateChecks")...)...))
+}
+
+// TestJavaStandbyMutant ignores the warning that the wait for a standby was cancelled.
+func TestJavaStandbyMutant(t *testing.T) {
+	t.Parallel()
+	m := javaPooled("", "Session", "BranchSql.STANDBY_WAIT_ROUTINE.equals(message.getRoutine())",
+		"false", "a commit that the standby lacks")
+	w, l := newDelegateWorld(t, bankA+"+standby"), javaLanguage.libraries[0]
+	d := &drivers{t: t, language: javaLanguage, edit: m.write}
+	err := w.newTrial(l, d.get(t, l), &party{size: 1}, mutantLimit).
+		try(delegateRow("cancelled-wait", "", delegateCancelledWait))
+	if err == nil || !strings.Contains(err.Error(), m.says) {
+		t.Errorf("the failure is %v, want one with %q", err, m.says)
+	}
 }
