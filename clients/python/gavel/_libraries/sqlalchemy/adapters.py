@@ -518,6 +518,8 @@ class _AdaptedAsyncpg(AsyncpgDriver):
 def create_pooled_driver(pooled: Any) -> Driver:
     """Takes a pool's proxy or record of a connection."""
     if is_instance(unwrapped := unwrap(pooled.driver_connection), "asyncpg", "Connection"):
+        if unwrapped.is_closed():  # The driver refuses it before the library can notice, so the pool would keep it.
+            pooled.invalidate(soft=True)
         return _AdaptedAsyncpg(unwrapped, pooled.dbapi_connection)
     return find_driver(unwrapped)
 
