@@ -143,11 +143,7 @@ class Branch(Claim, abc.ABC):
         """Must follow `prepare`. The INSERT may wait for `commit_marker`. After an error, `end` rolls back."""
         raise NotImplementedError
 
-    async def decide(self) -> dict[str, Any]:
-        """Is `commit_marker` for any driver."""
-        return await self.scope.call(self.commit_marker)
-
-    def commit_marker(self) -> dict[str, Any]:
+    async def commit_marker(self) -> dict[str, Any]:
         """Commits the delegate, which decides the transaction. Returns the vote, or raises if it is interrupted."""
         raise NotImplementedError
 

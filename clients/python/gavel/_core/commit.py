@@ -535,7 +535,7 @@ class Committer:
 
     async def _commit_marker(self, delegate: Branch, votes: list[Vote]) -> Vote:
         try:
-            return await delegate.decide()
+            return await delegate.commit_marker()
         except BaseException:
             # Without a vote, the other branches would keep their locks until the timeout.
             unknown = {"branch": votes[-1]["branch"], "vote": "VOTE_UNKNOWN"}

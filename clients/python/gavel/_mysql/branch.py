@@ -257,7 +257,10 @@ class MysqlBranch(Guard):
         assert delegate
         self.run_internal(lambda: delegate.insert_marker(self.scope.id, grant))
 
-    def commit_marker(self) -> dict[str, Any]:
+    async def commit_marker(self) -> dict[str, Any]:
+        return await self.scope.call(self._commit_marker)
+
+    def _commit_marker(self) -> dict[str, Any]:
         """The watchdog does not see the COMMIT. A backup can block it, and only its reply keeps the outcome known."""
         assert self.delegate and self.delegate.name
         vote = {"branch": self._enlistment.number, "vote": "VOTE_COMMITTED", "evidence": self._evidence}

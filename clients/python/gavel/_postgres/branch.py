@@ -533,7 +533,7 @@ class PostgresBranch(Guard):
                 raise self.scope.error()
             self._grant, self.is_ending = grant, True
 
-    async def decide(self) -> dict[str, Any]:
+    async def commit_marker(self) -> dict[str, Any]:
         async def send() -> dict[str, Any]:
             self.is_open = False
             try:

@@ -68,7 +68,7 @@ class Marker:
                 refusal = _quote_error(error) if has_reached_commit else self._explain_refusal(error, identity)
                 return {**vote, "vote": "VOTE_NO", **refusal}
             log.warning("the commit at %s is unconfirmed, so its marker decides: %r", self._resource, error)
-            return {**vote, "vote": "VOTE_UNKNOWN"}
+            return {**vote, "vote": "VOTE_UNKNOWN", "reason": _quote_error(error)["reason"]}
         evidence = encode_evidence((self._xid, identity, f"{timeline:x}"), position)
         return {**vote, "vote": "VOTE_COMMITTED", "evidence": evidence}
 
