@@ -31,12 +31,18 @@ _requests.mount("http://", gavel.requests.Adapter())
 
 
 async def post(kind: str, url: str, payload: str) -> None:
+    response: httpx.Response | requests.Response
     if kind == "requests":
-        _requests.post(url, data=payload).raise_for_status()
+        response = _requests.post(url, data=payload)
     elif kind == "httpx":
-        _httpx.post(url, content=payload).raise_for_status()
+        response = _httpx.post(url, content=payload)
     else:
-        (await _async_httpx.post(url, content=payload)).raise_for_status()
+        response = await _async_httpx.post(url, content=payload)
+    try:
+        response.raise_for_status()
+    except (httpx.HTTPError, requests.HTTPError) as error:
+        error.args = (f"{error}: {response.text}",)  # The body has the service's reason.
+        raise
 
 
 class _Server(socketserver.ThreadingMixIn, simple_server.WSGIServer):
