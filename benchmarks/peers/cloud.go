@@ -33,7 +33,10 @@ func listCloudLines() (lines []line) {
 	for _, name := range []string{atomikos, narayanaJournal, javaJTA, goPlain, goGavel, goDecided} {
 		lines = append(lines, line{name: name, loads: listCloudLoads()})
 	}
-	return lines
+	for _, name := range []string{javaGavel, pythonGavel, nodeGavel} {
+		lines = append(lines, line{name: name, loads: listDiskLoads()})
+	}
+	return append(lines, listDelegateLines()...)
 }
 
 func listCloudComparisons() [][2]string {
@@ -72,7 +75,7 @@ func (c *cloudRun) verifyLogSyncs(ctx context.Context) error {
 		}
 		pid := w.proc.PID()
 		if w.usesGavel() {
-			pid = c.coordinator.PID()
+			pid = c.findInstallation(w).coordinator.PID()
 		}
 		c.disk.TakeSyncs()
 		s, err := c.runCounted(ctx, w, single, c.Duration)
@@ -157,15 +160,18 @@ func (c *cloudRun) writeCloudReport(ctx context.Context) error {
 		1000*c.roundTrip.Seconds(), c.Rounds, c.Duration)
 	c.addLoadHeader(loads)
 	c.addRates(loads)
-	c.addRatios(loads, listCloudComparisons())
+	c.addRatios(loads, append(listCloudComparisons(), listDelegateComparisons()...))
 	fmt.Fprint(c.Report, cloudCostsHeading)
 	c.addHeader("line", "log syncs", "application, µs", "coordinator, µs", "PostgreSQL, µs",
 		"JIT", "idle", "idle, zones")
 	for _, w := range c.workers {
 		row := append([]string{w.name, c.logSyncs[w.name]}, c.formatCPU(w)...)
 		for _, ld := range []load{busy, busyInZones} {
-			total := c.sumSamples(w, ld)
-			row = append(row, fmt.Sprintf("%.0f%%", 100*total.idle/total.machine))
+			idle := ""
+			if total := c.sumSamples(w, ld); w.hasLoad(ld) {
+				idle = fmt.Sprintf("%.0f%%", 100*total.idle/total.machine)
+			}
+			row = append(row, idle)
 		}
 		c.AddRow(row...)
 	}

@@ -23,6 +23,9 @@ const (
 	nodeGavel       = "node-gavel"
 )
 
+// delegateSuffix follows the name of a client's line if the first database is the delegate.
+const delegateSuffix = "-delegate"
+
 // load is a column of the report.
 type load struct {
 	title              string
@@ -57,7 +60,7 @@ type line struct {
 func listLines() []line {
 	with := func(more ...load) []load { return append(more, single, busy) }
 	common := with(moderate, oneDatabase, apart, hotRow)
-	return []line{
+	return append([]line{
 		{atomikos, common, "Atomikos with its own pool and default settings."},
 		{narayana, with(moderate, oneDatabase),
 			"Narayana with Agroal and its default store, which has a file for each transaction."},
@@ -78,7 +81,15 @@ func listLines() []line {
 		{nodeByHand, with(oneDatabase),
 			"like python-by-hand, with pg. It prepares and commits the branches in parallel."},
 		{nodeGavel, with(oneDatabase), "gavel's client with pg."},
+	}, listDelegateLines()...)
+}
+
+func listDelegateLines() (lines []line) {
+	for _, name := range listClients() {
+		lines = append(lines, line{name + delegateSuffix, []load{single, busy},
+			name + " with the delegate."})
 	}
+	return lines
 }
 
 // listClients returns a line for each language.
@@ -96,11 +107,12 @@ func (b *benchmark) selectLines() []line {
 
 func (l line) isJava() bool         { return strings.HasPrefix(l.name, "java-") }
 func (l line) usesGavel() bool      { return strings.Contains(l.name, "-gavel") }
+func (l line) hasDelegate() bool    { return strings.HasSuffix(l.name, delegateSuffix) }
 func (l line) hasLoad(ld load) bool { return slices.Contains(l.loads, ld) }
 
 // family is the same for lines that are compared with each other.
 func (l line) family() string {
-	if l.name == goGavel {
+	if strings.HasPrefix(l.name, goGavel) {
 		return "java"
 	}
 	language, _, _ := strings.Cut(l.name, "-")
@@ -116,9 +128,16 @@ func (l line) poolSize() int {
 
 // listComparisons returns pairs of a line and its peer.
 func listComparisons() [][2]string {
-	return [][2]string{
+	return append([][2]string{
 		{javaJTA, atomikos}, {javaJTA, narayana}, {javaJTA, narayanaJournal},
 		{javaGroup, narayanaJournal}, {goGavel, narayanaJournal},
 		{pythonGavel, pythonByHand}, {nodeGavel, nodeByHand},
+	}, listDelegateComparisons()...)
+}
+
+func listDelegateComparisons() (pairs [][2]string) {
+	for _, name := range listClients() {
+		pairs = append(pairs, [2]string{name + delegateSuffix, name})
 	}
+	return pairs
 }

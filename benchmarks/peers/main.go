@@ -9,6 +9,11 @@
 //	make bench-mysql PEERS_ARGS='-only gavel'
 //	make bench-recovery PEERS_ARGS='-only owner/paused'
 //
+// A line that ends with -delegate has separate servers, and its first database is the delegate.
+// This command compares only such lines with the default, on both disks, in a few minutes:
+//
+//	make bench-peers bench-cloud PEERS_ARGS='-only "(java|python)-gavel(-delegate)?\z" -warm-up 1m'
+//
 // A line is one way to run a transfer. Each line has its own worker process; the folder workers has
 // the programs that are not written in Go. A worker reads commands from its standard input:
 //
@@ -36,6 +41,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/gavel-tx/gavel/benchmarks/internal/section"
@@ -88,8 +94,13 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		database.Settings["track_wal_io_timing"] = "on"
 		measure = func(ctx context.Context) error { return b.measureCloud(ctx, disk) }
 	}
-	return b.Run(ctx, measure, rig.Config{Schema: formatPostgresSchema(),
-		Databases: []rig.DatabaseConfig{database, database}})
+	configs := []rig.Config{{Schema: formatPostgresSchema(),
+		Databases: []rig.DatabaseConfig{database, database}}}
+	if b.overload == 0 && !b.isRecovery && slices.ContainsFunc(b.selectLines(), line.hasDelegate) {
+		configs = append(configs, configs[0])
+		configs[1].InitFlags = []string{"--delegate", rig.BankA}
+	}
+	return b.Run(ctx, measure, configs...)
 }
 
 // maxObservation keeps the streams from running out of accounts.

@@ -79,7 +79,8 @@ func TestEveryLineIsReported(t *testing.T) {
 // The run itself fails if a log or a server avoids the delay of its syncs.
 func TestEveryCloudRatioIsReported(t *testing.T) {
 	report := runReport(t, "-cloud", "-rounds", "1", "-duration", "20ms", "-warm-up", "0s")
-	want := len(listCloudComparisons()) * len(listCloudLoads())
+	want := len(listCloudComparisons())*len(listCloudLoads()) +
+		len(listDelegateComparisons())*len(listDiskLoads())
 	if got := strings.Count(report, "×**"); got != want {
 		t.Errorf("the report has %d ratios, want %d", got, want)
 	}

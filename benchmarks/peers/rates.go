@@ -6,13 +6,11 @@ import (
 	"log"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
 
 	"github.com/gavel-tx/gavel/internal/lab/bench"
-	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
 // sample is one measurement, or the sum of several.
@@ -52,13 +50,9 @@ type cell struct {
 type comparison struct {
 	*benchmark
 	workers []*worker
-	// sums follow from the transfers that the workers have reported.
-	sums sums
-	// The workers are connected to this installation and coordinator.
-	rig         *rig.Rig
-	coordinator *rig.Process
-	// serverPIDs are the processes of the database servers, if their CPU time is reported.
-	serverPIDs []int
+	installation
+	// withDelegate serves the lines with the delegate. It is nil if no such line is selected.
+	withDelegate *installation
 
 	// samples has one sample for each round.
 	samples map[cell][]sample
@@ -69,10 +63,10 @@ type comparison struct {
 
 // newComparison returns a run at the two PostgreSQL servers.
 func (b *benchmark) newComparison() *comparison {
-	c := &comparison{benchmark: b, rig: b.Rigs[0], samples: map[cell][]sample{},
-		statements: map[string][2]float64{}}
-	for _, d := range c.rig.Databases {
-		c.serverPIDs = append(c.serverPIDs, d.Server().PID())
+	c := &comparison{benchmark: b, installation: *newInstallation(b.Rigs[0]),
+		samples: map[cell][]sample{}, statements: map[string][2]float64{}}
+	if len(b.Rigs) > 1 {
+		c.withDelegate = newInstallation(b.Rigs[1])
 	}
 	return c
 }
@@ -95,32 +89,8 @@ func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 	return nil
 }
 
-// restartCoordinator starts a coordinator that reaches the databases through a route.
-func (c *comparison) restartCoordinator(ctx context.Context, via route) (err error) {
-	if c.coordinator != nil {
-		c.coordinator.Kill()
-	}
-	args := []string{"coordinator", "--data", c.rig.Log}
-	for _, d := range c.rig.Databases {
-		addr, err := via(ctx, d.Addr())
-		if err != nil {
-			return err
-		}
-		reroute := strings.NewReplacer(d.Addr(), addr).Replace
-		args = append(args, "--resource", d.Name+"="+reroute(d.ResourceURL()),
-			"--execute", d.Name+"="+reroute(d.FlagURL(rig.AppRole)))
-	}
-	if c.coordinator, err = c.rig.NewServer("coordinator", args...); err != nil {
-		return err
-	}
-	if err := c.coordinator.Restart(ctx); err != nil {
-		return err
-	}
-	return c.coordinator.AwaitReady(ctx)
-}
-
 func (c *comparison) startWorkers(ctx context.Context) error {
-	if err := c.restartCoordinator(ctx, direct); err != nil {
+	if err := c.restartCoordinators(ctx, direct); err != nil {
 		return err
 	}
 	for _, l := range c.selectLines() {
@@ -259,7 +229,8 @@ func (c *comparison) measure(ctx context.Context, w *worker, ld load) (sample, e
 	}
 	s.addCPU(after, 1)
 	s.addCPU(before, -1)
-	if err := c.sums.audit(ctx, c.rig); err != nil {
+	at := c.findInstallation(w)
+	if err := at.sums.audit(ctx, at.rig); err != nil {
 		return s, fmt.Errorf("%s with %s: %w", w.name, ld.title, err)
 	}
 	return s, nil
@@ -270,7 +241,8 @@ func (c *comparison) runCounted(
 	ctx context.Context, w *worker, ld load, d time.Duration,
 ) (sample, error) {
 	s, err := w.runLoad(ctx, ld, d)
-	c.sums = c.sums.addTransfers(s.transfers, ld.databases)
+	at := c.findInstallation(w)
+	at.sums = at.sums.addTransfers(s.transfers, ld.databases)
 	if err == nil && w.name == goDecided {
 		// The last transfers may still be in phase two.
 		err = c.rig.AwaitNothingPrepared(ctx)
@@ -283,9 +255,10 @@ func (c *comparison) readCPU(w *worker) (s sample, err error) {
 	if err != nil {
 		return s, err
 	}
-	processes := bench.Processes{Application: w.proc.PID(), Databases: c.serverPIDs}
+	at := c.findInstallation(w)
+	processes := bench.Processes{Application: w.proc.PID(), Databases: at.serverPIDs}
 	if w.usesGavel() {
-		processes.Coordinator = c.coordinator.PID()
+		processes.Coordinator = at.coordinator.PID()
 	}
 	millis := processes.ReadCPUTime(proc)
 	s.application = millis[bench.CostApplication] / 1000
@@ -329,7 +302,7 @@ func (c *comparison) measureApart(
 	if err != nil {
 		return err
 	}
-	if err := c.restartCoordinator(ctx, relays.RelayTo); err != nil {
+	if err := c.restartCoordinators(ctx, relays.RelayTo); err != nil {
 		return err
 	}
 	for _, w := range c.workers {
@@ -350,7 +323,7 @@ func (c *comparison) measureApart(
 // countStatements follows the rates, because a tap slows down its connections.
 func (c *comparison) countStatements(ctx context.Context) error {
 	var coordinator tap
-	if err := c.restartCoordinator(ctx, c.routeThrough(&coordinator)); err != nil {
+	if err := c.restartCoordinators(ctx, c.routeThrough(&coordinator)); err != nil {
 		return err
 	}
 	for _, w := range c.workers {
@@ -369,6 +342,10 @@ func (c *comparison) countStatements(ctx context.Context) error {
 			counts[1] = float64(coordinator.statements.Load()) / float64(s.transfers)
 		}
 		c.statements[w.name] = counts
+		at := c.findInstallation(w)
+		if err := at.sums.audit(ctx, at.rig); err != nil {
+			return err
+		}
 	}
-	return c.sums.audit(ctx, c.rig)
+	return nil
 }

@@ -47,7 +47,7 @@ type worker struct {
 // newWorker returns a worker that is not started yet.
 func (b *benchmark) newWorker(l line) (_ *worker, err error) {
 	w := &worker{line: l}
-	language, argument, _ := strings.Cut(l.name, "-")
+	language, argument, _ := strings.Cut(strings.TrimSuffix(l.name, delegateSuffix), "-")
 	w.command = []string{filepath.Join(b.workersDir, "run"), language, argument}
 	if language == "go" {
 		w.command = []string{"/proc/self/exe", "worker", argument}
@@ -119,7 +119,8 @@ func (w *worker) call(ctx context.Context, command string) (answer string, err e
 func (c *comparison) connect(
 	ctx context.Context, w *worker, toBanks, toCoordinator route, pool int,
 ) (err error) {
-	w.connectCommand, err = formatConnect(ctx, c.rig.Databases, []*rig.Process{c.coordinator},
+	at := c.findInstallation(w)
+	w.connectCommand, err = formatConnect(ctx, at.rig.Databases, []*rig.Process{at.coordinator},
 		toBanks, toCoordinator, pool)
 	if err == nil {
 		_, err = w.call(ctx, w.connectCommand)
