@@ -9,6 +9,7 @@ type exemption struct {
 }
 
 var exemptions = []exemption{
+	{"django.md", "def send_invoice", 1, "TestEarlyWorkers runs the recipe with Procrastinate"},
 	{"http.md", "", 14, "TestHTTPGuideCommits runs the page's commands and settings"},
 	{"java.md", "mvn -f clients/java install", 1,
 		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
