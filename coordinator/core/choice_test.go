@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
@@ -61,5 +62,28 @@ func TestDelegateLeavesItsSlotToPreparedBranches(t *testing.T) {
 	}
 	if d.served(d.prepares(d.enlists(both, true), 0)) {
 		t.Error("two prepared branches share the only slot")
+	}
+}
+
+// TestListingEndsOutageOfDelegate drops a failed rollback, so no later call shows the recovery.
+func TestListingEndsOutageOfDelegate(t *testing.T) {
+	d, isDown := newDriver(t, 1), true
+	d.bend = func(call *Call, a *Answer) {
+		if call.Resource == "b" && isDown {
+			*a = Answer{Err: errors.New("connection refused")}
+		} else if call.Resource == "b" {
+			a.Description.ShouldDelegate, a.Listing.ShouldDelegate = true, true
+		}
+	}
+	d.core.Request(protocol.Rollback{ID: d.begin("a", "b")})
+	if d.tick(50e6); d.core.Answers("b") {
+		t.Fatal("the failed rollback has started no outage")
+	}
+	isDown = false
+	for range 10 {
+		d.tick(1e9)
+	}
+	if !d.core.Answers("b") {
+		t.Error("the delegate is still down after its listings")
 	}
 }

@@ -352,6 +352,9 @@ func (mon *monitor) handleListing(call *Call, listing participant.Listing) {
 	mon.reportLosses()
 	mon.describeIfMarkersAppeared(listing.Delegate)
 	mon.followChoice(listing.ShouldDelegate)
+	if listing.ShouldDelegate && len(mon.queue.pending.items) == 0 {
+		mon.queue.markUp() // A delegate may never get another call that would end its outage.
+	}
 	mon.sweeping = true
 	mon.maybeEndSweep()
 }

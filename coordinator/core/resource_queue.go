@@ -337,18 +337,23 @@ func (rq *resourceQueue) acceptBatch(batch []*item, needsRetry func(int) bool) {
 // finishBatch removes each item of an answered call, or schedules its retry. It must run before the
 // machine gets the responses, because the machine may resend the same message immediately.
 func (rq *resourceQueue) finishBatch(batch []*item, needsRetry func(int) bool) {
-	if rq.pending.recordSuccess() {
-		rq.c.logLine(slog.LevelInfo, "resource answers again", "resource", rq.name)
-		rq.c.machine.Step(protocol.Reached{Name: rq.name, Up: true})
-		// The server may have been replaced, or may have lost capabilities.
-		rq.monitor.pollNow, rq.monitor.needsDescribe = true, true
-	}
+	rq.markUp()
 	for i, it := range batch {
 		if needsRetry(i) && !it.withdrawn {
 			rq.pending.retryLater(it, rq.c.now)
 		} else {
 			rq.pending.remove(it)
 		}
+	}
+}
+
+// markUp ends an outage of the resource, if there is one.
+func (rq *resourceQueue) markUp() {
+	if rq.pending.recordSuccess() {
+		rq.c.logLine(slog.LevelInfo, "resource answers again", "resource", rq.name)
+		rq.c.machine.Step(protocol.Reached{Name: rq.name, Up: true})
+		// The server may have been replaced, or may have lost capabilities.
+		rq.monitor.pollNow, rq.monitor.needsDescribe = true, true
 	}
 }
 
