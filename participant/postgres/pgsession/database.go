@@ -205,7 +205,8 @@ func (d *Database) prepareOptions() pgbranch.PrepareOptions {
 	if d.cfg.CurrentFinisher != nil {
 		finisher = cmp.Or(d.cfg.CurrentFinisher.Finisher(), finisher)
 	}
-	return pgbranch.PrepareOptions{Owner: txn.Owner{Role: d.cfg.OwnerRole, Finisher: finisher}}
+	return pgbranch.PrepareOptions{Owner: txn.Owner{Role: d.cfg.OwnerRole, Finisher: finisher},
+		WhyPrepared: "execute prepares every branch, even at a delegate"}
 }
 
 // beginBranch acquires a connection and begins a branch. If the connection is broken, it resets the
