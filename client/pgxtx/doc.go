@@ -44,7 +44,7 @@
 //	COMMIT, ROLLBACK,    refused with ErrControl, and not sent: only InTx ends the transaction.
 //	PREPARE … as SQL     SAVEPOINT, ROLLBACK TO and RELEASE are allowed
 //	temporary tables,    PostgreSQL cannot prepare a transaction that used them, so it rolls back.
-//	LISTEN, NOTIFY       They work if one database decides alone
+//	LISTEN, NOTIFY       They work if one database decides alone, and at a delegate
 //
 // # Branches that only read
 //
