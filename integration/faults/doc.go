@@ -5,6 +5,7 @@
 //	sidecars     the same, with a sidecar for each database
 //	ring         one transaction spans PostgreSQL, MariaDB, a kv store and a user's service
 //	delegate     PostgreSQL, and a MySQL or MariaDB that decides without XA (soak)
+//	chosen       two PostgreSQL databases; the first is a delegate without slots (soak)
 //	cluster      three coordinators and three members of etcd, each in a network namespace
 //	replicas     three applications with coordinator/replica, and a log with a standby (soak)
 //
@@ -12,7 +13,7 @@
 // the rows, the client's answers, the outcomes and the log. Nothing may stay prepared, and no
 // server log may have an error. The tests named TestChecker… plant faults that the audit must find.
 //
-// The first four layouts run builds that report the steps of internal/testutil/point, so a test
+// The first five layouts run builds that report the steps of internal/testutil/point, so a test
 // can hold a process at a step. Only the duration of a fault depends on a clock.
 //
 // Network namespaces need root. These variables select the faults:

@@ -19,6 +19,7 @@ const (
 	sidecars  = "sidecars"
 	ring      = "ring"
 	withoutXA = "delegate"
+	chosen    = "chosen"
 )
 
 var bankLayouts = []string{inProcess, sidecars}
@@ -29,6 +30,8 @@ type layout struct {
 	isPrivate bool
 	// hasProxies applies to the databases, and hasRelays to the sidecars.
 	hasProxies, hasRelays bool
+	// hasSlots applies to a chosen delegate.
+	hasSlots bool
 	// standby applies to the first database.
 	standby rig.StandbyKind
 	// sidecarHost runs the sidecars, if it is not nil.
@@ -89,6 +92,11 @@ func startLayout(t *testing.T, l layout) *scenario {
 	if l.name == inProcess {
 		// Only a delegate needs gavel's tables, and an installation without init may lack them.
 		s.must(s.Databases[1].Exec(s.ctx, "DROP SCHEMA gavel CASCADE"))
+	}
+	if l.name == chosen && l.hasSlots {
+		s.must(s.Databases[0].Choose(s.ctx))
+	} else if l.name == chosen {
+		s.must(s.Databases[0].ChooseWithoutSlots(s.ctx))
 	}
 	p, err := s.NewCoordinator()
 	s.must(err)

@@ -74,7 +74,11 @@ func (p *play) commitHeld(plan txn.Plan, actions ...action) *commitHold {
 	if p.expectedPlan(plan) == txn.PlanParallel {
 		ctx = context.WithValue(ctx, intentFirst{}, newCommitHold())
 	}
-	p.background.Go(func() { p.commitWith(ctx, planOptions(plan, "a"), actions...) })
+	options := planOptions(plan, "a")
+	if p.isChosen && plan == txn.PlanDelegate {
+		options = nil
+	}
+	p.background.Go(func() { p.commitWith(ctx, options, actions...) })
 	testmain.Await(p.t, "the commit is held", hold.isHolding)
 	return hold
 }
@@ -83,6 +87,9 @@ func (p *play) commitHeld(plan txn.Plan, actions ...action) *commitHold {
 func (p *play) expectedPlan(plan txn.Plan) txn.Plan {
 	if p.level == client.Serializable {
 		return txn.PlanClassic
+	}
+	if p.isChosen {
+		return txn.PlanDelegate
 	}
 	if plan == txn.PlanParallel && p.level == client.ReadCommitted {
 		// A transaction that has passed a barrier gets no intent (rule B6). AckDecided still holds.
@@ -207,8 +214,11 @@ func (p *play) wantReport(report *cycles.Report, want string) {
 // TestEachLevelRulesOutItsAnomalies runs each scenario at each level. Below the level that rules
 // the anomaly out, the history has exactly that one. From there on it has none.
 func TestEachLevelRulesOutItsAnomalies(t *testing.T) {
-	s := openStage(t)
-	for _, sc := range scenarios() {
+	checkScenarios(t, openStage(t), scenarios())
+}
+
+func checkScenarios(t *testing.T, s *stage, all []scenario) {
+	for _, sc := range all {
 		from := slices.Index(globalLevels, sc.ruledOutFrom)
 		for i, level := range globalLevels {
 			t.Run(sc.name+"/"+levelName(level), func(t *testing.T) {

@@ -59,7 +59,9 @@ func drawGuarded(p *play, r *rand.Rand) []action {
 
 // TestRandomWritersShowNothingRuledOut mixes all plans, and wants no anomaly except for those that
 // the level allows with the workload.
-func TestRandomWritersShowNothingRuledOut(t *testing.T) {
+func TestRandomWritersShowNothingRuledOut(t *testing.T) { checkRandomWriters(t, openStage(t)) }
+
+func checkRandomWriters(t *testing.T, s *stage) {
 	// A transaction that is acknowledged before it is applied can be missing although a later local
 	// one is seen. So with AckDecided every level allows the cycles of real time that have an rw.
 	strict := []cycles.Class{cycles.G2, cycles.GSingleReal, cycles.G2Real}
@@ -67,7 +69,6 @@ func TestRandomWritersShowNothingRuledOut(t *testing.T) {
 	snapshots := slices.Concat(spanning, []cycles.Class{cycles.GSingle})
 	committed := slices.Concat(snapshots,
 		[]cycles.Class{cycles.Changed, cycles.Fractured, cycles.LostUpdate})
-	s := openStage(t)
 	s.isLagging.Store(true)
 	for _, c := range []struct {
 		level   client.Level

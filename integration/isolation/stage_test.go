@@ -50,6 +50,8 @@ type stage struct {
 	beforeLogSync atomic.Pointer[func()]
 	// isLagging makes the database b commit prepared branches later than a.
 	isLagging atomic.Bool
+	// isChosen is true if the operator has chosen the database a as the delegate.
+	isChosen bool
 }
 
 func openStage(t *testing.T) *stage {

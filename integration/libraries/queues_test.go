@@ -27,8 +27,8 @@ func queues() []libraries.Row {
 		{Name: "River", Module: "github.com/riverqueue/river", On: "PostgreSQL",
 			Database: "pgxtx.New",
 			Write:    `bankA.Exec(ctx, "` + notifyLater + `")`,
-			About: "before InsertTx, after gavel init outbox has set the database up; or use the " +
-				"option Delegate for it", Open: openRiver},
+			About:    "before InsertTx; unnecessary at the database of gavel init --delegate",
+			Open:     openRiver},
 	}
 }
 

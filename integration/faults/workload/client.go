@@ -45,6 +45,8 @@ type Config struct {
 	IsStorm bool
 	// HasDelegate is true if the second database is MySQL or MariaDB with markers.
 	HasDelegate bool
+	// HasChosenDelegate is true if the operator has chosen the first database as the delegate.
+	HasChosenDelegate bool
 
 	// The other fields are set only for the ring. The first three are addresses.
 	KV, ServiceGRPC, ServiceHTTP string
@@ -154,6 +156,8 @@ func (a *application) transfer(ctx context.Context, n int64, timeout time.Durati
 		variant.Delegate, work, isPlain = "", a.moveInRing, SpecOf(n).IsPlain()
 	} else if a.config.HasDelegate {
 		variant.Plan, variant.Delegate, work = txn.PlanUnset, "", a.moveToDelegate
+	} else if a.config.HasChosenDelegate {
+		variant.Plan, variant.Delegate = txn.PlanUnset, ""
 	} else if a.config.IsStorm && variant.CancelsEarly {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cancelAfter)

@@ -13,7 +13,7 @@ const sightGrant = "the commit is granted"
 func grantScenarios() []Scenario {
 	ab, aQuiet := withDelegate(), append(resources("a", quietly), resources("b", marks)...)
 	bQuiet := append(resources("a", proves), resources("b", marksQuietly)...)
-	attached := granted("a", "b")
+	attached, point := granted("a", "b"), readOfBoth(Read{RestorePoint: true})
 	attached[0].Attached = "a"
 	all := []Scenario{
 		{Name: "a crash", Resources: ab, Bounds: Bounds{Crashes: 1}},
@@ -39,6 +39,27 @@ func grantScenarios() []Scenario {
 			MustSee: []string{sightHeldGrant}},
 		{Name: "a barrier", Resources: ab, MustSee: []string{"lookup finds a marker"},
 			Transactions: withObserver(StartsEarly, granted("a", "b"))},
+		{Name: "a read", Resources: ab, Reads: readOfBoth(Read{Retries: 1}),
+			MustSee: []string{"read shows a commit", "check waits for a transaction",
+				"snapshot is stale"}},
+		{Name: "a strict read", Resources: ab, Reads: readOfBoth(Read{Strict: true}),
+			Bounds: Bounds{Noes: 1}, MustSee: []string{"read shows an acknowledged commit"}},
+		{Name: "a restore point", Resources: ab, Reads: point,
+			MustSee: []string{sightHeldGrant, "read shows a commit"}},
+		{Name: "a barrier and a lost answer", Resources: aQuiet, Bounds: Bounds{Losses: 1},
+			Transactions: withObserver(StartsEarly, granted("a", "b")),
+			MustSee:      []string{"barrier waits for the client of a delegate", sightShown}},
+		{Name: "a read and a crash", Large: true, Resources: ab, Reads: readOfBoth(Read{}),
+			Bounds: Bounds{Crashes: 1}, MustSee: []string{"read is accepted by a later epoch"}},
+		{Name: "a restore point and a crash", Large: true, Resources: ab, Reads: point,
+			Bounds: Bounds{Crashes: 1}, MustSee: []string{"read is accepted by a later epoch"}},
+		{Name: "a barrier and a crash", Large: true, Resources: ab, Bounds: Bounds{Crashes: 1},
+			Transactions: withObserver(StartsAfterCrash, granted("a", "b")),
+			MustSee:      []string{"barrier shows a commit of an earlier epoch"}},
+		{Name: "a barrier and a failover", Large: true, Resources: bQuiet, ListAlways: true,
+			Machine: protocol.Config{Grace: second}, MustSee: []string{sightRepeated},
+			Bounds:       Bounds{Failovers: 1, LostOps: 1, Sweeps: 1},
+			Transactions: withObserver(StartsWithCall, granted("a", "b"))},
 		{Name: "sweeps and a deadline", Large: true, Resources: bQuiet,
 			Bounds: Bounds{Ticks: 2, Sweeps: 2}},
 		{Name: "failover of the delegate", Large: true, Resources: aQuiet,
