@@ -204,7 +204,8 @@ var errLeaseExpired =`},
 	if err != nil {`,
 		`result, err := t.requestDecision(ctx, r)
 	if err != nil && mutant.On() {
-		runParallel(writers, func(v *voter) { v.branch.Finish(callCtx, false) })
+		_, writers := splitReadersWriters(voters)
+		runParallel(writers, func(v *voter) { v.branch.Finish(ctx, false) })
 	}
 	if err != nil {`}},
 	tests: []test{{"S17", "TestInDoubt", "client truth"}},
