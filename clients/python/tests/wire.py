@@ -38,9 +38,13 @@ class Wire(socketserver.ThreadingTCPServer):
         self._texts: list[str] = []
         self.port = self.server_address[1]
         self.dsn = dsn.replace(f":{self._target.port}/", f":{self.port}/")
+        # psycopg2 holds the GIL during a cancel request, so this process could never relay the request.
+        self._no_cancel = mock.patch("gavel._libraries.psycopg2.Psycopg2Driver.cancel")
+        self._no_cancel.start()
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
 
     def server_close(self) -> None:
+        self._no_cancel.stop()
         self.shutdown()
         super().server_close()
 

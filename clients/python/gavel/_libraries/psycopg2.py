@@ -10,6 +10,7 @@ import contextlib
 import weakref
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
+from functools import partial
 from typing import Any
 
 import psycopg2
@@ -25,7 +26,7 @@ from .._tasks import pause, run_blocking, run_in_thread
 from .._threads import has_greenlets
 from .compatibility import require_version
 from .psycopg2_connection import GuardedConnection, set_autocommit
-from .psycopg2_cursors import get_library_status, guard_cursors, has_mark, set_mark
+from .psycopg2_cursors import get_library_status, guard_cursors, lacks_mark, set_mark
 
 _LEVELS = {
     extensions.ISOLATION_LEVEL_READ_UNCOMMITTED: "READ UNCOMMITTED",
@@ -66,6 +67,9 @@ class Psycopg2Driver(PostgresDriver):
         # Version 2.8 cannot suspend autocommit.
         self._can_be_ordinary = is_guarded and not version.startswith("2.8")
         self._cursor_class: type | None = None
+        # Each statement needs these two, so they call no further Python function.
+        self.watch_hidden_calls = partial(set_mark, connection)  # type: ignore[method-assign]
+        self.has_hidden_calls = partial(lacks_mark, connection)  # type: ignore[method-assign]
         self._is_suspended = False
         #: Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
         self.has_seal = False
@@ -166,8 +170,14 @@ class Psycopg2Driver(PostgresDriver):
             cursor.execute(statement)
 
     async def commit(self, statements: Sequence[str]) -> None:
-        if not await self._send_commit(statements):
-            return
+        connection = self._connection
+        if statements or connection.notices != [] or get_library_status(connection) == extensions.STATUS_READY:
+            if not await self._send_commit(statements):
+                return
+        else:  # An ordinary transaction skips the recording.
+            extensions.connection.commit(connection)
+            if not (connection.notices and _drop_logs(connection.notices)):
+                return
         # A notice's text does not show its source. In the next transaction, only the wait for a standby can warn.
         try:
             await self.execute(["BEGIN", AWAIT_STANDBY] if self._connection.autocommit else [AWAIT_STANDBY])
@@ -186,9 +196,7 @@ class Psycopg2Driver(PostgresDriver):
 
     async def _send_commit(self, statements: Sequence[str]) -> list[str]:
         """Returns the notices of the message that has the COMMIT."""
-        if (
-            get_library_status(self._connection) == extensions.STATUS_READY
-        ):  # The library has not begun this transaction.
+        if not self.has_library_transaction():
             with self._record_notices() as notices:
                 await self.execute([*statements, "COMMIT"])
         else:
@@ -276,12 +284,6 @@ class Psycopg2Driver(PostgresDriver):
         if self.status() is Status.ACTIVE:
             self.disconnect()
         self._connection.close()
-
-    def watch_hidden_calls(self) -> None:
-        set_mark(self._connection)
-
-    def has_hidden_calls(self) -> bool:
-        return not has_mark(self._connection)
 
     def is_running_unguarded(self) -> bool:
         return self.status() is Status.ACTIVE

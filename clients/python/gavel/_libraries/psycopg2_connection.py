@@ -99,6 +99,8 @@ class GuardedConnection(extensions.connection):
 
     def cursor(self, name: Any = None, cursor_factory: Any = None, *args: Any, **kwargs: Any) -> Any:
         default: Any = self.cursor_factory
+        if name is None and cursor_factory is None and getattr(default, "_gavel_is_strict", False):
+            return super().cursor(None, None, *args, **kwargs)
         factory = cursor_factory or default or extensions.cursor
         if isinstance(factory, type) and issubclass(factory, extensions.cursor):
             guarded = guard_cursors(factory, self._gavel_is_strict, name is not None)

@@ -18,7 +18,7 @@ from .._core.native_errors import combine_errors
 from .._errors import Aborted
 from .._postgres.flagged import SET_FLAG, FlaggedBranch
 from .._postgres.guard import Guard, Kind, intercept, note_hidden_reads
-from .._postgres.opening import Lead, list_executions, read_lead
+from .._postgres.opening import QUERY_STARTS, Lead, list_executions, read_lead
 from .._scope import get_claim_by_id, list_entered
 from .._tasks import run_blocking
 
@@ -44,8 +44,8 @@ def set_mark(connection: Any) -> None:
         pass
 
 
-def has_mark(connection: Any) -> bool:
-    return _MARK in (connection.info.error_message or "")
+def lacks_mark(connection: Any) -> bool:
+    return _MARK not in (connection.info.error_message or "")
 
 
 def find_own_claim(connection: Any) -> Any:
@@ -135,8 +135,8 @@ class _FlaggingCursor(extensions.cursor):
     def execute(self, query: Any, vars: Any = None) -> None:
         claim = get_claim_by_id(id(self.connection))
         if type(claim) is FlaggedBranch and not (claim.has_flag or claim.has_begun) and self.name is None:
-            text = query.as_string(self) if isinstance(query, sql.Composable) else query
-            if isinstance(text, str) and _ALLOWS_PREFIX.match(text):
+            text = query.as_string(self) if type(query) is not str and isinstance(query, sql.Composable) else query
+            if isinstance(text, str) and (text.startswith(QUERY_STARTS) or _ALLOWS_PREFIX.match(text)):
                 query, claim.has_flag = _PREFIX + text, True
             elif isinstance(text, bytes) and _ALLOWS_PREFIX.match(text.decode("latin-1")):
                 query, claim.has_flag = _BYTES_PREFIX + text, True
@@ -152,7 +152,7 @@ def _keep_mark(base: Any, name: str) -> Callable[..., Any]:
     """Returns a method that removes libpq's mark although it cannot end a transaction."""
 
     def method(self: Any, *args: Any, **kwargs: Any) -> Any:
-        had_mark = has_mark(self.connection)
+        had_mark = not lacks_mark(self.connection)
         try:
             return getattr(base, name)(self, *args, **kwargs)
         finally:

@@ -43,10 +43,6 @@ class FlaggedBranch(UnguardedBranch):
         if self.scope.is_ordinary:
             self.driver.watch_hidden_calls()
 
-    def is_intact(self) -> bool:
-        self.check_hidden_calls()
-        return self.scope.is_ordinary and UnguardedBranch.is_intact(self)
-
     def check_hidden_calls(self) -> None:
         driver = self.driver
         if driver.has_hidden_calls() if self.has_begun else driver.has_library_transaction():
@@ -57,10 +53,6 @@ class FlaggedBranch(UnguardedBranch):
         if self._needs_proof and driver.status() is Status.OPEN:
             self._needs_proof = False
             self._check_flag()
-
-    def _can_continue(self) -> bool:
-        self.check_hidden_calls()
-        return UnguardedBranch._can_continue(self)
 
     def _send_flag(self) -> None:
         """Follows a first call whose message could not carry the flag."""

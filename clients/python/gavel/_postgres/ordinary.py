@@ -89,6 +89,10 @@ class UnguardedBranch(OrdinaryBranch):
         record_database_error(self.scope, self.resource, self.driver, error)
 
     def is_intact(self) -> bool:
+        if self.driver.has_hidden_cursors:
+            self.check_hidden_calls()
+            if self.scope.hazard:
+                return False
         has_failed = self.scope.last_sqlstate and self.scope.database_errors.is_unrecovered(self.resource)
         return not (has_failed or self.running_calls) and self.driver.status() is (_OPEN if self.has_begun else _IDLE)
 
@@ -107,6 +111,8 @@ class UnguardedBranch(OrdinaryBranch):
 
     def _can_continue(self) -> bool:
         """Reports whether the next statement would run within the transaction."""
+        if self.driver.has_hidden_cursors:
+            self.check_hidden_calls()
         if not self.scope.is_ordinary:
             return False
         # The program can turn the driver's autocommit on until the library has sent BEGIN.
