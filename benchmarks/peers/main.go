@@ -12,7 +12,8 @@
 // A line that ends with -delegate has separate servers, and its first database is the delegate.
 // This command compares only such lines with the default, on both disks, in a few minutes:
 //
-//	make bench-peers bench-cloud PEERS_ARGS='-only "(java|python)-gavel(-delegate)?\z" -warm-up 1m'
+//	make bench-peers bench-cloud \
+//		PEERS_ARGS='-only "(java|python)-gavel(-delegate)?\z" -warm-up 1m'
 //
 // A line is one way to run a transfer. Each line has its own worker process; the folder workers has
 // the programs that are not written in Go. A worker reads commands from its standard input:
