@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
@@ -105,7 +106,11 @@ func (o *options) usageError(err error) error {
 func (o *options) runChecks(ctx context.Context, now time.Time) ([]result, error) {
 	c, err := o.coordinators.FindOwner(ctx)
 	if e, ok := errors.AsType[*exit.Error](err); ok && e.Code == exit.Unreachable {
-		return []result{{Check: "owner", Status: statusCritical, Text: e.What}}, nil
+		missing := result{Check: "owner", Status: statusCritical, Text: e.What}
+		if reach.IsMismatch(err) {
+			missing.Status = statusUnknown
+		}
+		return []result{missing}, nil
 	}
 	if err != nil {
 		return nil, err

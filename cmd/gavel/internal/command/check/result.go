@@ -107,7 +107,7 @@ func (f format) write(w io.Writer, found []result) error {
 	switch {
 	case worst == statusOK:
 		return nil
-	case found[0].Status == statusCritical:
+	case found[0].Status != statusOK: // No owner was found.
 		return exit.Silent(exit.Unreachable)
 	}
 	return exit.Silent(exit.Failure)

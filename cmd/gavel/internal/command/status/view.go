@@ -16,7 +16,9 @@ const maxResourceLines = 5
 
 func (a answer) write(io ui.IO, details bool) {
 	w := io.Out
-	hasFailed := func(p scrape.Process) bool { return p.Error != "" || p.Role == health.RoleNone }
+	hasFailed := func(p scrape.Process) bool {
+		return !p.IsUnasked && (p.Error != "" || p.Role == health.RoleNone)
+	}
 	if a.State == health.OK && len(a.Advisories) == 0 &&
 		slices.ContainsFunc(a.Coordinators, hasFailed) {
 		// The owner misses no standby: the process stopped in order, or never reached this owner.
@@ -50,6 +52,8 @@ func describeProcesses(all []scrape.Process) string {
 	texts := make([]string, len(all))
 	for i, p := range all {
 		switch {
+		case p.IsUnasked:
+			texts[i] = p.Address + " was not asked (check --http)"
 		case p.Error != "":
 			texts[i] = p.Address + " does not answer"
 		case p.Role == health.RoleOwner:

@@ -102,8 +102,7 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		if ctx.Err() == nil {
 			// The last screen may say that all is well.
 			if o.clearScreen(io) {
-				ui.WriteVerdict(io, o.coordinators.NoAnswer(exit.Classify(err).What, io.Now()),
-					false)
+				ui.WriteVerdict(io, o.coordinators.NoAnswer(err, io.Now()), false)
 			} else {
 				fmt.Fprintln(io.Err, exit.Classify(err).What)
 			}

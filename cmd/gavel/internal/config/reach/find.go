@@ -28,15 +28,14 @@ const defaultHTTPPort = "7441"
 
 func (p protocol) other() protocol { return overHTTP - p }
 
-func (p protocol) String() string { return [...]string{"gRPC", "HTTP"}[p] }
-
-func (p protocol) flag() string { return [...]string{"--coordinator", "--http"}[p] }
-
 // Endpoint is the address of one coordinator.
 type Endpoint struct {
 	Addr string
 	// Err is why the address was not found. Addr is then the address that the user named.
 	Err error
+	// isInferred is set if the coordinator has responded at its other address. A port mapping can
+	// still make Addr wrong.
+	isInferred bool
 }
 
 // FindHTTP returns the HTTP addresses of the coordinators. timeout limits each request.
@@ -46,11 +45,7 @@ func (t *Target) FindHTTP(ctx context.Context, timeout time.Duration) ([]Endpoin
 		return nil, origin, err
 	}
 	if addrs != nil {
-		found := make([]Endpoint, len(addrs))
-		for i, addr := range addrs {
-			found[i].Addr = addr
-		}
-		return found, origin, nil
+		return listEndpoints(addrs), origin, nil
 	}
 	named, origin, err := t.Address()
 	if err != nil {
@@ -75,7 +70,20 @@ func (t *Target) FindHTTP(ctx context.Context, timeout time.Duration) ([]Endpoin
 		lookups = append(lookups, l)
 	}
 	found, err := t.resolveAll(ctx, origin, timeout, lookups...)
+	isUnknown := func(e Endpoint) bool { return errors.Is(e.Err, errUnknownHTTP) }
+	if addrs := t.readURLEnv(); origin == FromEnv && addrs != nil &&
+		slices.ContainsFunc(found, isUnknown) {
+		return listEndpoints(addrs), origin, nil
+	}
 	return found, origin, err
+}
+
+func listEndpoints(addrs []string) []Endpoint {
+	found := make([]Endpoint, len(addrs))
+	for i, addr := range addrs {
+		found[i].Addr = addr
+	}
+	return found
 }
 
 // FindOwnerHTTP returns the HTTP address of the owner of the settings file's shared log, or "" if
@@ -155,8 +163,7 @@ func (t *Target) namedHTTP() ([]string, Origin, error) {
 		return addrs, FromFlag, err
 	}
 	if t.usesURLEnv() {
-		addrs, err := t.parseURLs(urlEnv, t.getenv(urlEnv))
-		return addrs, FromEnv, err
+		return t.readURLEnv(), FromEnv, nil
 	}
 	set, err := t.File.Load()
 	if err != nil || !set.HasHTTP || t.addr != "" {
@@ -167,17 +174,25 @@ func (t *Target) namedHTTP() ([]string, Origin, error) {
 }
 
 // usesURLEnv reports whether GAVEL_URL is the only source of an address, apart from --http.
-// The variable belongs to applications, so a value that a command cannot use is no error.
 func (t *Target) usesURLEnv() bool {
-	if t.addr != "" || t.File.Path != "" || t.getenv(AddrEnv) != "" || t.getenv(urlEnv) == "" {
-		return false
+	return t.addr == "" && t.File.Path == "" && t.getenv(AddrEnv) == "" && t.readURLEnv() != nil
+}
+
+// readURLEnv returns the addresses of GAVEL_URL, or nil. The variable belongs to applications, so a
+// value that a command cannot use is no error.
+func (t *Target) readURLEnv() []string {
+	if t.getenv(urlEnv) == "" {
+		return nil
 	}
 	addrs, err := t.parseURLs(urlEnv, t.getenv(urlEnv))
 	creds, credsErr := t.Credentials(FromEnv)
-	return err == nil && credsErr == nil && !slices.ContainsFunc(addrs, func(addr string) bool {
+	if err != nil || credsErr != nil || slices.ContainsFunc(addrs, func(addr string) bool {
 		_, _, err := creds.HTTPTransport(addr)
 		return err != nil
-	})
+	}) {
+		return nil
+	}
+	return addrs
 }
 
 // parseURLs refuses https:// without TLS files, because the command would send plaintext.
@@ -260,9 +275,9 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 	answer := ask(l.over, l.named)
 	switch {
 	case answer.err == nil:
-		return Endpoint{Addr: answer.otherAddr}
+		return Endpoint{Addr: answer.otherAddr, isInferred: true}
 	case IsMismatch(answer.err):
-		return Endpoint{l.named, answer.err}
+		return Endpoint{Addr: l.named, Err: answer.err}
 	case l.expected == "":
 	case answer.isRunning && answer.isLocal, !transport.Loopback(l.expected):
 		// The process at the expected address may reveal that it is another coordinator.
@@ -273,13 +288,14 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 		}
 	}
 	if !answer.isRunning {
-		return Endpoint{l.named, answer.err}
+		return Endpoint{Addr: l.named, Err: answer.err}
 	}
 	if ask(wanted, l.named).err == nil {
-		return Endpoint{l.named, [...]error{overGRPC: errGRPCAddr, overHTTP: errHTTPAddr}[wanted]}
+		return Endpoint{Addr: l.named,
+			Err: [...]error{overGRPC: errGRPCAddr, overHTTP: errHTTPAddr}[wanted]}
 	}
-	return Endpoint{l.named, fmt.Errorf("the %v address is unknown, so give %s: %w", wanted,
-		wanted.flag(), answer.err)}
+	unknown := [...]error{overGRPC: errUnknownGRPC, overHTTP: errUnknownHTTP}[wanted]
+	return Endpoint{Addr: l.named, Err: fmt.Errorf("%w: %w", unknown, answer.err)}
 }
 
 // hostOf returns the host of HOST:PORT, or "" for any other text.

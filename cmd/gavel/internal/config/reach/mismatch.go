@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 
@@ -24,9 +25,13 @@ const (
 	errNeedsTLS mismatchError = "the server uses TLS; give --tls DIR, --config or " + TLSEnv
 	errHasNoTLS mismatchError = "the server does not use TLS; leave out --tls and " + TLSEnv
 	errOtherCA  mismatchError = "another authority has signed the server's certificate; check --tls"
+
+	errUnknownGRPC mismatchError = "the gRPC address is unknown, so give --coordinator"
+	errUnknownHTTP mismatchError = "the HTTP address is unknown, so give --http"
 )
 
-// IsMismatch reports whether err means that the port or the choice of TLS is wrong.
+// IsMismatch reports whether err means that the port is wrong or unknown, or that the choice of TLS
+// is wrong.
 func IsMismatch(err error) bool {
 	_, ok := errors.AsType[mismatchError](err)
 	return ok
@@ -60,11 +65,16 @@ func findTLSMismatch(ctx context.Context, creds Credentials, addr string) (err e
 
 // ExplainHTTPError replaces the error of an HTTP request if its cause is a mismatch.
 func (t *Target) ExplainHTTPError(
-	ctx context.Context, creds Credentials, addr string, err error,
+	ctx context.Context, creds Credentials, at Endpoint, err error,
 ) error {
+	addr := at.Addr
 	request, hasNoResponse := errors.AsType[*url.Error](err)
 	op, isOp := errors.AsType[*net.OpError](err)
-	if hasNoResponse && request.Timeout() || isOp && op.Op == "dial" {
+	isUnconnected := isOp && op.Op == "dial"
+	if isUnconnected && at.isInferred {
+		return fmt.Errorf("%w: the coordinator responds over gRPC, but: %w", errUnknownHTTP, err)
+	}
+	if hasNoResponse && request.Timeout() || isUnconnected {
 		return err
 	}
 	if !hasNoResponse { // A server with TLS responds to plaintext with status 400.

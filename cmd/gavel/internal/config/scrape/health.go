@@ -1,13 +1,17 @@
 package scrape
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
@@ -54,6 +58,8 @@ type Process struct {
 	Role    health.Role `json:"role"`
 	// Error is why it gave no verdict.
 	Error string `json:"error,omitempty"`
+	// IsUnasked is set if its address was wrong or unknown. The coordinator may be healthy.
+	IsUnasked bool `json:"-"`
 }
 
 // Verdict asks all coordinators, and returns the report of the one that knows most: the owner that
@@ -74,7 +80,7 @@ func (c *Coordinators) Verdict(
 			r, one.Err = one.Health(ctx, now)
 		}
 		one.Close()
-		p := Process{Address: one.Addr, Role: r.Role}
+		p := Process{Address: one.Addr, Role: r.Role, IsUnasked: reach.IsMismatch(one.Err)}
 		if one.Err != nil {
 			p.Error = one.Err.Error()
 			why = append(why, one.Addr+": "+p.Error)
@@ -89,10 +95,14 @@ func (c *Coordinators) Verdict(
 	if best.Role == health.RoleOwner {
 		best.AddIncidents(ofStandbys...)
 	}
-	if best.At.IsZero() {
-		best = c.NoAnswer(strings.Join(why, "; "), now)
+	if best.Role == health.RoleOwner || len(best.Incidents) > 0 {
+		return best, asked, nil
 	}
-	return best, asked, explainMismatches(all)
+	err = explainMismatches(all)
+	if best.At.IsZero() {
+		best = c.NoAnswer(cmp.Or(err, errors.New(strings.Join(why, "; "))), now)
+	}
+	return best, asked, err
 }
 
 // listOwnIncidents returns those of a standby that its owner cannot know.
@@ -107,7 +117,14 @@ func listOwnIncidents(r health.Report, addr string) (own []health.Incident) {
 }
 
 // NoAnswer is the verdict on coordinators that cannot be asked.
-func (c *Coordinators) NoAnswer(why string, now time.Time) health.Report {
+func (c *Coordinators) NoAnswer(err error, now time.Time) health.Report {
+	why := exit.Classify(err).What
+	if reach.IsMismatch(err) {
+		return health.Report{State: health.Unknown, At: now, Incidents: []health.Incident{{
+			Alert: health.HealthUnknown, State: health.Unknown, Since: now, Details: []string{why},
+			Command: []string{"gavel", "status", "--http", "ADDRESS"},
+			Text:    "The coordinator was not asked, and may be healthy."}}}
+	}
 	f := health.Facts{Now: now, NoAnswer: why}
 	if file := c.File(); file != "" {
 		f.Flags = []string{"--config", file}

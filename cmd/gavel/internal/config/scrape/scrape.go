@@ -84,7 +84,7 @@ func (c *Coordinators) ScrapeAll(ctx context.Context) ([]*Client, error) {
 		}
 	}
 	var wg sync.WaitGroup
-	for _, one := range all {
+	for i, one := range all {
 		if one.Err != nil {
 			continue
 		}
@@ -92,7 +92,7 @@ func (c *Coordinators) ScrapeAll(ctx context.Context) ([]*Client, error) {
 			if one.loadMetrics(ctx); one.Err != nil {
 				ctx, cancel := context.WithTimeout(ctx, c.timeout)
 				defer cancel()
-				one.Err = c.target.ExplainHTTPError(ctx, creds, one.Addr, one.Err)
+				one.Err = c.target.ExplainHTTPError(ctx, creds, found[i], one.Err)
 			}
 		})
 	}
@@ -122,10 +122,10 @@ func (c *Coordinators) FindOwner(ctx context.Context) (owner *Client, err error)
 		}
 		one.Close()
 	}
-	if err := explainMismatches(all); err != nil {
-		return nil, err
-	}
 	if owner == nil {
+		if err := explainMismatches(all); err != nil {
+			return nil, err
+		}
 		return nil, &exit.Error{Code: exit.Unreachable,
 			What: "no coordinator decides transactions: " + strings.Join(why, "; "),
 			Data: "Decisions are safe in the log. Prepared branches keep their locks until a " +
@@ -136,16 +136,20 @@ func (c *Coordinators) FindOwner(ctx context.Context) (owner *Client, err error)
 	return owner, nil
 }
 
-// explainMismatches returns an error if every address is wrong. The health is then unknown.
+// explainMismatches returns an error if any address is wrong or unknown. The coordinator behind
+// that address may own the log, so the silence of the others does not show an outage.
 func explainMismatches(all []*Client) error {
 	var why []string
+	var cause error
 	for _, one := range all {
-		if !reach.IsMismatch(one.Err) {
-			return nil
+		if reach.IsMismatch(one.Err) {
+			why, cause = append(why, fmt.Sprintf("%s: %v", one.Addr, one.Err)), one.Err
 		}
-		why = append(why, fmt.Sprintf("%s: %v", one.Addr, one.Err))
 	}
-	return &exit.Error{Code: exit.Unreachable, Err: all[0].Err, What: strings.Join(why, "\n"),
+	if cause == nil {
+		return nil
+	}
+	return &exit.Error{Code: exit.Unreachable, Err: cause, What: strings.Join(why, "\n"),
 		Data: "The coordinator was not asked, and may be healthy."}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -222,4 +223,31 @@ func TestWrongAddressIsNoOutage(t *testing.T) {
 	clitest.Run(t, "status", tls).Want(t, exit.OK)
 	clitest.Run(t, "tx", "ls", tls).Want(t, exit.OK)
 	clitest.Run(t, "status", tls, "--http", "https://"+secure.HTTP).Want(t, exit.OK)
+}
+
+func TestMappedPortIsNoOutage(t *testing.T) {
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
+	stopped := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
+	stopped.Stop(t)
+	mapping, err := proxy.Listen(s.GRPC)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mapping.Close()
+	t.Setenv("GAVEL_URL", "")
+	t.Setenv("GAVEL_ADDR", stopped.GRPC+","+mapping.Addr())
+	r := clitest.Run(t, "status").Want(t, exit.Unreachable, "port mapping", "may be healthy")
+	if r.Out != "" {
+		t.Errorf("status printed a verdict:\n%s", r.Out)
+	}
+	clitest.Run(t, "status", "-o", "json").Want(t, exit.Unreachable, `"state": "unknown"`)
+	clitest.Run(t, "status", "check").Want(t, exit.Code(3), "UNKNOWN")
+	clitest.Run(t, "status", "check", "-o", "json").Want(t, exit.Unreachable)
+
+	t.Setenv("GAVEL_ADDR", s.GRPC+","+mapping.Addr())
+	clitest.Run(t, "status").Want(t, exit.OK, "All is well", mapping.Addr()+" was not asked")
+
+	t.Setenv("GAVEL_ADDR", mapping.Addr())
+	t.Setenv("GAVEL_URL", "http://"+s.HTTP)
+	clitest.Run(t, "status").Want(t, exit.OK, s.HTTP+" owns the log")
 }
