@@ -117,11 +117,11 @@ test-race: ## the coordinator, logs, the SDK, adapters, replicas and the relay u
 	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,$(call slow_first,$(RACED)))
 
 test-release: FIRST_TIER := soak
-test-release: ## what a release needs in addition to the gate: cross builds, test-race and the soak tier
+test-release: ## what a release needs in addition to the gate: cross builds, test-race, the soak tier and test-compose
 	$(MAKE) cross test-race
 	@scripts/install-tools $(SOAK_TOOLS)
 	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(filter-out $(ALONE),$(SOAKED))))
-	@$(if $(PKG),,$(MAKE) test-alone)
+	@$(if $(PKG),,$(MAKE) test-alone test-compose)
 
 .PHONY: test-alone
 test-alone: FIRST_TIER := soak
@@ -131,7 +131,7 @@ test-alone:
 # $(call test_area,TOOLS,PACKAGES[,TAG])
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))
 
-.PHONY: test-clients test-replicas test-console test-brokers test-guides test-deployment test-mutants released
+.PHONY: test-clients test-replicas test-console test-brokers test-guides test-deployment test-compose test-mutants released
 test-clients: ## the clients for Python, TypeScript and Java
 	@$(call test_area,clients etcd mariadb-11.8,./integration/clients)
 
@@ -147,8 +147,13 @@ test-brokers: ## the relay, also with Kafka, NATS and nginx
 test-guides: ## the code of the guides, and the examples
 	@$(call test_area,clients etcd mariadb-11.8 mysql-8.4 grpcurl,./integration/guides,soak)
 
-test-deployment: ## packages, the image, Compose files and the chart; needs root
+test-deployment: ## packages, the image and the chart; needs root
 	@$(call test_area,kubernetes etcd mariadb-11.8,./integration/deploy/...,soak)
+
+# Some of the parts: make test-compose PARTS='tutorial etcd'
+PARTS ?=
+test-compose: ## the Compose files on a real Docker Engine; is skipped without root and namespaces
+	@integration/deploy/compose/engine/run.sh $(PARTS)
 
 test-mutants: ## a sample of the wrong lines that tests must notice
 	@$(call test_area,etcd mariadb-11.8,./integration/mutants)
@@ -308,6 +313,7 @@ cross: ## compile for Windows and macOS
 scripts:
 	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,run-test-binary,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
 		$(PEERS)/workers/{*.sh,run} benchmarks/overhead/{python,spring/run}
+	shellcheck -x -a integration/deploy/compose/engine/run.sh
 
 .PHONY: workflows
 workflows:

@@ -1,4 +1,4 @@
-# Move money between two PostgreSQL servers in one transaction. You need Docker and curl, but no Go.
+# Move money between two PostgreSQL servers in one transaction. You need Docker 25 or later and curl, but no Go.
 # Start everything. The first run compiles gavel inside the image, which takes a few minutes:
 #
 #   docker compose up --build --wait --remove-orphans
@@ -22,7 +22,6 @@
 # `docker compose down` keeps the data, and `docker compose down -v` deletes it.
 #
 # This is for trying things out. There is no TLS, and every user of this machine can send SQL as the role teller.
-# gavel's tests run the commands of this file as processes. No container engine has run the file.
 name: gavel
 
 x-gavel: &gavel
@@ -33,8 +32,8 @@ x-gavel: &gavel
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # The coordinator stops by itself when a write to its log fails, because only a fresh start may believe
-  # the disk again. So whatever ended it, it is started again.
+  # The coordinator exits when a write to its log fails, because only a fresh start may trust the disk again.
+  # Docker restarts it after an exit or a crash, but not after `docker kill` or `docker stop`.
   restart: unless-stopped
   stop_grace_period: 30s
 
@@ -58,6 +57,7 @@ x-psql: &psql
   image: postgres:15
   restart: "no"
   entrypoint: ["bash", "-euc"]
+  tmpfs: [/var/lib/postgresql/data]
   environment: {PGUSER: bank, PGDATABASE: bank}
   volumes:
     - secret_a:/secrets/bank_a:ro
@@ -70,6 +70,8 @@ services:
     image: postgres:15
     restart: "no"
     network_mode: none
+    # Hides the image's volume, which `down` would leave behind.
+    tmpfs: [/var/lib/postgresql/data]
     entrypoint: ["bash", "-euc"]
     command:
       - |

@@ -25,6 +25,8 @@ services:
     image: postgres:15
     restart: "no"
     network_mode: none
+    # Hides the image's volume, which `down` would leave behind.
+    tmpfs: [/var/lib/postgresql/data]
     entrypoint: ["bash", "-euc"]
     command:
       - |
@@ -79,6 +81,7 @@ services:
   schema-b:
     extends: {file: sidecars.yaml, service: log-init}
     command: ["init", "schema", "--resource=bank_b=file:/secrets/admin", "--role=bank", "--application=bank", "--apply"]
+    build: !reset null
     network_mode: !reset null
     depends_on:
       bank-b: {condition: service_healthy}

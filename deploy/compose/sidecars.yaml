@@ -9,14 +9,13 @@ name: gavel-sidecars
 
 x-gavel: &gavel
   image: gavel:dev
-  build:
-    context: ../..
-    dockerfile: deploy/Dockerfile
+  # Only log-init builds the image, because parallel builds of one tag can fail with "already exists".
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # The coordinator stops by itself when a write to its log fails, because only a fresh start may believe
-  # the disk again. So whatever ended it, it is started again.
+  # The coordinator exits when a write to its log fails, because only a fresh start may trust the disk again.
+  # Docker restarts it after an exit or a crash, but not after `docker kill` or `docker stop`.
   restart: unless-stopped
   stop_grace_period: 30s
 
@@ -42,6 +41,8 @@ services:
     image: postgres:15
     restart: "no"
     network_mode: none
+    # Hides the image's volume, which `down` would leave behind.
+    tmpfs: [/var/lib/postgresql/data]
     entrypoint: ["bash", "-euc"]
     command:
       - |
@@ -137,6 +138,9 @@ services:
   # prepared in the databases is reported and left alone.
   log-init:
     <<: *gavel
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
     command: ["log", "init", "--if-missing", "/var/lib/gavel"]
     restart: "no"
     network_mode: none

@@ -4,9 +4,11 @@
 #
 #   export LOG_URL='postgres://gavel_log:PASSWORD@db-log/gavel'
 #   export COORD_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' COORD_B='postgres://…'
-#   gavel init witness --resource bank_a=env:COORD_A --resource bank_b=env:COORD_B --apply
+#   export ADMIN_A='postgres://ADMINISTRATOR:PASSWORD@db-a/bank' ADMIN_B='postgres://…'
+#   gavel init witness --resource bank_a=env:ADMIN_A --resource bank_b=env:ADMIN_B --role gavel --apply
 #   docker compose -f deploy/ha/compose.postgres.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
+#   export GAVEL_URL=http://127.0.0.1:7441,http://127.0.0.1:7443,http://127.0.0.1:7445
 #
 # Export LOSSLESS=true before the first start if no failover of the log's server loses a commit: docs/operations/availability.md.
 # Containers talk in plain text among themselves, and only loopback sees the coordinators' ports.
@@ -14,17 +16,16 @@ name: gavel-postgres
 
 x-gavel: &gavel
   image: gavel:dev
-  build:
-    context: ../..
-    dockerfile: deploy/Dockerfile
+  # Only log-init builds the image, because parallel builds of one tag can fail with "already exists".
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   environment:
     LOG_URL: ${LOG_URL:?must be the URL of the database for the log}
-    # Up to 0.5.0, the names were BANK_A and BANK_B. If an older Compose insists on them, give them any value.
-    COORD_A: ${COORD_A:-${BANK_A:?set COORD_A to the URL of a database}}
-    COORD_B: ${COORD_B:-${BANK_B:?set COORD_B to the URL of a database}}
+    # Up to 0.5.0, the names were BANK_A and BANK_B.
+    COORD_A: ${COORD_A:-${BANK_A:-}}
+    COORD_B: ${COORD_B:-${BANK_B:-}}
 
 x-coordinator: &coordinator
   <<: *gavel
@@ -54,6 +55,9 @@ services:
   # and none in place of one that the witnesses have seen.
   log-init:
     <<: *gavel
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
     command:
       - log
       - init

@@ -5,6 +5,7 @@
 #   export COORD_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' COORD_B='postgres://…'
 #   docker compose -f deploy/ha/compose.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
+#   export GAVEL_URL=http://127.0.0.1:7441,http://127.0.0.1:7443,http://127.0.0.1:7445
 #   docker compose -f deploy/ha/compose.yaml kill gavel-1
 #
 # Containers talk in plain text among themselves, and only loopback sees the coordinators' ports.
@@ -35,9 +36,8 @@ x-etcd: &etcd
 
 x-gavel: &gavel
   image: gavel:dev
-  build:
-    context: ../..
-    dockerfile: deploy/Dockerfile
+  # Only log-init builds the image, because parallel builds of one tag can fail with "already exists".
+  pull_policy: never
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -57,9 +57,9 @@ x-coordinator: &coordinator
     - --resource=bank_b=env:COORD_B
     - --insecure
   environment:
-    # Up to 0.5.0, the names were BANK_A and BANK_B. If an older Compose insists on them, give them any value.
-    COORD_A: ${COORD_A:-${BANK_A:?set COORD_A to the URL of a database}}
-    COORD_B: ${COORD_B:-${BANK_B:?set COORD_B to the URL of a database}}
+    # Up to 0.5.0, the names were BANK_A and BANK_B.
+    COORD_A: ${COORD_A:-${BANK_A:-}}
+    COORD_B: ${COORD_B:-${BANK_B:-}}
   depends_on:
     log-init: {condition: service_completed_successfully}
   healthcheck:
@@ -102,6 +102,9 @@ services:
   # A coordinator never makes a log by itself: one that finds none may have lost its memory. This makes it, once.
   log-init:
     <<: *gavel
+    build:
+      context: ../..
+      dockerfile: deploy/Dockerfile
     command: ["log", "init", "--if-missing", "etcd://etcd-1:2379,etcd-2:2379,etcd-3:2379/gavel?insecure=true"]
     restart: "no"
     depends_on:

@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -38,8 +37,8 @@ type box struct {
 	// volumes are the folders that outlive it. Those with a name may be those of other boxes too.
 	volumes []string
 	named   map[string]string
-	// files are those below /etc/gavel, and mounts the other ones, by their whole names.
-	files, mounts map[string]string
+	// files are those below /etc/gavel.
+	files map[string]string
 	// ready is the URL that says whether it is ready, as the box itself asks. That of etcd's own
 	// image needs another program.
 	ready string
@@ -126,7 +125,7 @@ func (s *site) here(b box, text string) string {
 		return s.port(host + ":" + port)
 	})
 	var places []string
-	for _, v := range slices.Concat([]string{etc}, b.volumes, slices.Collect(maps.Keys(b.mounts))) {
+	for _, v := range slices.Concat([]string{etc}, b.volumes) {
 		places = append(places, v, s.volume(b, v))
 	}
 	return strings.NewReplacer(places...).Replace(text)
@@ -155,15 +154,8 @@ func (s *site) furnish(b box) {
 			s.t.Fatal(err)
 		}
 	}
-	files := maps.Clone(b.mounts)
 	for name, text := range b.files {
-		if files == nil {
-			files = map[string]string{}
-		}
-		files[filepath.Join(etc, name)] = text
-	}
-	for name, text := range files {
-		path := s.volume(b, name)
+		path := s.volume(b, filepath.Join(etc, name))
 		err := os.MkdirAll(filepath.Dir(path), 0o700)
 		if err == nil {
 			err = os.WriteFile(path, []byte(s.here(b, text)), 0o600)

@@ -87,8 +87,7 @@ func TestChart(t *testing.T) {
 		if bytes.Contains(rendered, []byte("volumeClaimTemplates")) {
 			t.Errorf("the pods have claims:\n%s", rendered)
 		}
-		checkLogInPostgres(t, map[string][]box{"chart": pods(objects(t, rendered), nil),
-			"compose": services(t, "deploy/ha/compose.postgres.yaml")})
+		checkLogInPostgres(t, pods(objects(t, rendered), nil))
 	})
 	t.Run("TLS and rights", func(t *testing.T) {
 		cert, key := certificate(t)

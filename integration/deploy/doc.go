@@ -12,7 +12,7 @@
 // Every step of deploy/Dockerfile runs as it is written, with runc and without a registry. A static
 // BusyBox stands in for each base image, and this machine's Go for the image golang.
 //
-// # Chart, Compose files and units
+// # Chart and units
 //
 // Each container runs as a process, with the command line and environment of its file. Only the
 // addresses and the paths of volumes differ. The chart is also checked by helm, and against the

@@ -19,7 +19,7 @@ import (
 // coordinator that owns the log is killed.
 func TestFilesSurviveTheirOwner(t *testing.T) {
 	for name, read := range map[string]func(*testing.T) []box{
-		"compose": composed, "kubernetes": orchestrated, "systemd": serviced,
+		"kubernetes": orchestrated, "systemd": serviced,
 	} {
 		t.Run(name, func(t *testing.T) { survive(t, read(t)) })
 	}
@@ -128,4 +128,28 @@ func (s *site) yes(url string) bool {
 	}
 	_ = resp.Body.Close()
 	return resp.StatusCode == http.StatusOK
+}
+
+// databases is the environment that an operator sets. It names the boxes of newBankBoxes.
+func databases() map[string]string {
+	return map[string]string{"BANK_A": "grpc://bank-a:7450", "BANK_B": "grpc://bank-b:7450",
+		"LOG_URL": "postgres://db-log/gavel"}
+}
+
+// newBankBoxes returns what the files leave to the operator, secured like the coordinators.
+func newBankBoxes(files map[string]string) []box {
+	var all []box
+	for _, name := range []string{"a", "b"} {
+		b := box{host: "bank-" + name, program: "gavel", files: files,
+			args: []string{"participant", "--name=bank_" + name, "--kv=/var/lib/gavel/kv",
+				"--grpc=0.0.0.0:7450", "--http=0.0.0.0:7451"},
+			volumes: []string{"/var/lib/gavel"}, ready: "http://127.0.0.1:7451/readyz"}
+		if files != nil {
+			b.args = append(b.args, "--tls-cert="+etc+"/tls/cert.pem",
+				"--tls-key="+etc+"/tls/key.pem", "--tls-ca="+etc+"/tls/ca.pem")
+			b.ready = "https://127.0.0.1:7451/readyz"
+		}
+		all = append(all, b)
+	}
+	return all
 }

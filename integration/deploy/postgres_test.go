@@ -13,24 +13,18 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-// checkLogInPostgres runs the boxes of each set of files on real databases: without any volume they
-// survive their owner, and a log that is lost is not replaced by an empty one.
-func checkLogInPostgres(t *testing.T, files map[string][]box) {
-	servers := []*pghost.Server{testdb.StartPostgres(t, pghost.Config{Name: "log"}),
-		testdb.StartPostgres(t, pghost.Config{Name: "banks"})}
-	for name, all := range files {
-		t.Run(name, func(t *testing.T) {
-			env := map[string]string{}
-			for variable, s := range map[string]*pghost.Server{
-				"LOG_URL": servers[0], "BANK_A": servers[1], "BANK_B": servers[1],
-			} {
-				env[variable] = s.DSN(testdb.NewDatabase(t, s))
-			}
-			// The chart's defaults read BANK_, and the Compose file reads COORD_.
-			env["COORD_A"], env["COORD_B"] = env["BANK_A"], env["BANK_B"]
-			surviveWithoutVolumes(t, all, env)
-		})
+// checkLogInPostgres runs the boxes on real databases: without any volume they survive their owner,
+// and a log that is lost is not replaced by an empty one.
+func checkLogInPostgres(t *testing.T, all []box) {
+	log := testdb.StartPostgres(t, pghost.Config{Name: "log"})
+	banks := testdb.StartPostgres(t, pghost.Config{Name: "banks"})
+	env := map[string]string{}
+	for variable, s := range map[string]*pghost.Server{
+		"LOG_URL": log, "BANK_A": banks, "BANK_B": banks,
+	} {
+		env[variable] = s.DSN(testdb.NewDatabase(t, s))
 	}
+	surviveWithoutVolumes(t, all, env)
 }
 
 func surviveWithoutVolumes(t *testing.T, all []box, env map[string]string) {

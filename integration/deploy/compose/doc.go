@@ -9,6 +9,6 @@
 // check is itself tested: a copy of the file with that one fact broken must be refused for that
 // reason.
 //
-// No container engine runs here. With the tag integration, the services of docker-compose.yml run
-// as processes in Linux namespaces, which needs root. Package deploy runs the image.
+// These tests need no container engine. "make test-compose" runs the files on a real engine, with
+// the scripts in the folder engine.
 package compose

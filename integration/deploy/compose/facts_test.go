@@ -119,9 +119,20 @@ func images(p *types.Project) []string {
 			out = append(out, msg)
 		}
 	}
+	builders := map[string]int{}
 	for _, s := range services(p, isGavel) {
-		if s.Build == nil || s.Build.Dockerfile != "deploy/Dockerfile" {
+		if s.Build != nil && s.Build.Dockerfile == "deploy/Dockerfile" {
+			builders[s.Image]++
+		}
+	}
+	for _, s := range services(p, isGavel) {
+		switch n := builders[s.Image]; {
+		case n == 0:
 			out = append(out, s.Name+" is not built from this tree")
+		case n > 1: // Parallel builds of one tag can fail.
+			out = append(out, fmt.Sprintf("%d services build %s", n, s.Image))
+		case s.Build == nil && s.PullPolicy != types.PullPolicyNever:
+			out = append(out, s.Name+" may pull its image")
 		}
 	}
 	return out

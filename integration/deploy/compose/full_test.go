@@ -10,7 +10,7 @@ import (
 )
 
 // TestFullFile holds the file with MariaDB, Prometheus and Grafana to the same facts, where they do
-// not depend on the kind of a database. Package integration/deploy runs what it describes.
+// not depend on the kind of a database.
 func TestFullFile(t *testing.T) {
 	p, err := loadIn(t.Context(), "deploy/compose", read(t, "deploy/compose/compose.yaml"),
 		types.Mapping{})

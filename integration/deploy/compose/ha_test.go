@@ -11,12 +11,9 @@ import (
 )
 
 // TestHighlyAvailable holds the file for several coordinators to the same facts, where they do not
-// depend on the databases. Package integration/deploy runs what it describes.
+// depend on the databases.
 func TestHighlyAvailable(t *testing.T) {
 	text := read(t, "deploy/ha/compose.yaml")
-	if _, err := loadIn(t.Context(), "deploy/ha", text, types.Mapping{}); err == nil {
-		t.Error("it starts without databases")
-	}
 	p, err := loadIn(t.Context(), "deploy/ha", text, databases())
 	if err != nil {
 		t.Fatal(err)
