@@ -102,6 +102,8 @@ func listBulkImports() []bulkImport {
 // listSettingImports returns imports that turn MariaDB's checks off within the transaction.
 func listSettingImports() []bulkImport {
 	const one, two = withoutChecks + intoEmpty + "(1)", withoutChecks + intoEmpty + "(1), (1)"
+	const off = "SET foreign_key_checks = 0, unique_checks = 0; "
+	const on = "SET unique_checks = 1, foreign_key_checks = 1"
 	return []bulkImport{
 		{"SET", nil, []string{"SET foreign_key_checks = 0, unique_checks = 0", intoEmpty + "(1)",
 			intoEmpty + "(1)", "SET unique_checks = 1, foreign_key_checks = 1"}, false, 10},
@@ -109,6 +111,12 @@ func listSettingImports() []bulkImport {
 		{"SET STATEMENT", nil, []string{two}, true, 9},
 		{"a rollback to a savepoint", nil,
 			[]string{"SAVEPOINT s", two, "ROLLBACK TO s", intoEmpty + "(2)"}, true, 9},
+		{"SET in its text", nil, []string{off + intoEmpty + "(1), (1); " + on, on}, true, 9},
+		{"SET in the text of a filled table", nil,
+			[]string{off + intoFilled + "(1); " + on, off + intoFilled + "(1); " + on, on},
+			false, 10},
+		{"SET in a text with two inserts", nil,
+			[]string{off + intoFilled + "(1); " + intoFilled + "(1)", on}, false, 10},
 	}
 }
 

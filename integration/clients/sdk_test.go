@@ -127,7 +127,8 @@ func newGoApp(p program) (*goApp, error) {
 			// The driver takes each variable of the init_command as a parameter.
 			source := strings.NewReplacer("@", "@tcp(", "/", ")/", "init_command=SET+", "",
 				"%3D", "=", "%2C+", "&", "%2C", "&").Replace(rest)
-			pool, err := stdsql.Open("mysql", source)
+			source, options, _ := strings.Cut(source, "?")
+			pool, err := stdsql.Open("mysql", source+"?multiStatements=true&"+options)
 			if err != nil {
 				return nil, err
 			}

@@ -11,6 +11,7 @@ import (
 var (
 	setsChecks       = compilePattern(branchsql.SetsChecks)
 	setsForStatement = compilePattern(branchsql.SetsForStatement)
+	mayWrite         = compilePattern(branchsql.MayWrite)
 	readsRowCount    = compilePattern(branchsql.ReadsRowCount)
 )
 
@@ -74,7 +75,14 @@ func (b *Branch) guardChecks(ctx context.Context, text string) error {
 		return nil
 	}
 	if !isLone {
-		return b.restoreChecks(ctx)
+		if err := b.restoreChecks(ctx); err != nil {
+			return err
+		}
+	}
+	first := slices.IndexFunc(s.statements, mayWrite.MatchString)
+	if first < 0 || s.effect >= branchsql.Hides ||
+		slices.ContainsFunc(s.statements[first+1:], mayWrite.MatchString) {
+		return nil
 	}
 	err := exec(ctx, b.conn, branchsql.SetBulkGuard)
 	if b.bulk.hasGuard = err == nil; Number(err) == branchsql.NoSavepoints {

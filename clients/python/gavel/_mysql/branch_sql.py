@@ -196,6 +196,11 @@ SETS_FOR_STATEMENT = (
     "\\s*SET\\s+STATEMENT\\b"
 )
 
+#: Matches each statement but a SET without function calls.
+MAY_WRITE = (
+    "\\s*(?:[^\\sS]|S[^E]|SE[^T]|SET\\s+STATEMENT\\b|.*\\()"
+)
+
 #: The client sends nothing before this statement, so the count stays.
 READS_ROW_COUNT = (
     ".*\\bROW_COUNT\\b"
@@ -222,8 +227,8 @@ SET_BULK_GUARD = (
     "SAVEPOINT gavel_bulk"
 )
 
-#: Fails if work before SET_BULK_GUARD is undone. Only one statement may lie between the
-#: two, and it must have failed.
+#: Fails if work before SET_BULK_GUARD is undone. Only one write may lie between the two,
+#: and it must have failed.
 CHECK_BULK_GUARD = (
     "ROLLBACK TO SAVEPOINT gavel_bulk"
 )

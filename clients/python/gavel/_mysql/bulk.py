@@ -9,8 +9,8 @@ from . import branch_sql as sql
 from .driver import MysqlDriver, get_error_number
 from .text import compile_pattern
 
-_SETS_CHECKS, _SETS_FOR_STATEMENT, _READS_ROW_COUNT = map(
-    compile_pattern, (sql.SETS_CHECKS, sql.SETS_FOR_STATEMENT, sql.READS_ROW_COUNT)
+_SETS_CHECKS, _SETS_FOR_STATEMENT, _MAY_WRITE, _READS_ROW_COUNT = map(
+    compile_pattern, (sql.SETS_CHECKS, sql.SETS_FOR_STATEMENT, sql.MAY_WRITE, sql.READS_ROW_COUNT)
 )
 
 
@@ -52,10 +52,10 @@ class BulkInserts:
         self.needs_override |= not is_lone
         if any(map(_READS_ROW_COUNT.match, statements)):
             return
-        if is_lone:
-            self._has_guard = self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS)
-        else:
+        if not is_lone:
             self.restore()
+        if effect < sql.HIDES and len(list(filter(_MAY_WRITE.match, statements))) == 1:
+            self._has_guard = self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS)
 
     def restore(self) -> None:
         """Gives the session the program's setting again."""

@@ -184,6 +184,10 @@ export const SETS_CHECKS =
 export const SETS_FOR_STATEMENT =
   "\\s*SET\\s+STATEMENT\\b";
 
+/** Matches each statement but a SET without function calls. */
+export const MAY_WRITE =
+  "\\s*(?:[^\\sS]|S[^E]|SE[^T]|SET\\s+STATEMENT\\b|.*\\()";
+
 /** The client sends nothing before this statement, so the count stays. */
 export const READS_ROW_COUNT =
   ".*\\bROW_COUNT\\b";
@@ -208,8 +212,8 @@ export const SET_BULK_GUARD =
   "SAVEPOINT gavel_bulk";
 
 /**
- * Fails if work before SET_BULK_GUARD is undone. Only one statement may lie between the
- * two, and it must have failed.
+ * Fails if work before SET_BULK_GUARD is undone. Only one write may lie between the two,
+ * and it must have failed.
  */
 export const CHECK_BULK_GUARD =
   "ROLLBACK TO SAVEPOINT gavel_bulk";

@@ -5,7 +5,7 @@ import type { Session } from "./session.js";
 import { compilePattern } from "./text.js";
 
 const [setsChecks, setsForStatement] = [compilePattern(sql.SETS_CHECKS), compilePattern(sql.SETS_FOR_STATEMENT)];
-const readsRowCount = compilePattern(sql.READS_ROW_COUNT);
+const [mayWrite, readsRowCount] = [compilePattern(sql.MAY_WRITE), compilePattern(sql.READS_ROW_COUNT)];
 
 export class BulkInserts {
   // A text may have turned unique_checks off.
@@ -36,8 +36,10 @@ export class BulkInserts {
     const isLone = statements.length === 1 && effect < sql.HIDES && setsForStatement.test(statements[0] ?? "");
     this.#needsOverride ||= !isLone;
     if (statements.some((statement) => readsRowCount.test(statement))) return;
-    if (isLone) this.#hasGuard = await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS);
-    else await this.restore(session);
+    if (!isLone) await this.restore(session);
+    if (effect < sql.HIDES && statements.filter((statement) => mayWrite.test(statement)).length === 1) {
+      this.#hasGuard = await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS);
+    }
   }
 
   /** Gives the session the program's setting again. */

@@ -262,14 +262,14 @@ check_etcd() {
 }
 
 create_other_log() { LOG_URL="$LOG_URL?gavel_log=lost" compose run --rm log-init || echo "exit code $?"; }
-create_log_without_url() { COORD_A='' compose run --rm log-init; }
+start_without_url() { COORD_A='' timeout 60 docker compose -f "$file" run --rm --no-deps gavel-1; }
 
 check_postgres() {
   local file=deploy/ha/compose.postgres.yaml
   check "own databases" start_own_databases && check "the witnesses" run_comment 'gavel init witness' &&
     check_takeovers || return
   check "an empty log does not replace a lost log" prints '^exit code 4$' create_other_log
-  check "a missing URL is named" prints COORD_A create_log_without_url
+  check "a missing URL is named" prints COORD_A start_without_url
 }
 
 check_full() {

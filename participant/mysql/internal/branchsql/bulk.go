@@ -15,18 +15,20 @@ package branchsql
 //	begin                    REQUIRE_CHECKS precedes XA START or SET_GUARD; after CHECK_FAILED,
 //	                         OVERRIDE_CHECKS and the statement again
 //	a text with SETS_CHECKS  RESTORE_CHECKS if overridden, the text, and OVERRIDE_CHECKS before
-//	                         the next text
-//	a lone SET STATEMENT     SET_BULK_GUARD, the text, and CHECK_BULK_GUARD after BULK_ERRORS
+//	                         the next text; neither for a lone SET STATEMENT
+//	the same, if exactly one SET_BULK_GUARD, the text, and CHECK_BULK_GUARD after BULK_ERRORS
+//	statement MAY_WRITE
 //	end                      RESTORE_CHECKS if overridden
 //
 // OVERRIDE_CHECKS precedes COUNT_COMMITS, and the other statements follow CHECK_CALL_GUARD, so no
 // SET counts as a procedure's SET. A bulk insert remains possible if a procedure turns the checks
-// off, or if one text or batch turns them off and inserts.
+// off, or if one text or batch turns them off and has several inserts.
 
 // The patterns and statements that prevent a bulk insert. [BulkTexts] describes each of them.
 const (
 	SetsChecks       = `\s*SET\b.*\bunique_checks\b`
 	SetsForStatement = `\s*SET\s+STATEMENT\b`
+	MayWrite         = `\s*(?:[^\sS]|S[^E]|SE[^T]|SET\s+STATEMENT\b|.*\()`
 	ReadsRowCount    = `.*\bROW_COUNT\b`
 
 	// The overflow is an error in every sql_mode. The prefix does not count as a SET.
@@ -52,6 +54,7 @@ func BulkTexts() []Constant[string] {
 	return []Constant[string]{
 		{"SETS_CHECKS", SetsChecks, "Matches a statement that may read or change the setting."},
 		{"SETS_FOR_STATEMENT", SetsForStatement, "The setting ends with the statement."},
+		{"MAY_WRITE", MayWrite, "Matches each statement but a SET without function calls."},
 		{"READS_ROW_COUNT", ReadsRowCount,
 			"The client sends nothing before this statement, so the count stays."},
 		{"REQUIRE_CHECKS", RequireChecks, "Makes the statement after it fail with CHECK_FAILED " +
@@ -61,7 +64,7 @@ func BulkTexts() []Constant[string] {
 		{"SET_BULK_GUARD", SetBulkGuard,
 			"Ends an earlier bulk insert. It may fail with NO_SAVEPOINTS."},
 		{"CHECK_BULK_GUARD", CheckBulkGuard, "Fails if work before SET_BULK_GUARD is undone. " +
-			"Only one statement may lie between the two, and it must have failed."},
+			"Only one write may lie between the two, and it must have failed."},
 		{"BULK_UNDONE", BulkUndone, "Is the message after CHECK_BULK_GUARD has failed."},
 	}
 }

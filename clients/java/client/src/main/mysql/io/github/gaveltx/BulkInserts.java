@@ -12,6 +12,7 @@ import java.util.regex.Pattern;
 final class BulkInserts {
   private static final Pattern SETS_CHECKS = MysqlText.compile(MysqlSql.SETS_CHECKS);
   private static final Pattern SETS_FOR_STATEMENT = MysqlText.compile(MysqlSql.SETS_FOR_STATEMENT);
+  private static final Pattern MAY_WRITE = MysqlText.compile(MysqlSql.MAY_WRITE);
   private static final Pattern READS_ROW_COUNT = MysqlText.compile(MysqlSql.READS_ROW_COUNT);
 
   private final MysqlSession session;
@@ -55,10 +56,12 @@ final class BulkInserts {
     if (hasStatement(texts, READS_ROW_COUNT)) {
       return;
     }
-    if (isLone) {
-      hasGuard = session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS);
-    } else {
+    if (!isLone) {
       restore();
+    }
+    if (texts.size() == 1 && texts.get(0).effect < MysqlSql.HIDES && texts.get(0).statements
+        .stream().filter(statement -> MAY_WRITE.matcher(statement).lookingAt()).count() == 1) {
+      hasGuard = session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS);
     }
   }
 

@@ -188,6 +188,10 @@ final class MysqlSql {
   static final String SETS_FOR_STATEMENT =
       "\\s*SET\\s+STATEMENT\\b";
 
+  /** Matches each statement but a SET without function calls. */
+  static final String MAY_WRITE =
+      "\\s*(?:[^\\sS]|S[^E]|SE[^T]|SET\\s+STATEMENT\\b|.*\\()";
+
   /** The client sends nothing before this statement, so the count stays. */
   static final String READS_ROW_COUNT =
       ".*\\bROW_COUNT\\b";
@@ -212,8 +216,8 @@ final class MysqlSql {
       "SAVEPOINT gavel_bulk";
 
   /**
-   * Fails if work before SET_BULK_GUARD is undone. Only one statement may lie between the
-   * two, and it must have failed.
+   * Fails if work before SET_BULK_GUARD is undone. Only one write may lie between the two,
+   * and it must have failed.
    */
   static final String CHECK_BULK_GUARD =
       "ROLLBACK TO SAVEPOINT gavel_bulk";
