@@ -173,8 +173,14 @@ func TestDocumentedSetUpOfALogCommits(t *testing.T) {
 	script := testdb.DocumentedSQL(t, path, "CREATE ROLE gavel_log")
 	testdb.Exec(t, home, "postgres", strings.Split(strings.TrimSpace(script), "\n")...)
 	t.Setenv("LOG_URL", fmt.Sprintf("postgres://gavel_log:secret@127.0.0.1:%d/gavel", home.Port()))
-	for _, variable := range []string{"COORD_A", "COORD_B"} {
-		t.Setenv(variable, srv.DSN(testdb.NewDatabase(t, srv, doneSchema)))
+	banks := testdb.StartPostgres(t, pghost.Config{})
+	testdb.Exec(t, banks, "postgres", "CREATE ROLE gavel LOGIN REPLICATION PASSWORD 'x'")
+	for _, bank := range []string{"A", "B"} {
+		name := testdb.NewDatabase(t, banks, doneSchema,
+			"GRANT ALL ON ALL TABLES IN SCHEMA public TO gavel")
+		t.Setenv("ADMIN_"+bank, banks.DSN(name))
+		t.Setenv("COORD_"+bank,
+			fmt.Sprintf("postgres://gavel:x@127.0.0.1:%d/%s", banks.Port(), name))
 	}
 	page, err := os.ReadFile(path)
 	rig.Must(t, err)
