@@ -109,8 +109,18 @@ func TestMarkersWithoutGrant(t *testing.T) {
 	}
 }
 
-// replaceCoordinators restarts both coordinators with a binary, and without --classic.
+// replaceCoordinators is restartCoordinators, and waits until transactions can begin.
 func (w *world) replaceCoordinators(binary string) error {
+	if err := w.restartCoordinators(binary); err != nil {
+		return err
+	}
+	_, err := w.awaitOwner()
+	w.keepOwner()
+	return err
+}
+
+// restartCoordinators restarts both coordinators with a binary, and without --classic.
+func (w *world) restartCoordinators(binary string) error {
 	(*w.releaseOwner.Load())()
 	for _, p := range w.Coordinators {
 		p.Kill()
@@ -122,9 +132,7 @@ func (w *world) replaceCoordinators(binary string) error {
 			return err
 		}
 	}
-	_, err := w.awaitOwner()
-	w.keepOwner()
-	return err
+	return nil
 }
 
 // TestMarkersOverruleSilentClient pauses a client whose transaction has longTimeout. Only the

@@ -24,7 +24,7 @@ async function openApplication(t, intercept) {
 }
 
 test("a listener hears of a job only after a commit", async (t) => {
-  const [account, pool, heard] = [await createAccount(), openPool(urls[0]), []];
+  const [account, pool, heard] = [await createAccount(), openPool(urls[0]), /** @type {string[]} */ ([])];
   const listener = await pool.connect();
   t.after(() => (listener.release(), pool.end()));
   await listener.on("notification", ({ channel }) => heard.push(channel)).query('LISTEN "jobs:insert"; LISTEN granted');

@@ -441,7 +441,11 @@ export class Attempt {
     if (this.#reservation && !state.failure && branches[0]?.needsTwoPhases) this.#promotion ??= this.#promoteTransaction();
     if (this.#promotion) await state.race(this.#promotion).catch((error: unknown) => state.failAt("", error));
     for (const branch of branches) await branch.drain();
-    if (state.id && !state.failure) await chooseDelegate(state, branches, this.#hasCalls || this.#manual.size > 0);
+    const fail = (branch: Branch, error: unknown) => {
+      this.#recordCommitError(branch, error);
+      state.failAt(branch.resource, error);
+    };
+    if (state.id && !state.failure) await chooseDelegate(state, branches, this.#hasCalls || this.#manual.size > 0, fail);
     const delegate = state.id ? state.delegate : undefined;
     if (this.#mustReserveSlots && !state.failure) {
       const resources = [...this.#joined.keys()].filter((resource) => resource !== delegate?.resource);
@@ -453,8 +457,7 @@ export class Attempt {
     branches.forEach((branch, i) => {
       const end = ends[i];
       if (end?.status !== "rejected") return;
-      this.#recordCommitError(branch, end.reason);
-      state.failAt(branch.resource, end.reason);
+      fail(branch, end.reason);
     });
     // A delegate that cannot store the marker has been prepared instead.
     if (delegate && !state.failure && !delegate.evidence) await this.#requestGrant(delegate);
