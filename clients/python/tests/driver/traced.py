@@ -32,6 +32,7 @@ def start_datadog(url: str) -> Tracer:
         DD_DOGSTATSD_DISABLE="true",
         DD_TRACE_WRITER_INTERVAL_SECONDS="3600",
         DD_TRACE_SQLALCHEMY_ENABLED="true",
+        DD_TRACE_UNITTEST_ENABLED="false",  # That integration would take the traces for test reports.
         DD_DBM_PROPAGATION_MODE="full",  # It puts a comment before each statement.
     )
     import_module("ddtrace.auto")
