@@ -76,6 +76,15 @@ func TestGoSamplesComeFromTestedFiles(t *testing.T) {
 	}
 }
 
+// Other tests run the examples, and every block of the guides.
+func TestREADMEShowsOnlyTestedCode(t *testing.T) {
+	for _, s := range samples(readSource(t, "README.md")) {
+		if !strings.HasPrefix(s.file, "examples/") && !strings.HasPrefix(s.file, "docs/guides/") {
+			t.Errorf("this block names neither an example nor a guide:\n%s", s.text)
+		}
+	}
+}
+
 func TestSamplesAreCompared(t *testing.T) {
 	const document = "<!-- a.go -->\n```go\nx {\n\ty\n\n}\n```\n\ntext\n\n```\nz\n```\n"
 	want := []sample{{"a.go", "x {\n\ty\n\n}\n"}, {"", "z\n"}}
