@@ -14,7 +14,7 @@ var grantMutants = []mutant{{
 	edits: []edit{{"coordinator/protocol/reads.go", `isHeld := !t.clientNotified &&`,
 		`isHeld := !t.clientNotified && (!mutant.On() || !t.usesGrant) &&`}},
 	tests: []test{world("S21", "grant, a read with a hold", "read hold"),
-		world("S26", "grant, a restore point", "read hold")},
+		world("S26", "grant, a restore point", "consistent read")},
 }, {
 	name: "GRANT_UNCONFIRMED", fault: "grants the commit although a copy of the log may run",
 	edits: []edit{{"coordinator/core/confirm.go", `|| r.Grant != nil ||`,

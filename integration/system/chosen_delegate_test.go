@@ -224,6 +224,21 @@ func TestChosenDelegateWithoutSlots(t *testing.T) {
 	must(t, w.main.Exec(t.Context(), "DROP EXTENSION postgres_fdw CASCADE"))
 	w.main.Pool.Reset()
 	t.Run("readers", w.testReaders)
+	t.Run("two choices", w.testSmallestNameDecides)
+}
+
+func (w *chosenWorld) testSmallestNameDecides(t *testing.T) {
+	must(t, w.other.Choose(t.Context()))
+	testmain.Await(t, "the coordinator has the second choice", func() bool {
+		all, err := w.Resources(t.Context())
+		return err == nil && all[1].Description.ShouldDelegate
+	})
+	c := writeBoth()
+	c.notes, c.plan = "x/x", txn.PlanDelegate
+	w.check(t, execAt(w.main.Tx), c)
+	c.atOther, c.notes, c.state = []string{noteSQL, "NOTIFY jobs"}, "/", "0A000"
+	c.says = "other is the delegate, but this transaction must prepare it, because main is"
+	w.check(t, execAt(w.main.Tx), c)
 }
 
 func writeBoth() chosenCase {
