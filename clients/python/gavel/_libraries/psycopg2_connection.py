@@ -43,8 +43,9 @@ def _call_joined(connection: Any, call: Callable[[], Any]) -> Any:
         return call()
     finally:
         if guard.is_held() and driver.status() is Status.IDLE and not driver.has_library_transaction():
-            guard.check_open(proven=True)
-            driver.seal()
+            driver.seal()  # The guard's next check finds the seal.
+            if guard.may_lose_marker or guard.lacks_marker:  # That check could take a new transaction for the branch.
+                guard.check_open(proven=True)
 
 
 def _join_first(name: str) -> Any:

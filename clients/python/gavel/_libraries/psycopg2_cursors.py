@@ -81,7 +81,7 @@ def call_guarded(
         return getattr(cursor, "statusmessage", None)
 
     claim: Any = get_claim_by_id(id(connection)) or find_own_claim(connection)
-    if not is_strict and (claim is None or _can_bypass(claim)):
+    if not is_strict and (claim is None or _can_bypass(claim, kind)):
         return call()
     try:
         return run_blocking(intercept(connection, send, kind, lead=lead, read_tag=read_tag, query=query))
@@ -92,12 +92,17 @@ def call_guarded(
         raise combine_errors(error, claim.driver.native_error(error)) from error.__cause__
 
 
-def _can_bypass(claim: Any) -> bool:
-    """Reports whether a transaction has failed, and the server keeps further calls from committing."""
-    if not (isinstance(claim, Guard) and claim.scope.has_failed()):
+def _can_bypass(claim: Any, kind: Kind) -> bool:
+    """Reports whether the guard would refuse a call that the server keeps from committing anyway.
+
+    A refusal would also remove the connection from its pool.
+    """
+    if not (isinstance(claim, Guard) and (kind is not Kind.STATEMENT or claim.scope.has_failed())):
         return False
     driver: Any = claim.driver
-    return not (claim.may_lose_marker or claim.lacks_marker) if claim.is_open else bool(driver.has_seal)
+    if not claim.is_open:
+        return bool(driver.has_seal)
+    return claim.has_cursor and not (claim.may_lose_marker or claim.lacks_marker or driver.may_lose_cursor)
 
 
 def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lead:

@@ -313,6 +313,17 @@ class Plain(Shop):
                     cursor.execute("SELECT 1")
                     self.assertEqual(cursor.fetchone()[0], 1)
 
+    def test_stray_commit_keeps_the_connection(self) -> None:
+        self.connect("psycopg2")
+        with self.engines[0].connect() as connection:
+            raw: Any = connection.connection.driver_connection
+        with self.assertRaises(gavel.Aborted), self.Session.begin() as session:
+            add(session, Order)
+            self.assertRaises(psycopg2.Error, raw.commit)
+            add(session, Invoice)
+        self.expect_rows(0, 0)
+        self.assertEqual((raw.closed, raw.readonly), (0, None))
+
     def test_cursor_of_a_function_cannot_commit(self) -> None:
         self.connect("psycopg2")
         for base in extras.DictCursor, extensions.cursor:
