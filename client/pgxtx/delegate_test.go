@@ -63,7 +63,7 @@ func (g *gate) into(c *pgxpool.Config) {
 }
 
 // decision is a text of the packet that decides.
-const decision = "gavel.marker"
+const decision = "INSERT INTO gavel.marker"
 
 // replacePoolA has the delegate's connections pass by way of change.
 func replacePoolA(bk *banktest.World, change func(*pgxpool.Config)) {
