@@ -226,7 +226,8 @@ func delegateCancelledWait(c *trial, bank string) {
 func (c *trial) cancelWait(bank string) {
 	if !testmain.Poll(c.limit, func() bool {
 		return c.number(bank, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-			JOIN acct ON xmax = backend_xid WHERE id = $1 AND wait_event = 'SyncRep'`, c.account) > 0
+			JOIN acct ON xmax = backend_xid WHERE id = $1 AND wait_event = 'SyncRep'`,
+			c.account) > 0
 	}) {
 		c.errorf("the COMMIT has not waited for the standby")
 	}

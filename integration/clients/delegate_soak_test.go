@@ -19,8 +19,8 @@ import (
 // delegateLayouts put the delegate at each bank, with and without slots.
 var delegateLayouts = []string{bankA, bankB + "+slots"}
 
-// notAtDelegate has the rows of behaviours that do not run with a delegate, by reason. A reason that
-// starts with a layout applies only to that layout.
+// notAtDelegate has the rows of behaviours that do not run with a delegate, by reason. A reason
+// that starts with a layout applies only to that layout.
 var notAtDelegate = map[string]string{
 	"the row finishes or loses a prepared branch: see delegate-lost": `ended-by-hand
 		evidence-of-rollback killed-after-prepare failover in-doubt gateway-reply native-errors`,
@@ -144,7 +144,8 @@ func TestDelegateIsUndone(t *testing.T) {
 	t.Parallel()
 	row := delegateRow("undone", "", func(c *trial, bank string) {
 		run := func(text string) { c.party.meetOnce(func() { c.exec(bank, text) }) }
-		c.expectCommit(c.attemptOnly(c.transferThen(c.call(func() { run(pgserver.UndoChoiceSQL) }))))
+		undo := c.call(func() { run(pgserver.UndoChoiceSQL) })
+		c.expectCommit(c.attemptOnly(c.transferThen(undo)))
 		c.expectNoDelegate()
 		run(pgserver.ChooseSQL)
 		c.transferUntilCommit()

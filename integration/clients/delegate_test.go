@@ -318,7 +318,8 @@ func delegateService(c *trial, bank string) {
 	c.expectCommit(c.attemptOnly(transaction(c.share(bank), notify(bank, "unheard", ""),
 		request(url, c.share(other))).over(bank)))
 	c.openAccount()
-	o := c.attemptOnly(transaction(c.update(other, -1), request(url, c.update(bank, 2))).over(other))
+	tx := transaction(c.update(other, -1), request(url, c.update(bank, 2))).over(other)
+	o := c.attemptOnly(tx)
 	c.expectSum(c.expectPrepared(o, "a service at the delegate"))
 }
 
