@@ -81,6 +81,18 @@ func TestReleasedProgramsWithMarkers(t *testing.T) {
 	})
 }
 
+// TestReleasedProgramsWithDelegate runs the programs of TestReleasedPrograms after
+// gavel init --delegate. The server has slots, because some programs prepare their branches.
+func TestReleasedProgramsWithDelegate(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	testdb.ChooseDelegate(t, w.server, bankA)
+	if err := w.failOver(); err != nil { // The new owner knows the choice from its start.
+		t.Fatal(err)
+	}
+	w.forEachSample(t, checkPrograms)
+}
+
 // runReleasedTests runs tests of this package in the previous release's tree, with another binary
 // of gavel, and returns their output.
 func runReleasedTests(t *testing.T, gavel, pattern string) string {
@@ -116,7 +128,7 @@ func shareLibraries(t *testing.T, tree string) {
 // TestReleasedSpringChecks is the slow part of TestReleasedPrograms.
 func TestReleasedSpringChecks(t *testing.T) {
 	t.Parallel()
-	forEachSample(t, func(t *testing.T, s sample) {
+	newWorld(t).forEachSample(t, func(t *testing.T, s sample) {
 		if s.hasDatabaseTests() {
 			s.runJavaChecks(t, "SpringChecks")
 		}

@@ -60,16 +60,18 @@ func exemptTests() map[string][]string {
 // the coordinator of this tree.
 func TestReleasedPrograms(t *testing.T) {
 	t.Parallel()
-	forEachSample(t, func(t *testing.T, s sample) {
-		t.Run("go", s.checkGo)
-		if s.release.Version == "0.1.0" { // It had no other library.
-			return
-		}
-		t.Run("python", s.checkPython)
-		t.Run("typescript", s.checkTypeScript)
-		t.Run("java", s.checkJava)
-	})
+	newWorld(t).forEachSample(t, checkPrograms)
 	t.Run("mysql", func(t *testing.T) { forEachMySQLSample(t, checkProgramsAtMySQL) })
+}
+
+func checkPrograms(t *testing.T, s sample) {
+	t.Run("go", s.checkGo)
+	if s.release.Version == "0.1.0" { // It had no other library.
+		return
+	}
+	t.Run("python", s.checkPython)
+	t.Run("typescript", s.checkTypeScript)
+	t.Run("java", s.checkJava)
 }
 
 // sample runs the programs of one release.
@@ -80,8 +82,8 @@ type sample struct {
 	firstRun map[string]string
 }
 
-func forEachSample(t *testing.T, check func(*testing.T, sample)) {
-	w, firstRun := newWorld(t), map[string]string{}
+func (w *world) forEachSample(t *testing.T, check func(*testing.T, sample)) {
+	firstRun := map[string]string{}
 	for _, r := range releases.All() {
 		t.Run(r.Version, func(t *testing.T) { check(t, sample{w, r, firstRun}) })
 	}
