@@ -42,8 +42,6 @@ class NotReplicatedError(Exception):
 class Plans(Protocol):
     """What a marker needs of `PlanCache`."""
 
-    def rewrite(self, template: str) -> str: ...
-
     async def send_planned(self, first: list[str], last: Filled, send: SendMessage) -> tuple[Row, bool]: ...
 
     async def prepare_and_send(self, statement: Filled, send: SendMessage) -> Row: ...
@@ -61,7 +59,7 @@ class PostgresDriver(Driver):
     trusts_rollback_tag = False
     #: Whether the guard misses the fetches of a server-side cursor.
     has_hidden_fetches = False
-    #: Whether an EXECUTE can be the last statement of `fetch_at_once` and `commit_and_fetch`.
+    #: Whether an EXECUTE can be the last statement of `fetch_at_once`.
     can_fetch_plan = True
 
     async def undo_begin(self) -> None:

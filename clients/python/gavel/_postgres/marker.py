@@ -74,10 +74,9 @@ class Marker:
 
     async def _send_commit(self, *arguments: str) -> Row:
         driver, plans, insert = self._driver, self._driver.get_plans(), fill(sql.INSERT_MARKER, *arguments)
-        after = plans.rewrite(sql.AFTER_DELEGATE) if self._has_plans and driver.can_fetch_plan else sql.AFTER_DELEGATE
 
         async def send(insert: list[str]) -> Row:
-            return await driver.commit_and_fetch([sql.CLOSE_GUARD, *insert], after)
+            return await driver.commit_and_fetch([sql.CLOSE_GUARD, *insert], sql.AFTER_DELEGATE)
 
         # The role at the start of a branch may be unable to prepare the INSERT.
         return await (plans.prepare_and_send(insert, send) if self._has_plans else send([insert]))

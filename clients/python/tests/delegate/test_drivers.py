@@ -134,7 +134,7 @@ class Statements(Delegate):
             wire.take_words()
             transfer("NOTIFY jobs")
         self.assertEqual(
-            wire.take_words(), "BEGIN DECLARE EXECUTE, UPDATE NOTIFY, SET EXECUTE, CLOSE EXECUTE COMMIT EXECUTE"
+            wire.take_words(), "BEGIN DECLARE EXECUTE, UPDATE NOTIFY, SET EXECUTE, CLOSE EXECUTE COMMIT SELECT"
         )
 
     def test_lost_plans_do_not_fail_the_commit(self) -> None:
