@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	// chosenSchema has a deferred trigger that records its role, and a foreign table.
+	// chosenSchema has a deferred trigger that records its role, and a foreign table. A row in again
+	// has a trigger that defers the first trigger once more, so COMMIT fires it.
 	chosenSchema = `CREATE TABLE note (text text);
 		CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 		CREATE TABLE late (id int);
@@ -32,7 +33,12 @@ const (
 			'BEGIN INSERT INTO note VALUES (current_user); RETURN NULL; END';
 		CREATE CONSTRAINT TRIGGER late AFTER INSERT ON late DEFERRABLE INITIALLY DEFERRED
 			FOR EACH ROW EXECUTE FUNCTION note_role();
-		CREATE ROLE tenant; GRANT tenant TO app; GRANT ALL ON note, late TO tenant;
+		CREATE TABLE again (id int);
+		CREATE FUNCTION defer_again() RETURNS trigger LANGUAGE plpgsql AS
+			'BEGIN SET CONSTRAINTS late DEFERRED; INSERT INTO late VALUES (1); RETURN NULL; END';
+		CREATE CONSTRAINT TRIGGER again AFTER INSERT ON again DEFERRABLE INITIALLY DEFERRED
+			FOR EACH ROW EXECUTE FUNCTION defer_again();
+		CREATE ROLE tenant; GRANT tenant TO app; GRANT ALL ON note, late, again TO tenant;
 		CREATE EXTENSION postgres_fdw;
 		DO $$BEGIN EXECUTE format('CREATE SERVER self FOREIGN DATA WRAPPER postgres_fdw
 			OPTIONS (host %L, port %L, dbname %L)', current_setting('unix_socket_directories'),
@@ -215,7 +221,7 @@ func TestChosenDelegateWithoutSlots(t *testing.T) {
 		}
 	}
 	for name, test := range map[string]func(*testing.T){
-		"cursor": w.testCursorKeepsRole, "outbox": w.testOutboxIsWoken, "calls": w.testCalls,
+		"cursor": w.testCursorAtForeignTable, "outbox": w.testOutboxIsWoken, "calls": w.testCalls,
 		"explicit": w.testExplicitDelegateWins, "stale grant": w.testStaleGrants,
 		"conflict": w.testConflictAtCommit, "lock": w.testNamedLock, "group": w.testGroup,
 	} {
@@ -224,6 +230,7 @@ func TestChosenDelegateWithoutSlots(t *testing.T) {
 	must(t, w.main.Exec(t.Context(), "DROP EXTENSION postgres_fdw CASCADE"))
 	w.main.Pool.Reset()
 	t.Run("readers", w.testReaders)
+	t.Run("role at COMMIT", w.testCommitKeepsRole)
 	t.Run("two choices", w.testSmallestNameDecides)
 }
 
@@ -275,14 +282,45 @@ func (w *chosenWorld) testReaders(t *testing.T) {
 	w.check(t, exec, c)
 }
 
-// testCursorKeepsRole has a cursor whose query runs at COMMIT, after the marker.
-func (w *chosenWorld) testCursorKeepsRole(t *testing.T) {
+// testCommitKeepsRole has a cursor and a trigger that run at COMMIT, after the marker.
+func (w *chosenWorld) testCommitKeepsRole(t *testing.T) {
 	must(t, w.main.Exec(t.Context(), `CREATE FUNCTION note_user() RETURNS void LANGUAGE sql
 		AS 'INSERT INTO note VALUES (current_user)'`))
 	defer w.main.Pool.Reset()
-	w.check(t, execAt(w.main.Tx), chosenCase{atOther: []string{noteSQL}, notes: "tenant/x",
-		atMain: []string{"SET LOCAL ROLE tenant",
-			"DECLARE held CURSOR WITH HOLD FOR SELECT note_user()"}, plan: txn.PlanDelegate})
+	for _, sql := range []string{
+		"DECLARE held CURSOR WITH HOLD FOR SELECT note_user()", "INSERT INTO again VALUES (1)",
+	} {
+		w.check(t, execAt(w.main.Tx), chosenCase{atOther: []string{noteSQL}, notes: "tenant/x",
+			atMain: []string{"SET LOCAL ROLE tenant", sql}, plan: txn.PlanDelegate})
+	}
+
+	// The late check of a fence also saves a role, which the marker must not restore.
+	lock, err := w.client.Lock(t.Context(), "role")
+	must(t, err)
+	defer lock.Unlock()
+	must(t, w.client.InTx(lock.Context(), func(ctx context.Context) error {
+		exec := execAt(w.main.Tx)
+		return errors.Join(exec(ctx, "SET LOCAL ROLE tenant"), exec(ctx, "LOCK note IN SHARE MODE"),
+			exec(ctx, "SELECT"), exec(ctx, "SET LOCAL ROLE NONE"),
+			exec(ctx, "DECLARE late CURSOR WITH HOLD FOR SELECT note_user()"),
+			execAt(w.other.Tx)(ctx, noteSQL))
+	}, client.Isolation(client.RepeatableRead)))
+	w.wantNotes(t, "app/x")
+}
+
+// testCursorAtForeignTable has a cursor that first uses a foreign table at COMMIT, after the check.
+func (w *chosenWorld) testCursorAtForeignTable(t *testing.T) {
+	must(t, w.main.Exec(t.Context(), `CREATE FUNCTION note_remotely() RETURNS void LANGUAGE plpgsql
+		AS 'BEGIN INSERT INTO remote_note VALUES (1); END'`))
+	defer w.main.Pool.Reset()
+	c := writeBoth()
+	c.atMain = append(c.atMain, "DECLARE writer CURSOR WITH HOLD FOR SELECT note_remotely()")
+	c.notes, c.state, c.says = "/", "25006", "read-only transaction"
+	w.check(t, execAt(w.main.Tx), c)
+
+	c.atMain[1] = "DECLARE reader CURSOR WITH HOLD FOR SELECT FROM note"
+	c.notes, c.says, c.plan = "x/x", "", txn.PlanDelegate
+	w.check(t, execAt(w.main.Tx), c)
 }
 
 func (w *chosenWorld) testOutboxIsWoken(t *testing.T) {

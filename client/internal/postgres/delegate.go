@@ -44,7 +44,7 @@ func DecideGranted(
 	ctx context.Context, pg *pgconn.PgConn, id txn.ID, at txn.Evidence, decision []byte,
 	o pgbranch.PrepareOptions,
 ) pgbranch.Verdict {
-	o.Expect, o.Timeline = at.Identity, at.Timeline
+	o.Expect, o.Timeline, o.IsChecked = at.Identity, at.Timeline, true
 	v := Decide(ctx, pg, id, decision, o)
 	if errors.Is(v.Err, pgbranch.ErrTimeline) {
 		v.Err, v.SQLState = pgbranch.ErrTimeline, txn.SerializationFailure

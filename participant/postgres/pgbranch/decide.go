@@ -25,7 +25,7 @@ const reasonLostAtCommit = "the connection was lost at COMMIT; whether the branc
 // [txn.AppendDecision]. Decide takes one round trip:
 //
 //	BEGIN; statements;              if [PrepareOptions] has Begin or Work
-//	SET CONSTRAINTS ALL IMMEDIATE;  runs deferred triggers, which may fail
+//	SET CONSTRAINTS ALL IMMEDIATE;  runs deferred triggers, unless [CheckDelegate] has run them
 //	INSERT marker RETURNING XID, identity, settings;
 //	                                stores the decision, reads evidence, checks the identity,
 //	                                and enables warnings and synchronous commit
@@ -78,16 +78,18 @@ func Decide(
 func commitWithMarker(
 	ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, marker statement,
 ) Verdict {
-	replies, err := sendMessages(ctx, conn, buildMessage(o.Ready, slices.Concat(
-		o.beginStatements(), workStatements(o.Work), []statement{
-			constraintsStatement, marker, {sql: tagCommit},
-			{sql: branchsql.AfterDelegate, name: afterDelegateName},
-		})...))
+	all := slices.Concat(o.beginStatements(), workStatements(o.Work))
+	if !o.IsChecked {
+		all = append(all, constraintsStatement)
+	}
+	all = append(all, marker, statement{sql: tagCommit},
+		statement{sql: branchsql.AfterDelegate, name: afterDelegateName})
+	replies, err := sendMessages(ctx, conn, buildMessage(o.Ready, all...))
 	if len(replies) == 0 {
 		return noReplyVerdict(err, reasonLostAtCommit)
 	}
 	r := replies[0]
-	at := o.workEnd() + 2
+	at := o.markerIndex() + 1
 	trackMarkerPrepared(conn, o, r)
 	switch {
 	case len(r.results) <= at && err != nil:
@@ -99,7 +101,7 @@ func commitWithMarker(
 	}
 	var ev txn.Evidence
 	if err == nil {
-		ev, _, err = readEvidence(conn, r, o.workEnd(), at, 2)
+		ev, _, err = readEvidence(conn, r, at, 2)
 	}
 	switch {
 	case r.results[at].warning != "":
@@ -110,6 +112,14 @@ func commitWithMarker(
 		return lostVerdict(err, reasonLostAtCommit) // (cut)
 	}
 	return Verdict{Vote: txn.VoteCommitted, Evidence: ev} // (committed)
+}
+
+// markerIndex is the index of the marker's INSERT in the message of [Decide].
+func (o PrepareOptions) markerIndex() int {
+	if o.IsChecked {
+		return o.workEnd()
+	}
+	return o.workEnd() + 1
 }
 
 // WorkFirst begins the branch, runs o.Work and checks the row counts. It never commits, and
@@ -171,7 +181,7 @@ const (
 // insertMarkerSQL returns the same columns as evidenceSQL. The caller appends the last column.
 var insertMarkerSQL = branchsql.InsertMarker("$4", "pg_catalog.decode($5::text, 'hex')",
 	"$6::text") + ` RETURNING pg_catalog.concat(pg_catalog.pg_current_xact_id(),
-	pg_catalog.left(` + branchsql.RestoreRole + `, 0)), ` + backendColumn + `, `
+	pg_catalog.left(` + branchsql.BeforeCommit + `, 0)), ` + backendColumn + `, `
 
 // markerStatement inserts the marker, identifies the server like evidenceSQL, and makes COMMIT
 // synchronous. If a crash could undo a visible marker, other processes might commit branches of a
@@ -189,7 +199,7 @@ func markerStatement(
 // trackMarkerPrepared records whether the marker statement is prepared on the connection.
 func trackMarkerPrepared(conn *pgconn.PgConn, o PrepareOptions, r reply) {
 	switch {
-	case o.Ready && len(r.results) > o.workEnd()+1:
+	case o.Ready && len(r.results) > o.markerIndex():
 		conn.CustomData()[markerPreparedKey] = true
 	case r.err != nil && r.err.Code == codeNoStatement:
 		delete(conn.CustomData(), markerPreparedKey)
@@ -212,7 +222,7 @@ func handleDecideError(
 	switch {
 	case r.err.Code == codeFailedTx:
 		v.Reason = reasonTxFailed
-	case len(r.results) == o.workEnd()+1:
+	case len(r.results) == o.markerIndex():
 		return classifyMarkerError(ctx, conn, v, o)
 	}
 	return v // (refused)

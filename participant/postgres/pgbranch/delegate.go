@@ -18,7 +18,8 @@ var checkDelegateSQL = `SELECT CASE ` + branchsql.CheckDelegate("$1::text") + ` 
 // CheckDelegate precedes the request for a grant, and commits nothing. It runs [WorkFirst] and the
 // deferred triggers in one round trip, and takes a role that may insert the marker. The vote is:
 //
-//	Yes       the branch is open. Call [Decide] without Begin and Work, or roll back
+//	Yes       the branch is open. Call [Decide] with IsChecked and without Begin and Work,
+//	          or roll back
 //	ReadOnly  the branch is open, but cannot insert a marker, because it is READ ONLY
 //	No        the branch is rolled back, with SQLSTATE 0A000 if it has used a foreign table
 //	Unknown   nothing was sent, and the transaction is still open: roll it back

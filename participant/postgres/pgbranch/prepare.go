@@ -30,6 +30,9 @@ type PrepareOptions struct {
 	Expect txn.Identity
 	// Timeline, if not zero, is the timeline that the server must be on. Only [Decide] uses it.
 	Timeline uint32
+	// IsChecked means that [CheckDelegate] has voted Yes. [Decide] then runs no deferred trigger
+	// before the marker, because the current role may not be the application's.
+	IsChecked bool
 	// Ready means that [Statements] are prepared on the connection under their names. The server
 	// then does not plan them again for each branch.
 	Ready bool
@@ -188,7 +191,7 @@ func prepareBranch(
 	var after []string
 	if err == nil {
 		_, columns := o.positionStatement()
-		ev, after, err = readEvidence(conn, r, o.workEnd(), at, columns)
+		ev, after, err = readEvidence(conn, r, at, columns)
 	}
 	isMarked := evidence.name == markedEvidenceName || evidence.name == ownedMarkedName
 	if err == nil && isMarked && ev.XID != o.Mark.XID {
@@ -281,15 +284,15 @@ func buildMessage(ready bool, statements ...statement) message {
 	}
 }
 
-// readEvidence parses the evidence statement at index workEnd+1 and the position statement at index
+// readEvidence parses the evidence statement at index at-1 and the position statement at index
 // at+1. It also returns the row of the position statement.
 func readEvidence(
-	conn *pgconn.PgConn, r reply, workEnd, at, columns int,
+	conn *pgconn.PgConn, r reply, at, columns int,
 ) (ev txn.Evidence, after []string, err error) {
 	if r.err != nil {
 		return ev, nil, r.asError()
 	}
-	before, err := reply{results: r.results[workEnd+1 : workEnd+2]}.singleRow(evidenceColumns)
+	before, err := reply{results: r.results[at-1 : at]}.singleRow(evidenceColumns)
 	if err != nil {
 		return ev, nil, err
 	}

@@ -182,22 +182,27 @@ CHECK_DELEGATE = (
     "= 'on' THEN 'read only' WHEN CASE WHEN CASE WHEN "
     "pg_catalog.has_schema_privilege(pg_catalog.to_regnamespace('gavel'), 'usage') THEN "
     "pg_catalog.has_table_privilege(pg_catalog.to_regclass('gavel.marker'), 'insert') END "
-    "THEN false ELSE pg_catalog.set_config('gavel.role', pg_catalog.current_setting('role'), "
-    "true) || pg_catalog.set_config('role', CASE WHEN $2::text = '' OR "
-    "pg_catalog.has_schema_privilege(session_user, pg_catalog.to_regnamespace('gavel'), "
-    "'usage') THEN 'none' ELSE $2::text END, true) IS NULL END THEN NULL WHEN EXISTS (SELECT "
-    "FROM pg_catalog.pg_foreign_table) THEN 'foreign' ELSE 'ready' END"
+    "THEN false ELSE pg_catalog.set_config('gavel.delegate_role', "
+    "pg_catalog.current_setting('role'), true) || pg_catalog.set_config('role', CASE WHEN "
+    "$2::text = '' OR pg_catalog.has_schema_privilege(session_user, "
+    "pg_catalog.to_regnamespace('gavel'), 'usage') THEN 'none' ELSE $2::text END, true) IS "
+    "NULL END THEN NULL WHEN EXISTS (SELECT FROM pg_catalog.pg_foreign_table) THEN 'foreign' "
+    "ELSE 'ready' END"
 )
 
 #: Follows the result "foreign". Fails with 0A000 if a foreign table was used.
 REFUSE_FOREIGN = (
-    "DO $$BEGIN IF (EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_foreign_table "
-    "ON ftrelid = relation JOIN pg_catalog.pg_foreign_server s ON s.oid = ftserver JOIN "
-    "pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw WHERE pid = "
-    "pg_catalog.pg_backend_pid() AND fdwname <> 'file_fdw')) THEN RAISE USING MESSAGE = 'a "
-    "delegate cannot commit atomically after it has used a foreign table: use that table in "
-    "a transaction at one database, or register its database as a resource', ERRCODE = "
-    "'0A000'; END IF; END$$"
+    "DO $$BEGIN IF (EXISTS (SELECT FROM pg_catalog.pg_foreign_table JOIN "
+    "pg_catalog.pg_foreign_server s ON s.oid = ftserver JOIN "
+    "pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw AND fdwname <> 'file_fdw' JOIN "
+    "pg_catalog.pg_locks ON relation = ftrelid WHERE pid = pg_catalog.pg_backend_pid())) "
+    "THEN RAISE USING MESSAGE = 'a delegate cannot commit atomically after it has used a "
+    "foreign table: use that table in a transaction at one database, or register its "
+    "database as a resource', ERRCODE = '0A000'; END IF; PERFORM "
+    "pg_catalog.set_config('gavel.has_foreign', 'on', true) FROM pg_catalog.pg_foreign_table "
+    "JOIN pg_catalog.pg_foreign_server s ON s.oid = ftserver JOIN "
+    "pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw AND fdwname <> 'file_fdw' LIMIT "
+    "1; END$$"
 )
 
 #: Takes the id, and the grant's identity, decision (base64) and timeline. Returns xid.
@@ -215,9 +220,11 @@ INSERT_MARKER = (
     "pg_catalog.pg_current_xact_id()::text, pg_catalog.set_config('client_min_messages', "
     "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE "
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
-    "'remote_apply' ELSE 'on' END, true), CASE WHEN pg_catalog.current_setting('gavel.role', "
-    "true) <> '' THEN pg_catalog.set_config('role', "
-    "pg_catalog.current_setting('gavel.role'), true) END"
+    "'remote_apply' ELSE 'on' END, true), pg_catalog.concat( CASE WHEN "
+    "pg_catalog.current_setting('gavel.delegate_role', true) <> '' THEN "
+    "pg_catalog.set_config('role', pg_catalog.current_setting('gavel.delegate_role'), true) "
+    "END, CASE WHEN pg_catalog.current_setting('gavel.has_foreign', true) = 'on' THEN "
+    "pg_catalog.set_config('transaction_read_only', 'on', true) END)"
 )
 
 #: Follows a delegate's COMMIT. Returns the WAL position, and wakes the outbox.

@@ -22,7 +22,7 @@ func CheckDelegate(owner string) string {
 	WHEN CASE WHEN CASE WHEN ` + canUseSchema + `
 			THEN pg_catalog.has_table_privilege(pg_catalog.to_regclass('gavel.marker'), 'insert') END
 		THEN false
-		ELSE pg_catalog.set_config('gavel.role', pg_catalog.current_setting('role'), true)
+		ELSE pg_catalog.set_config(` + savedRole + `, pg_catalog.current_setting('role'), true)
 			|| pg_catalog.set_config('role', CASE WHEN ` + owner + ` = ''
 				OR pg_catalog.has_schema_privilege(session_user, ` + schema + `, 'usage')
 				THEN 'none' ELSE ` + owner + ` END, true) IS NULL END THEN NULL
@@ -45,10 +45,24 @@ const (
 	schema       = `pg_catalog.to_regnamespace('gavel')`
 	canUseSchema = `pg_catalog.has_schema_privilege(` + schema + `, 'usage')`
 
-	// RestoreRole undoes the switch of [CheckDelegate]. COMMIT runs the queries of cursors WITH
-	// HOLD, which must not run as the login role.
-	RestoreRole = `CASE WHEN pg_catalog.current_setting('gavel.role', true) <> ''
-		THEN pg_catalog.set_config('role', pg_catalog.current_setting('gavel.role'), true) END`
+	// The local settings that the checks leave for BeforeCommit. Other statements set gavel.role.
+	savedRole  = `'gavel.delegate_role'`
+	hasForeign = `'gavel.has_foreign'`
+
+	// BeforeCommit is an expression that follows the INSERT of the marker. COMMIT can still run the
+	// application's code: cursors WITH HOLD, and triggers that were deferred again. So BeforeCommit
+	// restores the role that [CheckDelegate] has replaced. If that code could write to a foreign
+	// table, which [RefuseForeign] cannot foresee, BeforeCommit makes the transaction read-only.
+	BeforeCommit = `pg_catalog.concat(
+		CASE WHEN pg_catalog.current_setting(` + savedRole + `, true) <> ''
+		THEN pg_catalog.set_config('role', pg_catalog.current_setting(` + savedRole + `), true) END,
+		CASE WHEN pg_catalog.current_setting(` + hasForeign + `, true) = 'on'
+		THEN pg_catalog.set_config('transaction_read_only', 'on', true) END)`
+
+	// remoteTables omits the tables of file_fdw, which has no remote transaction.
+	remoteTables = `pg_catalog.pg_foreign_table
+		JOIN pg_catalog.pg_foreign_server s ON s.oid = ftserver
+		JOIN pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw AND fdwname <> 'file_fdw'`
 
 	// OutboxChannel is the channel on which the adapter waits for new rows in the outbox.
 	OutboxChannel = "gavel_outbox"
@@ -65,14 +79,12 @@ const (
 
 // RefuseForeign fails with 0A000, as PREPARE does, if the transaction has used a foreign table.
 // COMMIT commits the remote transaction first, so a crash could keep that work without the marker.
-// file_fdw has no remote transaction.
-var RefuseForeign = `DO $$BEGIN` + raiseIf(`EXISTS (SELECT FROM pg_catalog.pg_locks
-		JOIN pg_catalog.pg_foreign_table ON ftrelid = relation
-		JOIN pg_catalog.pg_foreign_server s ON s.oid = ftserver
-		JOIN pg_catalog.pg_foreign_data_wrapper w ON w.oid = srvfdw
-		WHERE pid = pg_catalog.pg_backend_pid() AND fdwname <> 'file_fdw')`,
+var RefuseForeign = `DO $$BEGIN` + raiseIf(`EXISTS (SELECT FROM `+remoteTables+`
+		JOIN pg_catalog.pg_locks ON relation = ftrelid WHERE pid = pg_catalog.pg_backend_pid())`,
 	`'a delegate cannot commit atomically after it has used a foreign table: use that table in a
-		transaction at one database, or register its database as a resource'`, "0A000") + `END$$`
+		transaction at one database, or register its database as a resource'`, "0A000") +
+	`PERFORM pg_catalog.set_config(` + hasForeign + `, 'on', true) FROM ` + remoteTables + ` LIMIT 1;
+	END$$`
 
 // The advice for errors of PREPARE and of the marker.
 const (
@@ -104,7 +116,7 @@ var delegating = []Constant{
 			wrongDatabaseMessage+`, 'connect') IS NULL
 			THEN pg_catalog.decode($3::text, 'base64') END`, "$4::text") +
 			` RETURNING pg_catalog.pg_current_xact_id()::text, ` + EnforceSettings(true) + `, ` +
-			RestoreRole},
+			BeforeCommit},
 	{Name: "AFTER_DELEGATE", Text: AfterDelegate,
 		Doc: "Follows a delegate's COMMIT. Returns the WAL position, and wakes the outbox."},
 	{Name: "STATE_OTHER_TIMELINE", Text: "22012",
