@@ -77,12 +77,14 @@ type options struct {
 	refs         map[string]string
 	applications []string
 	role, file   string
-	delegate     string
 	hosts        []string
 	isLossless   bool
 	apply, sql   bool
 	isRemoval    bool
 	timeout      time.Duration
+	// delegateFlags has the values of --delegate, and delegate the resulting choice.
+	delegateFlags []string
+	delegate      string
 	// wanted has the flags that become settings.
 	wanted settings.Coordinator
 }
@@ -148,8 +150,9 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"env:NAME, file:PATH, mysql://… or postgres://… (repeat the flag for more)"
 	fs.StringArrayVar(&o.applications, "application", nil, "existing `ROLE` that an application "+
 		"connects as, or NAME=ROLE for one resource (repeat the flag for more)")
-	fs.StringVar(&o.delegate, "delegate", "", "`NAME` of the resource that commits last and is "+
-		"not prepared, or "+noDelegate+" to undo the choice (default: keep the choice)")
+	fs.StringArrayVar(&o.delegateFlags, "delegate", nil, "`NAME` of the resource that commits "+
+		"last and is not prepared, or "+noDelegate+" to undo the choice (default: keep the "+
+		"choice)")
 	fs.StringVar(&o.role, "role", "gavel", "`ROLE` that the coordinator connects as; at MariaDB "+
 		"and MySQL also USER@HOST")
 	input.PathVar(fs, &o.file, "config", defaultFile, "settings `FILE` to create or to extend")

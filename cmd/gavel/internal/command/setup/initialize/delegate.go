@@ -21,6 +21,21 @@ func (s *setup) hasDatabase(name string) bool {
 	return slices.ContainsFunc(s.databases, func(d *database) bool { return d.name == name })
 }
 
+// readDelegateFlags rejects two values, because the last one would silently replace the first.
+func (s *setup) readDelegateFlags() error {
+	for _, name := range s.delegateFlags {
+		if name == "" {
+			return exit.Usagef("", "--delegate must name a resource, or be %s", noDelegate)
+		}
+		if name != s.delegateFlags[0] {
+			return exit.Usagef("A transaction has one delegate. To change several databases, "+
+				"run the command once for each.", "--delegate must be given at most once")
+		}
+		s.delegate = name
+	}
+	return nil
+}
+
 // checkDelegateName does not repeat the name, which may be a misplaced URL.
 func (s *setup) checkDelegateName(name string) error {
 	if name == "" || name == noDelegate || s.hasDatabase(name) {

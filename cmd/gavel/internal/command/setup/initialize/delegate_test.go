@@ -90,6 +90,8 @@ func TestDelegateNeedsNoRestart(t *testing.T) {
 		Want(t, exit.Refused, "the server of the delegate orders", "Restart it")
 	in.init("--delegate=stock").Want(t, exit.Usage, "must be one of billing, orders, or none")
 	in.init("--delegate=").Want(t, exit.Usage, "--delegate must name a resource")
+	in.init("--delegate=billing", "--delegate=orders").Want(t, exit.Usage, "at most once")
+	in.init("--delegate=orders", "--delegate=orders").Want(t, exit.OK, "nothing to change")
 	in.wantChosen("orders", true)
 	second.wantChosen("billing", false)
 

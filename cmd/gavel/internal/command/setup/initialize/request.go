@@ -30,6 +30,9 @@ func (s *setup) readRequest(ctx context.Context) error {
 	if err := s.validateFlags(); err != nil {
 		return err
 	}
+	if err := s.readDelegateFlags(); err != nil {
+		return err
+	}
 	if err := s.loadSettings(); err != nil {
 		return err
 	}
@@ -67,8 +70,6 @@ func (s *setup) validateFlags() error {
 		return exit.Usagef("", "--config must name a file")
 	case s.isLossless && !logstore.InPostgres(s.wanted.Data):
 		return exit.Usagef("", "--lossless needs --data with a place in PostgreSQL")
-	case s.flags.Changed("delegate") && s.delegate == "":
-		return exit.Usagef("", "--delegate must name a resource, or be %s", noDelegate)
 	case len(s.hosts) > 0 && s.wanted.Insecure:
 		return exit.Usagef("", "--host makes certificates, so it must stand without --insecure")
 	}
