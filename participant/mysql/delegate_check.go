@@ -17,7 +17,8 @@ import (
 // formatOptIn returns the command that makes a database a delegate. It names no resource, so
 // doctor can merge the advice for all databases of a server.
 func formatOptIn() string {
-	return "-- Add --application for the account of each application:\n" +
+	return "-- Add --config with the settings file, so the command can check for a PostgreSQL " +
+		"delegate.\n-- Add --application for the account of each application:\n" +
 		shell.SetUp{Part: "markers"}.String()
 }
 

@@ -146,7 +146,8 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	optIn(stock).Want(t, exit.Refused, "Run gavel init for this database first")
 	mustExec(t, srv, "CREATE DATABASE gavel", "CREATE TABLE gavel.marker (mine int)")
 	s.init(s.resource("orders"), stock, "--resource=depot="+urlAs("root", "depot"),
-		"--application=app", "--apply").Want(t, exit.OK, "gavel init markers --resource")
+		"--application=app", "--apply").Want(t, exit.OK, "gavel init markers --resource",
+		"Add --config")
 	optIn(stock).Want(t, exit.Failure, "cannot be used")
 	mustExec(t, srv, "DROP TABLE gavel.marker")
 	clitest.Run(t, "init", "markers", "--config", s.config).
@@ -177,5 +178,6 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	mustExec(t, srv, "DELETE FROM gavel.marker") // The trial's coordinator may have left some.
 	s.removeGavel(both...).Want(t, exit.OK, "gavel.marker")
 	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, '0100')")
-	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions")
+	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions",
+		"SELECT count(decision) FROM gavel.marker;")
 }

@@ -236,6 +236,11 @@ func (r *removal) describeRecovery() string {
 		r.formatCommand("tx", "ls")
 }
 
+// markerRemovalFix cannot name gavel tx ls, because markers outlast their transactions.
+const markerRemovalFix = "Stop the applications, and run the coordinator until it has deleted " +
+	"the decisions. That usually takes a few seconds. This counts them:\n" +
+	"SELECT count(decision) FROM gavel.marker;"
+
 func (r *removal) describeDetaching(d *database) string {
 	if d.source != fromSettings {
 		return "Stop that coordinator."

@@ -122,8 +122,7 @@ func (m mysqlRemoval) findActivity(
 	}
 	decided, err := queryTexts(ctx, conn, decidedSQL)
 	if len(decided) > 0 {
-		return "gavel.marker has decisions that other databases may need. " + m.describeRecovery(),
-			err
+		return "gavel.marker has decisions that other databases may need. " + markerRemovalFix, err
 	}
 	return "", err
 }

@@ -114,7 +114,7 @@ func (r *removal) listGuards(d *database, c schemaContents) []guard {
 	}
 	for _, g := range []guard{
 		{"gavel.marker WHERE decision IS NOT NULL",
-			"gavel.marker has decisions that other databases may need", r.describeRecovery()},
+			"gavel.marker has decisions that other databases may need", markerRemovalFix},
 		{"gavel.message", "messages are unsent",
 			"Let the coordinator send them. This lists them:\n" + list +
 				"\nOr discard them all:\nDELETE FROM gavel.message;"},

@@ -89,7 +89,7 @@ func TestRemovalRefusesToLoseData(t *testing.T) {
 		{"messages are unsent", "INSERT INTO gavel.message (topic, dead) VALUES ('t', now())",
 			"DELETE FROM gavel.message"},
 		{"notifications are unsent", "SELECT gavel.pg_notify('t', '')", "DELETE FROM gavel.outbox"},
-		{"has decisions", "INSERT INTO gavel.marker VALUES (gen_random_uuid(), 'c')",
+		{"SELECT count(decision)", "INSERT INTO gavel.marker VALUES (gen_random_uuid(), 'c')",
 			"DELETE FROM gavel.marker"},
 		{"view public.mine", "CREATE VIEW mine AS TABLE gavel.message", "DROP VIEW mine"},
 		{"table public.mine", "CREATE TABLE mine (m gavel.received)", "DROP TABLE mine"},
