@@ -14,6 +14,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
+// codeNotInState is also the SQLSTATE of PREPARE at a server without slots, such as a delegate.
+const codeNotInState = "55000"
+
 // explainError puts an error of the API into the words of the command line.
 func explainError(err error, request *gavelv1.ExecuteTransactionRequest) error {
 	e := *exit.Classify(err)
@@ -62,6 +65,8 @@ func explainRollback(e *exit.Error, r txn.Result, timeout time.Duration) {
 			"what is prepared."
 	case wire.Retryable(r.Cause, r.SQLState):
 		e.Do = "Run the command again: the conflict may be over."
+	case r.SQLState == codeNotInState:
+		e.Do = "Correct the statement, or the server's settings, and run the command again."
 	case mayBeConnectionError(r.SQLState):
 		e.Do = "Correct the statement, or the data, and run the command again. If the error " +
 			"is about the connection, the coordinator's server log has the fix."

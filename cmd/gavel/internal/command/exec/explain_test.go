@@ -18,3 +18,11 @@ func TestExplainUnknown(t *testing.T) {
 		t.Errorf("%v %q", e.Code, e.Do)
 	}
 }
+
+func TestMissingSlotsAreNotBlamedOnTheData(t *testing.T) {
+	var e exit.Error
+	explainRollback(&e, txn.Result{SQLState: "55000"}, 0)
+	if !strings.Contains(e.Do, "the server's settings") {
+		t.Errorf("the advice is %q", e.Do)
+	}
+}
