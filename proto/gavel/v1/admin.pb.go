@@ -837,7 +837,8 @@ type Resource struct {
 	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The number of prepared transactions on the resource's server.
 	Prepared uint32 `protobuf:"varint,6,opt,name=prepared,proto3" json:"prepared,omitempty"`
-	// The server's limit of prepared transactions. 0 means no limit.
+	// The server's limit of prepared transactions. At PostgreSQL, 0 means that the server cannot
+	// prepare; only a delegate works then. Elsewhere, 0 means no limit.
 	PreparedLimit uint32 `protobuf:"varint,7,opt,name=prepared_limit,json=preparedLimit,proto3" json:"prepared_limit,omitempty"`
 	// The number of this coordinator's prepared branches.
 	InDoubt uint32 `protobuf:"varint,8,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
@@ -848,7 +849,7 @@ type Resource struct {
 	// The number of prepared transactions that do not belong to this coordinator.
 	Foreign uint32 `protobuf:"varint,11,opt,name=foreign,proto3" json:"foreign,omitempty"`
 	// The highest value of the field prepared during the period in the field watched. The coordinator
-	// samples it many times a second. 0 if the server has no limit.
+	// samples it many times a second. 0 if prepared_limit is 0.
 	PreparedPeak uint32 `protobuf:"varint,12,opt,name=prepared_peak,json=preparedPeak,proto3" json:"prepared_peak,omitempty"`
 	// How long the coordinator has used the resource since it started.
 	Watched *durationpb.Duration `protobuf:"bytes,13,opt,name=watched,proto3" json:"watched,omitempty"`

@@ -755,7 +755,8 @@ type DescribeResponse struct {
 	Position *Position `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
 	// The number of prepared transactions, in all databases of the server.
 	Used uint32 `protobuf:"varint,5,opt,name=used,proto3" json:"used,omitempty"`
-	// The server's limit of prepared transactions. 0 means no limit.
+	// The server's limit of prepared transactions. At PostgreSQL, 0 means that the server cannot
+	// prepare; only a delegate works then. Elsewhere, 0 means no limit.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Whether the participant can prove the outcome of a branch that no longer exists.
 	Evidence bool `protobuf:"varint,7,opt,name=evidence,proto3" json:"evidence,omitempty"`
@@ -1432,7 +1433,8 @@ type ListingHeader struct {
 	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// The number of prepared transactions, in all databases of the server.
 	Used uint32 `protobuf:"varint,6,opt,name=used,proto3" json:"used,omitempty"`
-	// The server's limit of prepared transactions. 0 means no limit.
+	// The server's limit of prepared transactions. At PostgreSQL, 0 means that the server cannot
+	// prepare; only a delegate works then. Elsewhere, 0 means no limit.
 	Limit uint32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The number of markers that follow, in all messages together, at most 10000. A stream that ends
 	// with fewer is not valid.
