@@ -180,4 +180,6 @@ func TestMariaDBBecomesADelegateOnlyByName(t *testing.T) {
 	mustExec(t, srv, "INSERT INTO gavel.marker VALUES ('any', 1, '0100')")
 	s.removeGavel(both...).Want(t, exit.Refused, "gavel.marker has decisions",
 		"SELECT count(decision) FROM gavel.marker;")
+	mustExec(t, srv, "DELETE FROM gavel.marker")
+	s.removeGavel(append(both, "--apply")...).Want(t, exit.OK, "drop     account gavel@")
 }

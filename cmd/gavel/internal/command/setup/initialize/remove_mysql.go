@@ -62,11 +62,13 @@ type mysqlRemoval struct {
 	conn *sql.Conn
 	sec  *section
 	d    *database
+	// hasMarkers is set if gavel.marker exists when the steps that are being planned run.
+	hasMarkers bool
 }
 
 func (r *removal) planMySQLRemoval(ctx context.Context, sec *section, d *database) error {
 	return r.withMySQL(ctx, d, func(ctx context.Context, conn *sql.Conn) error {
-		m := mysqlRemoval{r, conn, sec, d}
+		m := mysqlRemoval{r, conn, sec, d, slices.Contains(d.inventory.Own, "marker")}
 		obstacle, err := m.findActivity(ctx, conn, false)
 		if err != nil {
 			return err
@@ -88,6 +90,7 @@ func (r *removal) planMySQLRemoval(ctx context.Context, sec *section, d *databas
 		if err := m.planDroppingTables(ctx); err != nil {
 			return err
 		}
+		m.hasMarkers = false
 		for _, other := range r.listAtServer(d) {
 			if err := m.planDroppingAccount(ctx, other); err != nil {
 				return err
@@ -117,7 +120,7 @@ func (m mysqlRemoval) findActivity(
 		return usedByCoordinator + ". " + m.describeDetaching(m.d), err
 	case hasBranches:
 		return "branches are prepared. " + m.describeRecovery(), err
-	case err != nil || !isServerWide || !slices.Contains(m.d.inventory.Own, "marker"):
+	case err != nil || !isServerWide || !m.hasMarkers:
 		return "", err
 	}
 	decided, err := queryTexts(ctx, conn, decidedSQL)
@@ -168,7 +171,7 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 		statements = append(statements, "DELETE FROM gavel.resolver WHERE db = "+
 			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)))
 	}
-	if slices.Contains(m.d.inventory.Own, "marker") {
+	if m.hasMarkers {
 		optIn := optInRowSQL(m.d.database)
 		rows, err := queryTexts(ctx, m.conn, "SELECT name FROM "+optIn)
 		if err != nil {
