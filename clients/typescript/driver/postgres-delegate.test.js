@@ -67,6 +67,23 @@ test("the delegate asks for no slot", async (t) => {
   assert.deepEqual([...new Set(reserved.flat())], ["bank_b"]);
 });
 
+test("after a failover, the driver's code is a serialization failure", async (t) => {
+  const url = await startProxies(t, async (method, _, forward) => {
+    if (method === "AwaitDeadlock") return new globalThis.Response("", { status: 502 });
+    const answer = await forward();
+    if (method !== "CommitTransaction" || !answer.ok) return answer;
+    const body = await answer.json();
+    if (body.grant) body.grant.at.position.timeline = 7;
+    return globalThis.Response.json(body);
+  });
+  const [a, b, { increment, readBalances }] = [await openLibrary(t, "pg"), await openLibrary(t, "pg", urls[1]), await createAccount()];
+  const gavel = connect({ bank_a: a.db, bank_b: b.db }, { url });
+  t.after(() => gavel.close());
+  const transfer = gavel.transaction(banks, () => Promise.all([a.run(increment), b.run(increment)]));
+  await assert.rejects(transfer, { code: "40001", sqlstate: "40001", retryable: true, message: /has failed over/ });
+  assert.deepEqual(await readBalances(), [0, 0]);
+});
+
 test("a client that is late for its marker cannot commit", async (t) => {
   const admin = await openClient(t, process.env.ADMIN_A);
   const abort = (id) => admin.query("INSERT INTO gavel.marker (txid) VALUES ($1) ON CONFLICT DO NOTHING", [id]);

@@ -51,7 +51,8 @@ export async function commitWithMarker(session: Session, state: State, resource:
 
 function explainMarkerError(error: Error, branch: Pick<BranchAnswer, "resource" | "at">): Error {
   const code = sqlstate(error);
-  if (code === text.STATE_OTHER_TIMELINE) return sql.reword(error, "40001", text.TIMELINE_ADVICE);
+  // The program and its library see the driver's error, so a wrapper would leave them a division by zero.
+  if (code === text.STATE_OTHER_TIMELINE) return Object.assign(error, { code: "40001", message: text.TIMELINE_ADVICE });
   if (code === text.STATE_WRONG_DATABASE) return sql.explainWrongDatabase(error, branch);
   const cure = "to write the delegate's marker, run gavel init markers with --application for the login role";
   return noMarkers.includes(code) ? sql.reword(error, code, `${error.message} (${cure})`) : error;
