@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -110,7 +111,11 @@ func (v *voter) commitChosen(ctx context.Context, id txn.ID, g *txn.Grant) {
 func (t *transaction) commitWithoutDelegate(
 	ctx, callCtx context.Context, id txn.ID, d *voter, voters []*voter,
 ) error {
-	if !t.settings.global.hasBarriers() && d.branch.(chosenBranch).IsReader(callCtx) {
+	others := slices.DeleteFunc(slices.Clone(voters), func(v *voter) bool {
+		return v == d || v.isPreparedReader
+	})
+	mustPrepareReader := t.settings.global.hasBarriers() && t.hasWriter(others)
+	if !mustPrepareReader && d.branch.(chosenBranch).IsReader(callCtx) {
 		d.review = Review{Finding: FoundReader, EndsLast: true}
 		t.keepReadersOpen(ctx, voters)
 	}

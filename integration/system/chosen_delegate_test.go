@@ -280,6 +280,12 @@ func (w *chosenWorld) testReaders(t *testing.T) {
 	w.check(t, exec, c)
 	c.atOther, c.says, c.plan = c.atMain, "", txn.PlanNone
 	w.check(t, exec, c)
+
+	// The client takes a SET for a write, until it has asked the server.
+	c.atMain, c.plan = []string{"SET TRANSACTION READ ONLY", "SELECT"}, txn.PlanClassic
+	w.check(t, exec, c)
+	c.atOther, c.says = []string{noteSQL}, "because it is read-only"
+	w.check(t, exec, c)
 }
 
 // testCommitKeepsRole has a cursor and a trigger that run at COMMIT, after the marker.
