@@ -146,11 +146,7 @@ func (t *transaction) finishPart(
 		if t.settings.global.hasBarriers() {
 			prepareReadersToo(voters) // The caller may have written.
 		}
-		_, writers := splitReadersWriters(voters)
-		for _, v := range writers {
-			v.setWhyPrepared("it belongs to a called service")
-		}
-		err = t.reserveSlots(callCtx, begun, writers)
+		err = t.reserveSlots(callCtx, begun, listPartWriters(voters))
 	}
 	if err != nil {
 		return t.abortPart(ctx, entries, t.newRefusedAbort(err))
@@ -174,6 +170,15 @@ func (t *transaction) finishPart(
 		}
 	}
 	return votes, nil
+}
+
+// listPartWriters returns the voters that a part prepares, even at a chosen delegate.
+func listPartWriters(voters []*voter) []*voter {
+	_, writers := splitReadersWriters(voters)
+	for _, v := range writers {
+		v.setWhyPrepared("it belongs to a called service")
+	}
+	return writers
 }
 
 // abortPart ends a part that cannot commit.

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// chosenSchema has a deferred trigger that records its role, and a foreign table. A row in again
-	// has a trigger that defers the first trigger once more, so COMMIT fires it.
+	// chosenSchema has a deferred trigger that records its role, and a foreign table. A row in
+	// again has a trigger that defers the first trigger once more, so COMMIT fires it.
 	chosenSchema = `CREATE TABLE note (text text);
 		CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 		CREATE TABLE late (id int);
@@ -122,6 +122,8 @@ type chosenCase struct {
 	notes       string
 	plan        txn.Plan
 	state, says string
+	// wantRetryable is checked if it is set.
+	wantRetryable *bool
 }
 
 func (w *chosenWorld) run(t *testing.T, exec execFunc, c chosenCase) (r txn.Result, err error) {
@@ -138,7 +140,7 @@ func (w *chosenWorld) run(t *testing.T, exec execFunc, c chosenCase) (r txn.Resu
 }
 
 // check runs c, compares its result, and empties the tables.
-func (w *chosenWorld) check(t *testing.T, exec execFunc, c chosenCase) *client.AbortedError {
+func (w *chosenWorld) check(t *testing.T, exec execFunc, c chosenCase) {
 	t.Helper()
 	result, err := w.run(t, exec, c)
 	a, isAborted := errors.AsType[*client.AbortedError](err)
@@ -148,9 +150,10 @@ func (w *chosenWorld) check(t *testing.T, exec execFunc, c chosenCase) *client.A
 	case c.says != "" && (!isAborted || a.SQLState != c.state ||
 		!strings.Contains(a.Error(), c.says)):
 		t.Errorf("error %v, want a rollback with SQLSTATE %q that says %q", err, c.state, c.says)
+	case c.wantRetryable != nil && a.Retryable != *c.wantRetryable:
+		t.Errorf("%v: retryable is %v", a, a.Retryable)
 	}
 	w.wantNotes(t, c.notes)
-	return a
 }
 
 func (w *chosenWorld) wantNotes(t *testing.T, want string) {
@@ -164,7 +167,6 @@ func (w *chosenWorld) wantNotes(t *testing.T, want string) {
 	}
 }
 
-//nolint:funlen // a table
 func (w *chosenWorld) listCases(key string) []chosenCase {
 	const (
 		mustPrepare = "main is the delegate, but this transaction must prepare it, because "
@@ -381,9 +383,8 @@ func (w *chosenWorld) testStaleGrants(t *testing.T) {
 	} {
 		c := writeBoth()
 		c.notes, c.state, c.says, w.beforeMarker = "/", row.state, row.says, row.edit
-		if a := w.check(t, execAt(w.main.Tx), c); a != nil && a.Retryable != row.isRetryable {
-			t.Errorf("%v: retryable is %v", a, a.Retryable)
-		}
+		c.wantRetryable = &row.isRetryable
+		w.check(t, execAt(w.main.Tx), c)
 	}
 }
 

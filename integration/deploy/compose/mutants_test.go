@@ -9,6 +9,7 @@ import (
 // mutant is the compose file with one text replaced everywhere, and what must be said about it.
 type mutant struct{ fact, old, new, want string }
 
+//nolint:funlen // a table
 func mutants() []mutant {
 	const slots, ready = "max_prepared_transactions=200", "http://127.0.0.1:7441/readyz"
 	return []mutant{

@@ -20,7 +20,8 @@ func CheckDelegate(owner string) string {
 	return `WHEN pg_catalog.current_setting('transaction_read_only') = 'on'
 		THEN '` + DelegateIsReadOnly + `'
 	WHEN CASE WHEN CASE WHEN ` + canUseSchema + `
-			THEN pg_catalog.has_table_privilege(pg_catalog.to_regclass('gavel.marker'), 'insert') END
+			THEN pg_catalog.has_table_privilege(pg_catalog.to_regclass('gavel.marker'), 'insert')
+			END
 		THEN false
 		ELSE pg_catalog.set_config(` + savedRole + `, pg_catalog.current_setting('role'), true)
 			|| pg_catalog.set_config('role', CASE WHEN ` + owner + ` = ''
@@ -83,7 +84,8 @@ var RefuseForeign = `DO $$BEGIN` + raiseIf(`EXISTS (SELECT FROM `+remoteTables+`
 		JOIN pg_catalog.pg_locks ON relation = ftrelid WHERE pid = pg_catalog.pg_backend_pid())`,
 	`'a delegate cannot commit atomically after it has used a foreign table: use that table in a
 		transaction at one database, or register its database as a resource'`, "0A000") +
-	`PERFORM pg_catalog.set_config(` + hasForeign + `, 'on', true) FROM ` + remoteTables + ` LIMIT 1;
+	`PERFORM pg_catalog.set_config(` + hasForeign + `, 'on', true)
+	FROM ` + remoteTables + ` LIMIT 1;
 	END$$`
 
 // The advice for errors of PREPARE and of the marker.
