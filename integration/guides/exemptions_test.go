@@ -17,4 +17,5 @@ var exemptions = []exemption{
 	{"move-a-table.md", "", 5, "examples/move has this Go code, and its test runs this SQL"},
 	{"python-client.md", "postgis", 1,
 		"it needs GDAL; TestDjangoEngine combines two backends likewise"},
+	{"typescript.md", "const taskList", 1, "TestGraphileWorker runs it with graphile-worker"},
 }
