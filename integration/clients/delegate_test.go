@@ -45,6 +45,7 @@ func delegateBehaviours() []behaviour {
 			delegateService),
 		delegateRow("task", "jdbc psycopg pg django", delegateTask),
 		// Connections remember that their database has a foreign server, so no reader may follow.
+		delegateRow("read-only", delegateDrivers, delegateReadOnly),
 		delegateRow("foreign-table", "", delegateForeignTable),
 	}, delegateFaultBehaviours())
 }
@@ -53,7 +54,7 @@ func delegateBehaviours() []behaviour {
 func TestSampledDelegate(t *testing.T) {
 	t.Parallel()
 	sample := strings.Fields(`commits notifies role conflict reader key still-prepared task
-		foreign-table lost-connection-before-commit lost-connection-after-commit`)
+		read-only foreign-table lost-connection-before-commit lost-connection-after-commit`)
 	newDelegateWorld(t, bankA).runRows(t, delegateBehaviours(), func(l *library, b behaviour) bool {
 		return l.isIn(delegateDrivers) && l.can(b) &&
 			slices.Contains(sample, strings.TrimPrefix(b.name, "delegate-"))
@@ -360,12 +361,47 @@ const foreignSchema = `CREATE EXTENSION postgres_fdw;
 	CREATE FOREIGN TABLE far_acct (id text, bal bigint) SERVER far
 		OPTIONS (table_name 'acct')`
 
-// delegateForeignTable: the delegate's COMMIT would commit the remote side first.
-func delegateForeignTable(c *trial, bank string) {
+func (c *trial) createForeignTable(bank string) (drop func()) {
 	c.party.meetOnce(func() { c.exec(bank, fmt.Sprintf(foreignSchema, c.server.Port())) })
-	defer c.party.meetOnce(func() { c.exec(bank, "DROP EXTENSION postgres_fdw CASCADE") })
 	c.usePlainCommit().Cut() // An older connection may not know of the foreign server.
 	c.transferUntilCommit()
+	return func() {
+		c.party.meetOnce(func() { c.exec(bank, "DROP EXTENSION postgres_fdw CASCADE") })
+	}
+}
+
+// delegateReadOnly: a READ ONLY branch is a reader even if its database can write elsewhere, unless
+// it has written before it became read-only.
+func delegateReadOnly(c *trial, bank string) {
+	defer c.createForeignTable(bank)()
+	other, id := otherBank(bank), newName()
+	readOnly, read := sql(bank, "SET TRANSACTION READ ONLY"), sql(bank, "SELECT 1")
+	c.expectShare(c.attempt(transaction(readOnly, read, c.share(other))), other)
+
+	// These writes have the command tag SELECT, so only the server knows of them.
+	writeFirst := func(write string) outcome {
+		return c.attempt(transaction(sql(bank, "WITH w AS ("+write+") SELECT 1"), readOnly,
+			c.update(other, 2)))
+	}
+	o := writeFirst("INSERT INTO far_acct VALUES ('" + id + "', 1)")
+	c.expectRollback(o, aborted)
+	c.expectState(o, "0A000", false)
+	if n := c.number(unregistered, `SELECT count(*) FROM acct WHERE id = $1`, id); n != 0 {
+		c.errorf("the foreign table has %d new rows, want 0", n)
+	}
+	c.expectSum(c.expectPrepared(writeFirst(c.update(bank, -1).Text), "a read-only writer"))
+	if c.library == goLibrary { // Its driver has no global isolation.
+		return
+	}
+	c.openAccount()
+	c.expect(c.attempt(isolated(readOnly, read, sql(other, "SELECT 1"))), "isolated readers", ok)
+	o = c.attempt(isolated(readOnly, read, c.update(other, 1)))
+	c.expectSum(c.expectPrepared(o, "an isolated reader beside a writer"))
+}
+
+// delegateForeignTable: the delegate's COMMIT would commit the remote side first.
+func delegateForeignTable(c *trial, bank string) {
+	defer c.createForeignTable(bank)()
 	id := newName()
 	insert := sql(bank, "INSERT INTO far_acct VALUES ('"+id+"', 1)")
 	expectRows := func(want int) {

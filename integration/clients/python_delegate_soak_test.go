@@ -50,6 +50,10 @@ func pythonDelegateMutants() []mutant {
 		m("delegate-trigger", marker, "statements.run_triggers(needs_tag=needs_tag)", "[]",
 			"the grant precedes"),
 		m("delegate-foreign-table", marker, `state == "foreign"`, "False", "foreign table has"),
+		m("delegate-read-only", branch, "sql.SEAL_READ_ONLY", "sql.SEAL_READER",
+			"foreign table has"),
+		m("delegate-read-only", branch, " and not self.statements.enlistment.should_delegate", "",
+			"55000"),
 		m("delegate-other-server", marker, "str(timeline))", `"0")`, "the balances changed"),
 		m("delegate-reader", commit, "elif await branch.is_reader():", "elif False:",
 			"a reader has asked"),
@@ -86,7 +90,7 @@ func TestPythonAtDelegate(t *testing.T) {
 		t.Run("mutant/"+m.behaviour+"/"+m.says, func(t *testing.T) {
 			if strings.HasPrefix(m.behaviour, "delegate-") {
 				// A foreign server would keep the later rows from having readers.
-				if m.behaviour == "delegate-foreign-table" {
+				if m.behaviour == "delegate-foreign-table" || m.behaviour == "delegate-read-only" {
 					newDelegateWorld(t, bankA).killMutant(t, pythonClient, m)
 				} else {
 					w.killMutant(t, pythonClient, m)

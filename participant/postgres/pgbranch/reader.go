@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -24,19 +25,10 @@ func Reader(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 		conn.CustomData()[callsOutKey] = callsOut
 	}
 	if callsOut {
-		return queryBool(ctx, conn, onlyReadSQL)
+		return queryBool(ctx, conn, "SELECT "+branchsql.OnlyRead+"::text")
 	}
 	return ReadOnly(ctx, conn)
 }
-
-// onlyReadSQL detects a read-only branch in a database that can write remotely. Normally only
-// PREPARE shows whether such a branch can commit atomically, but a standby rejects PREPARE. In a
-// READ ONLY transaction, which includes all transactions on a standby, the only remote work that
-// belongs to the branch goes through foreign tables. The branch's locks show whether it used any.
-const onlyReadSQL = `SELECT (pg_catalog.current_setting('transaction_read_only') = 'on'
-	AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS (
-	SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation
-	WHERE l.pid = pg_catalog.pg_backend_pid() AND c.relkind = 'f'))::text`
 
 // CommitReader commits a branch for which [Reader] returned true, and votes. A successful COMMIT
 // confirms that the branch's reads are still consistent.

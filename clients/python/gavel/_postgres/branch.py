@@ -563,9 +563,10 @@ class PostgresBranch(Guard):
         """Reports whether the branch has only read. If so, the branch becomes read-only."""
         if self.target not in _can_write_elsewhere:
             _can_write_elsewhere[self.target] = await self.driver.fetch([sql.CALLS_OUT]) != ["false"]
-        if _can_write_elsewhere[self.target]:
+        if _can_write_elsewhere[self.target] and not self.statements.enlistment.should_delegate:
             return False
-        return await self.driver.execute([fill(sql.SEAL_READER, self.statements.marker)]) == "SELECT 1"
+        seal = sql.SEAL_READ_ONLY if _can_write_elsewhere[self.target] else sql.SEAL_READER
+        return await self.driver.execute([fill(seal, self.statements.marker)]) == "SELECT 1"
 
     def _translate_check_error(self, error: Exception) -> None:
         """Raises the transaction's error if CHECK, CLOSE_GUARD or PREPARE has rejected the branch."""

@@ -144,6 +144,17 @@ export const CHECK_MARKER_BLOCK =
   "THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = " +
   "'GV001'; END IF; END";
 
+/** Replaces SEAL_READER for a branch with shouldDelegate, if CALLS_OUT is true. */
+export const SEAL_READ_ONLY =
+  "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE " +
+  "pg_catalog.current_setting('gavel.branch', true) = $1::text AND " +
+  "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND " +
+  "pg_catalog.current_setting('transaction_isolation') <> 'serializable' AND " +
+  "(pg_catalog.current_setting('transaction_read_only') = 'on' AND " +
+  "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS ( SELECT FROM " +
+  "pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation WHERE l.pid = " +
+  "pg_catalog.pg_backend_pid() AND c.relkind = 'f')) IS TRUE";
+
 /** Takes marker and owner. Returns "ready", "foreign" or "read only". */
 export const CHECK_DELEGATE =
   "SELECT CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +

@@ -655,8 +655,9 @@ export class Branch implements Delegate, Owner {
   /** Reports whether the branch has written nothing, and makes it read-only in that case. */
   async #sealReader(): Promise<boolean> {
     this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
-    if (this.#session.callsOut) return false;
-    return (this.#isSealed ??= (await this.#run([sql.fillText(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0);
+    if (this.#session.callsOut && !this.shouldDelegate) return false;
+    const seal = this.#session.callsOut ? text.SEAL_READ_ONLY : text.SEAL_READER;
+    return (this.#isSealed ??= (await this.#run([sql.fillText(seal, this.#marker.preparedName)])).rows.length > 0);
   }
 
   /** A read-only branch is rolled back. Before a promotion, nothing has kept it from writing. */

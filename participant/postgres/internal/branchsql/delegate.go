@@ -105,6 +105,9 @@ const (
 )
 
 var delegating = []Constant{
+	// IS TRUE keeps the order of the conditions, so only a READ ONLY branch reads pg_locks.
+	{Name: "SEAL_READ_ONLY", Bindable: true, Text: sealReader + ` AND ` + OnlyRead + ` IS TRUE`,
+		Doc: "Replaces SEAL_READER for a branch with shouldDelegate, if CALLS_OUT is true."},
 	{Name: "CHECK_DELEGATE", Bindable: true,
 		Doc: `Takes marker and owner. Returns "ready", "foreign" or "read only".`,
 		Text: `SELECT CASE WHEN ` + hasEnded + `

@@ -59,6 +59,15 @@ const (
 			WHERE NOT lanpltrusted AND lanname NOT IN ('internal', 'c')))::text`
 )
 
+// OnlyRead detects a reader in a database that can write remotely. Normally only PREPARE shows
+// whether such a branch can commit atomically, but a standby or a server without slots rejects
+// PREPARE. In a READ ONLY transaction, the only remote work that belongs to the branch goes through
+// foreign tables. The branch's locks show whether it used any.
+const OnlyRead = `(pg_catalog.current_setting('transaction_read_only') = 'on'
+	AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS (
+	SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation
+	WHERE l.pid = pg_catalog.pg_backend_pid() AND c.relkind = 'f'))`
+
 // EnforceSettings returns an expression that enables warnings and synchronous commit, for the
 // transaction if local is true. It keeps synchronous_commit = remote_apply.
 func EnforceSettings(local bool) string {

@@ -123,14 +123,16 @@ func raiseIf(condition, message, sqlState string) string {
 		condition, message, sqlState)
 }
 
+const sealReader = `SELECT pg_catalog.set_config('transaction_read_only', 'on', true)
+	WHERE ` + marker + ` = $1::text AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL
+	AND ` + isolation + ` <> 'serializable'`
+
 var preparing = []Constant{
 	{Name: "CALLS_OUT", Doc: `Returns "true" if SQL in this database can write elsewhere.`,
 		Text: CallsOut},
 	{Name: "SEAL_READER", Bindable: true,
-		Doc: "Takes the marker. Returns a row if the branch is a reader, and makes it read-only.",
-		Text: `SELECT pg_catalog.set_config('transaction_read_only', 'on', true)
-			WHERE ` + marker + ` = $1::text AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL
-			AND ` + isolation + ` <> 'serializable'`},
+		Doc:  "Takes the marker. Returns a row if the branch is a reader, and makes it read-only.",
+		Text: sealReader},
 	{Name: "RUN_TRIGGERS", Doc: "Runs deferred triggers, as the application's role.",
 		Text: RunTriggers},
 	{Name: "SET_OWNER", Doc: "Takes the role that must own the prepared branch.",

@@ -132,6 +132,18 @@ final class BranchSql {
       "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE "
       + "pg_catalog.pg_current_wal_flush_lsn()::text END";
 
+  /** Replaces SEAL_READER for a branch with shouldDelegate, if CALLS_OUT is true. */
+  static final Jdbc SEAL_READ_ONLY_JDBC = new Jdbc(
+      "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE "
+      + "pg_catalog.current_setting('gavel.branch', true) = ?::text AND "
+      + "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND "
+      + "pg_catalog.current_setting('transaction_isolation') <> 'serializable' AND "
+      + "(pg_catalog.current_setting('transaction_read_only') = 'on' AND "
+      + "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS ( SELECT FROM "
+      + "pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation WHERE l.pid = "
+      + "pg_catalog.pg_backend_pid() AND c.relkind = 'f')) IS TRUE",
+      1);
+
   /** Takes marker and owner. Returns "ready", "foreign" or "read only". */
   static final String CHECK_DELEGATE =
       "SELECT CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM "

@@ -439,8 +439,8 @@ final class PostgresBranch extends Branch {
 
   private boolean trySeal() throws SQLException {
     if (isSealed == null) {
-      isSealed = !hasWritten && !session.canWriteElsewhere()
-          && !session.query(Sql.sealReader(marker)).isEmpty();
+      isSealed = !hasWritten && (slot.shouldDelegate() || !session.canWriteElsewhere())
+          && !session.query(Sql.sealReader(marker, session.canWriteElsewhere())).isEmpty();
     }
     return isSealed;
   }

@@ -82,8 +82,8 @@ final class Sql {
     return new String[] {Integer.toString(log & Integer.MAX_VALUE), Integer.toString(sequence)};
   }
 
-  static Bound sealReader(String marker) {
-    return bind(BranchSql.SEAL_READER_JDBC, marker);
+  static Bound sealReader(String marker, boolean callsOut) {
+    return bind(callsOut ? BranchSql.SEAL_READ_ONLY_JDBC : BranchSql.SEAL_READER_JDBC, marker);
   }
 
   static Bound bind(BranchSql.Jdbc statement, String... arguments) {
