@@ -63,6 +63,7 @@ const (
 	psycopg2BranchFile  = "gavel/_postgres/branch.py"
 	psycopg2EndingsTest = "Implicit.test_calls_that_end_the_transaction_commit_nothing"
 	psycopg2HazardTest  = "Implicit.test_hidden_commit_is_heuristic"
+	psycopg2AddedTest   = "Implicit.test_commit_that_is_added_to_a_text_is_heuristic"
 )
 
 // psycopg2Mutants have the name of a Python test as their behaviour.
@@ -73,6 +74,10 @@ var psycopg2Mutants = []mutant{
 		old: "else driver.has_library_transaction()", new: "else False"},
 	{behaviour: psycopg2HazardTest, file: psycopg2ClassFile,
 		old: "_call_joined(self, super().rollback)", new: "super().rollback()"},
+	{behaviour: psycopg2HazardTest, file: psycopg2ClassFile,
+		old: "claim.check_hidden_calls()", new: "pass"},
+	{behaviour: psycopg2AddedTest, file: psycopg2CursorsFile,
+		old: "if Lead(text).ends_transaction:", new: "if False:"},
 	{behaviour: "Implicit.test_first_statement_of_any_form_has_the_flag", file: pythonFlaggedFile,
 		old: "            self._send_flag()", new: "            pass"},
 	{behaviour: "Implicit.test_hidden_savepoint_survives_the_join", file: psycopg2BranchFile,

@@ -133,6 +133,19 @@ class GuardedConnection(extensions.connection):
         else:  # The call would erase the trace of a hidden COMMIT.
             _call_joined(self, super().rollback)
 
+    def close(self) -> None:
+        """A closed connection would look like a rollback, so the check for a hidden COMMIT comes first."""
+        try:
+            if not self.closed and get_library_status(self) == extensions.STATUS_BEGIN:
+                claim = get_claim_by_id(id(self))
+                if self.get_transaction_status() == extensions.TRANSACTION_STATUS_IDLE:
+                    if not isinstance(claim, Guard):
+                        _call_joined(self, super().close)
+                elif isinstance(claim, FlaggedBranch):
+                    claim.check_hidden_calls()
+        finally:
+            super().close()
+
     def _lend_handle(self) -> None:
         _adopt_transaction(self)
         self._gavel_has_lent_handle = True

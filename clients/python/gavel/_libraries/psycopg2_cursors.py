@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from psycopg2 import Error, extensions, sql
@@ -28,6 +28,7 @@ _MARK = "gavel's mark"
 # The server's errors quote a line, so the program's text has a separate one.
 _PREFIX = f"{SET_FLAG};\n"
 _BYTES_PREFIX = _PREFIX.encode()
+_BYTES_QUERY_STARTS = tuple(start.encode() for start in QUERY_STARTS)
 # A prefix would hide the error of an empty text, and pg_hint_plan reads a hint only at the start of a message.
 _ALLOWS_PREFIX = re.compile(r"(?:\s|/\*[^*+][^*]*\*/|--[^\n]*\n)*[\w(]")
 
@@ -132,6 +133,35 @@ def _runs_program_code(method: str, args: tuple[Any, ...], kwargs: dict[str, Any
     return method.startswith("copy")
 
 
+def _check_sent_text(cursor: Any, claim: FlaggedBranch) -> None:
+    """The branch has admitted the program's text. A parameter such as AsIs, or a cursor class, can add a COMMIT."""
+    sent = (_get_sent_query(cursor) or b"").removeprefix(_BYTES_PREFIX)
+    if b";" in sent or not sent.startswith(_BYTES_QUERY_STARTS):
+        text = sent.decode(extensions.encodings[cursor.connection.encoding], "replace")
+        if Lead(text).ends_transaction:
+            claim.scope.note_hazard(claim.resource)
+
+
+def _check_each_execution(cursor: Any, claim: FlaggedBranch, executions: Iterable[Any]) -> Iterator[Any]:
+    for parameters in executions:
+        yield parameters
+        _check_sent_text(cursor, claim)
+
+
+def _derive_checking_class(base: Any) -> type:
+    """The program's cursor class may skip super(), and call the library's class directly."""
+    flagging: Any = type(base.__name__, (base, _FlaggingCursor), {})
+
+    def execute(self: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return flagging.execute(self, *args, **kwargs)
+        finally:
+            if type(claim := get_claim_by_id(id(self.connection))) is FlaggedBranch:
+                _check_sent_text(self, claim)
+
+    return type(base.__name__, (flagging,), {"execute": execute})
+
+
 class _FlaggingCursor(extensions.cursor):
     """Comes last among a cursor's classes, so tracers and loggers do not see the flag."""
 
@@ -139,13 +169,31 @@ class _FlaggingCursor(extensions.cursor):
 
     def execute(self, query: Any, vars: Any = None) -> None:
         claim = get_claim_by_id(id(self.connection))
-        if type(claim) is FlaggedBranch and not (claim.has_flag or claim.has_begun) and self.name is None:
+        if type(claim) is not FlaggedBranch:
+            return super().execute(query, vars)
+        if not (claim.has_flag or claim.has_begun) and self.name is None:
             text = query.as_string(self) if type(query) is not str and isinstance(query, sql.Composable) else query
             if isinstance(text, str) and (text.startswith(QUERY_STARTS) or _ALLOWS_PREFIX.match(text)):
                 query, claim.has_flag = _PREFIX + text, True
             elif isinstance(text, bytes) and _ALLOWS_PREFIX.match(text.decode("latin-1")):
                 query, claim.has_flag = _BYTES_PREFIX + text, True
-        super().execute(query, vars)
+        try:
+            return super().execute(query, vars)
+        except Exception:
+            claim.has_flag &= claim.driver.has_library_transaction()  # A cursor class may retry an unsent text.
+            raise
+        finally:
+            _check_sent_text(self, claim)
+
+    def executemany(self, query: Any, vars_list: Any) -> None:
+        claim = get_claim_by_id(id(self.connection))
+        if type(claim) is not FlaggedBranch:
+            return super().executemany(query, vars_list)
+        try:
+            return super().executemany(query, _check_each_execution(self, claim, vars_list))
+        except BaseException:
+            _check_sent_text(self, claim)
+            raise
 
     @property
     def query(self) -> bytes | None:
@@ -157,6 +205,9 @@ def _keep_mark(base: Any, name: str) -> Callable[..., Any]:
     """Returns a method that removes libpq's mark although it cannot end a transaction."""
 
     def method(self: Any, *args: Any, **kwargs: Any) -> Any:
+        if name != "mogrify" and type(claim := get_claim_by_id(id(self.connection))) is FlaggedBranch:
+            with claim.mutex:  # After a hidden COMMIT, the call would fail the transaction and prevent the proof.
+                claim.check_hidden_calls()
         had_mark = not lacks_mark(self.connection)
         try:
             return getattr(base, name)(self, *args, **kwargs)
@@ -210,7 +261,7 @@ def _derive_cursor_class(base: Any, is_strict: bool, is_named: bool = False) -> 
     """Returns a subclass of a cursor class, whose statements pass the guard. A strict class stays strict."""
     methods: dict[str, Any] = {}
     if not issubclass(base, _FlaggingCursor):
-        base = _FlaggingCursor if base is extensions.cursor else type(base.__name__, (base, _FlaggingCursor), {})
+        base = _FlaggingCursor if base is extensions.cursor else _derive_checking_class(base)
         names = "executemany", "callproc", "copy_from", "copy_to", "copy_expert"
         methods = {name: _guard_method(base, name) for name in names}
         methods.update(execute=_guard_execute(base), mogrify=_keep_mark(base, "mogrify"), _gavel_is_strict=is_strict)

@@ -119,6 +119,19 @@ class Implicit(Shop):
         session.commit()
         self.assertEqual(self.wire.take_words(), "BEGIN, SET INSERT, SHOW, COMMIT")
 
+    def test_cursor_class_can_retry_an_unsent_text(self) -> None:
+        class Retrying(extensions.cursor):
+            def execute(self, query: Any, vars: Any = None) -> None:
+                with contextlib.suppress(IndexError):
+                    super().execute(query, vars)
+                super().execute(query, [1, 2])
+
+        session = self.begin()
+        self.raw.cursor(cursor_factory=Retrying).execute("SELECT %s, %s", [1])
+        self.hide(INSERT)
+        session.commit()
+        self.expect_rows(1, 0)
+
     def test_hidden_writes_belong_to_the_transaction(self) -> None:
         for is_first in False, True:
             for invoices, commits in (0, True), (0, False), (1, True), (1, False):
@@ -136,7 +149,7 @@ class Implicit(Shop):
         endings: list[Callable[[Any], object]] = [
             lambda session: session.commit(), lambda session: session.rollback(),
             lambda session: add(session, Order, 2), lambda session: add(session, Invoice),
-            lambda _: self.raw.rollback(),
+            lambda _: self.raw.rollback(), lambda _: self.raw.close(), lambda session: session.invalidate(),
         ]  # fmt: skip
         for first, hidden in (INSERT, "COMMIT"), (INSERT, "COMMIT; BEGIN"), ("", f"{INSERT}; COMMIT"):
             for i, end in enumerate(endings):
@@ -148,7 +161,59 @@ class Implicit(Shop):
                         self.hide(hidden)
                         end(session)
                     self.expect_rows(1, 0)
+                if self.raw.closed:
+                    self.engines[0].dispose()
                 self.take_connection()
+
+    def test_commit_that_is_added_to_a_text_is_heuristic(self) -> None:
+        class Chaining(extensions.cursor):
+            def execute(self, query: Any, vars: Any = None) -> None:
+                super().execute("COMMIT AND CHAIN")
+                super().execute(query, vars)
+
+        class Direct(extensions.cursor):
+            def execute(self, query: Any, vars: Any = None) -> None:
+                extensions.cursor.execute(self, f"{query}; COMMIT; BEGIN", vars)
+
+        commit, failure = [extensions.AsIs("1; COMMIT; BEGIN")], [extensions.AsIs("1; COMMIT; BEGIN; SELECT 1 / 0")]
+        calls: list[Callable[[Any], object]] = [
+            lambda raw: raw.cursor().execute("SELECT %s", commit),
+            lambda raw: raw.cursor().execute("SELECT %s", failure),
+            lambda raw: raw.cursor().executemany("SELECT %s", [commit, [1]]),
+            lambda raw: raw.cursor().executemany("SELECT %s", [failure]),
+            lambda raw: raw.cursor(cursor_factory=Chaining).execute("SELECT 1"),
+            lambda raw: raw.cursor(cursor_factory=Direct).execute("SELECT 1"),
+        ]
+        for i, call in enumerate(calls):
+            for joins in False, True:
+                clear_tables()
+                with self.subTest(i, joins=joins):
+                    with self.assertRaises(gavel.Heuristic), self.begin() as session:
+                        add(session, Order)
+                        with contextlib.suppress(psycopg2.DataError):
+                            call(self.raw)
+                        if joins:
+                            add(session, Invoice)
+                            session.commit()
+                    self.expect_rows(1, 0)
+                self.take_connection()
+
+    def test_named_cursor_does_not_prevent_the_proof(self) -> None:
+        with self.assertRaises(gavel.Heuristic), self.begin() as session:
+            add(session, Order)
+            rows = self.raw.cursor("c")
+            rows.execute("SELECT 1")
+            self.hide("COMMIT; BEGIN")
+            self.assertRaises(psycopg2.errors.InvalidCursorName, rows.fetchall)
+        self.expect_rows(1, 0)
+
+    def test_quoted_commit_is_a_value(self) -> None:
+        session = self.begin()
+        self.raw.cursor().execute("SELECT %s", ["\\'; COMMIT; BEGIN"])
+        add(session, Order)
+        session.commit()
+        self.assertEqual(self.wire.take_words().split(", ")[-2:], ["INSERT", "COMMIT"])
+        self.expect_rows(1, 0)
 
     def test_hidden_commit_is_refused_after_the_join(self) -> None:
         with self.assertRaises(gavel.Error), self.begin() as session:
@@ -334,6 +399,17 @@ class Plain(Shop):
                 add(session, Order)
                 self.assertRaises(psycopg2.Error, cursor.execute, "COMMIT; BEGIN")
             self.expect_rows(0, 0)
+
+    def test_cursor_of_a_function_keeps_the_transaction_ordinary(self) -> None:
+        wire = self.enterContext(Wire(A))
+        self.connect("psycopg2", first=wire.dsn)
+        with self.engines[0].connect() as connection:
+            raw: Any = connection.connection.driver_connection
+            raw.cursor(cursor_factory=partial(extras.DictCursor)).close()
+        wire.take_words()
+        with self.Session.begin() as session:
+            add(session, Order)
+        self.assertEqual(wire.take_words(), "BEGIN, SET INSERT, COMMIT")
 
     def test_own_factory_stays_and_keeps_the_guard(self) -> None:
         wire, factories = self.enterContext(Wire(A)), [extras.NamedTupleConnection]
