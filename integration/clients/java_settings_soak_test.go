@@ -2,7 +2,32 @@
 
 package clients
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
+
+// TestJavaWithIncompatibleHibernate makes each use of Hibernate's internal classes fail to link.
+// The sessions must work with Hibernate's own coordinator.
+func TestJavaWithIncompatibleHibernate(t *testing.T) {
+	t.Parallel()
+	s := newJTASuite(t)
+	path := s.mappers(t)
+	for name, line := range map[string]string{
+		"builder": "this.platform = platform;",
+		"session": "var listeners = session.getEventListenerManager();",
+	} {
+		t.Run(name, func(t *testing.T) {
+			classes := compileJavaMutant(t, path, "jta/SessionCoordinator", line,
+				line+" if (true) throw new NoSuchMethodError();")
+			out, err := s.run(t, append([]string{classes}, path...), append(junit(),
+				"--select-method=checks.LocalSettingChecks#secondJpaManagerKeepsItsSettings")...)
+			if err != nil || !strings.Contains(out, "in this version of Hibernate") {
+				t.Errorf("the check must pass with a warning (%v)\n%s", err, out)
+			}
+		})
+	}
+}
 
 // TestJavaSettingMutants gives each mutant a JVM that runs one check.
 func TestJavaSettingMutants(t *testing.T) {

@@ -21,10 +21,21 @@ public final class PlatformContributor implements ServiceContributor {
   public void contribute(StandardServiceRegistryBuilder registry) {
     Map<String, Object> settings = registry.getSettings();
     choosePlatform(registry, settings);
-    if (settings.get(PLATFORM) instanceof GavelJtaPlatform platform
-        && SessionCoordinator.Builder.canReplace(settings.get(COORDINATOR))) {
-      registry.applySetting(COORDINATOR, new SessionCoordinator.Builder(platform));
+    try {
+      if (settings.get(PLATFORM) instanceof GavelJtaPlatform platform
+          && SessionCoordinator.Builder.canReplace(settings.get(COORDINATOR))) {
+        registry.applySetting(COORDINATOR, new SessionCoordinator.Builder(platform));
+      }
+    } catch (LinkageError e) {
+      warnOfIncompatibility(e);
     }
+  }
+
+  /** Reports that the factory keeps Hibernate's own coordinator. */
+  static void warnOfIncompatibility(LinkageError cause) {
+    System.getLogger("io.github.gaveltx").log(System.Logger.Level.WARNING, "gavel cannot see the "
+        + "transactions of a Session in this version of Hibernate, so their local settings last "
+        + "until the JTA transaction ends: use Hibernate 6.2 to 7.4 (" + cause + ")");
   }
 
   private static void choosePlatform(

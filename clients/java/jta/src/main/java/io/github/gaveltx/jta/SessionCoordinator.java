@@ -31,6 +31,7 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
     private static final long serialVersionUID = 1;
 
     private final GavelJtaPlatform platform;
+    private volatile boolean isIncompatible;
 
     Builder(GavelJtaPlatform platform) {
       this.platform = platform;
@@ -46,13 +47,21 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
     @Override
     public TransactionCoordinator buildTransactionCoordinator(
         TransactionCoordinatorOwner owner, Options options) {
-      if (!(owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session)) {
-        return super.buildTransactionCoordinator(owner, options); // The factory is starting.
+      try {
+        // While the factory is starting, the owner is not a session.
+        if (!isIncompatible
+            && owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session) {
+          var listeners = session.getEventListenerManager();
+          var coordinator = new SessionCoordinator(
+              this, owner, options.shouldAutoJoinTransaction(), session.getJdbcSessionContext());
+          listeners.addListener(new Borrowing(coordinator.transactions));
+          return coordinator;
+        }
+      } catch (LinkageError e) { // Before Hibernate 6.2, JdbcSessionContext lacks two methods.
+        isIncompatible = true;
+        PlatformContributor.warnOfIncompatibility(e);
       }
-      var coordinator = new SessionCoordinator(
-          this, owner, options.shouldAutoJoinTransaction(), session.getJdbcSessionContext());
-      session.getEventListenerManager().addListener(new Borrowing(coordinator.transactions));
-      return coordinator;
+      return super.buildTransactionCoordinator(owner, options);
     }
   }
 
