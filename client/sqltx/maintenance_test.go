@@ -233,7 +233,8 @@ func (s *shop) startPendingBackup(others *sync.WaitGroup) {
 		})
 		testmain.Await(s.t, text, func() bool { return s.countSessions(admin, condition) > 0 })
 	}
-	start(takeOne, "info LIKE 'UPDATE goods%'")
+	// The server lists a statement before it has locked its table. FLUSH would then not wait.
+	start(takeOne, "info LIKE 'UPDATE goods%' AND state = 'Updating'")
 	start("FLUSH TABLES WITH READ LOCK", "info LIKE 'FLUSH%' AND state LIKE 'Waiting%'")
 }
 
