@@ -421,7 +421,7 @@ func rejectionVerdict(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions
 // wrongDatabaseVerdict rewrites v for a failed identity check.
 func wrongDatabaseVerdict(v Verdict) Verdict {
 	v.Err = fmt.Errorf("%w: %w", ErrIdentity, v.Err)
-	v.Reason = "the connection leads to another database than the one that was registered; " +
+	v.Reason = "the connection leads to another database than the one that is registered; " +
 		"correct the address, or have an operator accept the new database"
 	v.SQLState = ""
 	return v
