@@ -258,7 +258,7 @@ bench-workers: build
 	mkdir -p $(BENCH)
 	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
 
-bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; 40 minutes
+bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; 50 minutes
 	$(RUN_PEERS) -out $(BENCH)/peers.md
 	$(call publish_peers,$(BENCH)/peers.md)
 	$(if $(findstring -only,$(PEERS_ARGS)),,cp $(BENCH)/peers.svg docs/peers.svg)
