@@ -85,6 +85,7 @@ services:
     network_mode: !reset null
     depends_on:
       bank-b: {condition: service_healthy}
+      log-init: {condition: service_completed_successfully}
     volumes: !override
       - secret_b:/secrets:ro
     networks: [bank_b]

@@ -10,6 +10,7 @@ name: gavel-sidecars
 x-gavel: &gavel
   image: gavel:dev
   # Only log-init builds the image, because parallel builds of one tag can fail with "already exists".
+  # The other services depend on log-init, so each of them can also be started alone.
   pull_policy: never
   read_only: true
   cap_drop: [ALL]
@@ -105,6 +106,7 @@ services:
       - --insecure
     depends_on:
       bank-a: {condition: service_healthy}
+      log-init: {condition: service_completed_successfully}
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7451/readyz"]
@@ -125,6 +127,7 @@ services:
       - --insecure
     depends_on:
       bank-b: {condition: service_healthy}
+      log-init: {condition: service_completed_successfully}
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7451/readyz"]

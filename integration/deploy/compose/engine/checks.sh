@@ -179,7 +179,9 @@ check_upgrade() {
 
 check_sidecars() {
   local file=deploy/compose/sidecars.yaml
-  check "the images are local" has_local_images && check "up" up || return
+  check "the images are local" has_local_images || return
+  check "a sidecar starts alone without an image" compose up --wait participant-a
+  check "up" up || return
   check "gavel status" retry_for 60 prints 'All is well' compose exec -T coordinator gavel status
   query_banks 'CREATE TABLE moved (key text)' >/dev/null
   check "a commit" commit_rows "${as_administrator[@]}"
