@@ -64,6 +64,8 @@ const (
 	hiddenCalls trait = "calls that bypass the guard"
 	// defersWrites is for an ORM that sends a change at the commit, whatever comes before.
 	defersWrites trait = "writes at the commit"
+	// failsAtErrors is for JPA, which marks the transaction as rollback-only after any error.
+	failsAtErrors trait = "no caught errors"
 	// plainLeads is for the Maven package. It takes a LOCK TABLE or SET TRANSACTION before the
 	// snapshot only in the plain forms, and refuses the others.
 	plainLeads trait = "only plain forms before the snapshot"

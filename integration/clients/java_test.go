@@ -52,7 +52,7 @@ func javaTemplate(boot string) *library {
 
 func javaJPA(boot string) *library {
 	return &library{name: "jpa-" + boot, title: "Spring Data JPA on Spring Boot", driver: boot,
-		has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites},
+		has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites, failsAtErrors},
 		refusals: map[string]string{"lock-inside": "take the lock first",
 			"inner-transaction": "in a transaction already"}}
 }

@@ -47,6 +47,12 @@ func (b behaviour) withFront() behaviour {
 	return b
 }
 
+// withCaughtErrors marks a row that commits after a statement has failed.
+func (b behaviour) withCaughtErrors() behaviour {
+	b.unless = failsAtErrors
+	return b
+}
+
 func markerBehaviours() []behaviour {
 	return slices.Concat([]behaviour{
 		markerRow("commits", "", markersCommit),
@@ -64,7 +70,7 @@ func markerBehaviours() []behaviour {
 		markerRow("undone", "", markersUndone),
 		markerRow("import", markerDrivers, importSkipsRows),
 		markerRow("import-with-xa", "pgx", importWithoutMarkers),
-		markerRow("import-before-join", "", importBeforeJoin),
+		markerRow("import-before-join", "", importBeforeJoin).withCaughtErrors(),
 		markerRow("texts", markerDrivers, markersTexts),
 	}, markerOutcomeBehaviours(), markerFaultBehaviours())
 }
