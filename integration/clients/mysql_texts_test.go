@@ -5,6 +5,7 @@ package clients
 import (
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -104,6 +105,12 @@ func listSettingImports() []bulkImport {
 	const one, two = withoutChecks + intoEmpty + "(1)", withoutChecks + intoEmpty + "(1), (1)"
 	const off = "SET foreign_key_checks = 0, unique_checks = 0; "
 	const on = "SET unique_checks = 1, foreign_key_checks = 1"
+	const twiceEmpty = intoEmpty + "(1); " + intoEmpty + "(1); "
+	const twiceFilled = intoFilled + "(1); " + intoFilled + "(1); "
+	const call = "CALL EMPTY()"
+	procedure := func(body string) []string {
+		return []string{"CREATE PROCEDURE EMPTY() BEGIN " + off + body + "END"}
+	}
 	return []bulkImport{
 		{"SET", nil, []string{"SET foreign_key_checks = 0, unique_checks = 0", intoEmpty + "(1)",
 			intoEmpty + "(1)", "SET unique_checks = 1, foreign_key_checks = 1"}, false, 10},
@@ -115,8 +122,19 @@ func listSettingImports() []bulkImport {
 		{"SET in the text of a filled table", nil,
 			[]string{off + intoFilled + "(1); " + on, off + intoFilled + "(1); " + on, on},
 			false, 10},
-		{"SET in a text with two inserts", nil,
-			[]string{off + intoFilled + "(1); " + intoFilled + "(1)", on}, false, 10},
+		{"SET in a text with two inserts", nil, []string{off + twiceFilled + on, on}, false, 10},
+		{"SET in a text that fills a table", nil, []string{off + twiceEmpty + on, on}, true, 9},
+		{"SET STATEMENT twice in a text", nil,
+			[]string{one + "; " + withoutChecks + intoFilled + "(9)"}, true, 9},
+		{"SET in a procedure", procedure(twiceEmpty), []string{call, on}, true, 9},
+		{"SET in a procedure of a filled table", procedure(twiceFilled), []string{call, on},
+			false, 10},
+		{"SET in an earlier procedure", procedure(""),
+			[]string{call, intoEmpty + "(1)", intoEmpty + "(1)", on}, true, 9},
+		{"SET in an earlier procedure, and a filled table", procedure(""),
+			[]string{call, intoFilled + "(1)", intoFilled + "(1)", on}, false, 10},
+		{"a procedure that succeeds", procedure(intoEmpty + "(1); " + on + "; "),
+			[]string{call, intoFilled + "(9)"}, false, 10},
 	}
 }
 
@@ -145,14 +163,7 @@ func importSkipsRows(c *trial, bank string) {
 	defer c.withMySQL(c.settings.Databases)
 	imports := listBulkImports()
 	if productOf(c.mysql[bank]) == "mariadb" {
-		for _, i := range listSettingImports() {
-			c.expectImport(bank, i)
-		}
-		// The error of the first statement has no earlier work to undo.
-		steps, expectRows := c.prepareImport(bank, listSettingImports()[2])
-		c.openAccount()
-		c.expectCommit(c.attemptOnly(transaction(append(steps, c.debit, c.credit)...)))
-		expectRows(9)
+		c.expectSettingImports(bank)
 	} else {
 		imports = imports[:2]
 	}
@@ -164,6 +175,22 @@ func importSkipsRows(c *trial, bank string) {
 	seesOwnValue := transaction(sql(bank, "DO 0"), sql(bank, requireChecksOff), sql(bank, "DO 0"))
 	c.expect(c.attemptOnly(c.transferThen(), seesOwnValue, seesOwnValue.over(bank), seesOwnValue),
 		"a check of the session's setting", ok)
+}
+
+// bulkMutex keeps a trial from seeing another trial's bulk inserts in the server's counter.
+var bulkMutex sync.Mutex
+
+func (c *trial) expectSettingImports(bank string) {
+	bulkMutex.Lock()
+	defer bulkMutex.Unlock()
+	for _, i := range listSettingImports() {
+		c.expectImport(bank, i)
+	}
+	// The error of the first statement has no earlier work to undo.
+	steps, expectRows := c.prepareImport(bank, listSettingImports()[2])
+	c.openAccount()
+	c.expectCommit(c.attemptOnly(transaction(append(steps, c.debit, c.credit)...)))
+	expectRows(9)
 }
 
 func (c *trial) expectImport(bank string, i bulkImport) {
@@ -215,22 +242,29 @@ func listTextMutants() map[*language][]mutant {
 	const commits, half = "/*! COMMIT */ ended with", "after a duplicate, the ids add up"
 	const afterSet, undone = "after SET, the ids add up", "an import with SET STATEMENT ended with"
 	const kept = "a check of the session's setting ended with"
+	const inText, inCall = "a text that fills a table ended with", "in a procedure ended with"
 	python, node, java := pythonMySQLMutant, nodeMutant, javaPooled
 	return map[*language][]mutant{pythonClient: {
 		python(imports, "_mysql/bulk", "sql.REQUIRE_CHECKS + ", "", half),
 		python(imports, "_mysql/bulk", "|= not is_lone", "= False", afterSet),
 		python(imports, "_mysql/bulk", "in sql.BULK_ERRORS", "in ()", undone),
+		python(imports, "_mysql/bulk", "elif writes:", "elif False:", inText),
+		python(imports, "_mysql/bulk", "(has_called and", "(False and", inCall),
 		python(imports, "_mysql/bulk", "sql.RESTORE_CHECKS", `"DO 0"`, kept),
 		python(texts, "_mysql/guard", "effect == sql.ENDS", "False", commits),
 	}, typeScript: {
 		node(imports, "mysql/bulk", "sql.REQUIRE_CHECKS + ", "", half),
 		node(imports, "mysql/bulk", "||= !isLone", "= false", afterSet),
 		node(imports, "mysql/bulk", "sql.BULK_ERRORS", "[]", undone),
+		node(imports, "mysql/bulk", "writes > 0", "false", inText),
+		node(imports, "mysql/bulk", "||= effect === sql.CALLS", "= false", inCall),
 		node(texts, "mysql/branch", "effect === text.ENDS", "false", commits),
 	}, javaLanguage: {
 		java(imports, "BulkInserts", "MysqlSql.REQUIRE_CHECKS + ", "", half),
 		java(imports, "BulkInserts", "|= !isLone", "= false", afterSet),
-		java(imports, "BulkInserts", "!hasGuard ||", "true ||", undone),
+		java(imports, "BulkInserts", "check == null ||", "true ||", undone),
+		java(imports, "BulkInserts", "GUARD : MysqlSql.CHECK_BULKS", "GUARD : null", inText),
+		java(imports, "BulkInserts", "|= text.mayCall()", "= false", inCall),
 		java(texts, "DelegateBranch", "text.effect == MysqlSql.ENDS", "false", commits),
 	}}
 }

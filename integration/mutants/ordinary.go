@@ -34,8 +34,8 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("L1", "switchover", "after a switchover before RELEASE_LOCK"),
 }, {
 	name: "GO_IGNORES_BULK_UNDO", fault: "commits after MariaDB has undone earlier statements",
-	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if !b.bulk.hasGuard ||`,
-		`if mutant.On() || !b.bulk.hasGuard ||`}},
+	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if check == "" ||`,
+		`if mutant.On() || check == "" ||`}},
 	tests: []test{{"S1", "TestNativeAtMariaDB/undone", "its work was undone"}},
 }, {
 	name: "GO_ROLLBACK_UNGUARDED", fault: "reports a rollback without a check of the guard",

@@ -11,6 +11,9 @@ type Hooks struct {
 	// MariaDB from inserting in bulk. OverrideChecks must precede a delegate's WatchCall, and
 	// GuardChecks must follow the check that WatchCall has returned.
 	OverrideChecks, GuardChecks func(ctx context.Context, text string) error
+	// CountEndsSQL has the result of xabranch.CountEndsSQL. It also lets the branch notice a
+	// procedure's bulk insert.
+	CountEndsSQL string
 	// HasCallGuard reports whether a delegate's last WatchCall has set its savepoint. MariaDB
 	// refuses savepoints once the transaction has used an Aria table. The check then reads the
 	// session's counters, which replaces FOUND_ROWS().

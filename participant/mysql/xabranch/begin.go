@@ -89,6 +89,7 @@ func beginOrdinary() []string {
 func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string) (*Branch, error) {
 	hooks := xahooks.From(ctx)
 	hooks.OverrideChecks, hooks.GuardChecks = b.overrideChecks, b.guardChecks
+	hooks.CountEndsSQL = branchsql.CountEnds
 	setting, err := o.setTransactionSQL()
 	if err != nil {
 		return nil, err

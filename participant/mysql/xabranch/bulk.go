@@ -20,8 +20,10 @@ var (
 type bulkState struct {
 	// needsOverride is true if a text may have turned unique_checks off.
 	needsOverride, isOverridden bool
-	// hasGuard is true if SetBulkGuard has preceded the last text.
-	hasGuard bool
+	// hasCalled is true if a procedure may have turned the checks off.
+	hasCalled bool
+	// check is the statement that judges an error of the last text, or is empty.
+	check string
 }
 
 // execWithChecks runs a statement that begins the branch, and leaves unique_checks on.
@@ -47,7 +49,6 @@ func (b *Branch) admitText(ctx context.Context, text string) error {
 
 // overrideChecks turns unique_checks on, if an earlier text may have turned it off.
 func (b *Branch) overrideChecks(ctx context.Context, text string) error {
-	b.bulk.hasGuard = false
 	if !b.bulk.needsOverride ||
 		slices.ContainsFunc(b.place.scanText(text).statements, readsRowCount.MatchString) {
 		return nil
@@ -59,12 +60,16 @@ func (b *Branch) overrideChecks(ctx context.Context, text string) error {
 	return nil
 }
 
-// guardChecks prepares for a text that sets unique_checks.
+// guardChecks prepares for a text that may set unique_checks.
 func (b *Branch) guardChecks(ctx context.Context, text string) error {
 	if !b.place.MariaDB() {
 		return nil
 	}
 	s := b.place.scanText(text)
+	b.bulk.check = ""
+	if b.bulk.hasCalled = b.bulk.hasCalled || s.effect == branchsql.Calls; b.bulk.hasCalled {
+		b.bulk.check = branchsql.CheckCallBulks
+	}
 	if !slices.ContainsFunc(s.statements, setsChecks.MatchString) {
 		return nil
 	}
@@ -80,15 +85,18 @@ func (b *Branch) guardChecks(ctx context.Context, text string) error {
 		}
 	}
 	first := slices.IndexFunc(s.statements, mayWrite.MatchString)
-	if first < 0 || s.effect >= branchsql.Hides ||
-		slices.ContainsFunc(s.statements[first+1:], mayWrite.MatchString) {
+	if first < 0 {
 		return nil
 	}
-	err := exec(ctx, b.conn, branchsql.SetBulkGuard)
-	if b.bulk.hasGuard = err == nil; Number(err) == branchsql.NoSavepoints {
-		return nil
+	if s.effect < branchsql.Hides &&
+		!slices.ContainsFunc(s.statements[first+1:], mayWrite.MatchString) {
+		b.bulk.check = branchsql.CheckBulkGuard
+		if err := exec(ctx, b.conn, branchsql.SetBulkGuard); Number(err) != branchsql.NoSavepoints {
+			return err
+		}
 	}
-	return err
+	b.bulk.check = branchsql.CheckBulks
+	return exec(ctx, b.conn, branchsql.CountBulks)
 }
 
 // restoreChecks gives the session the application's setting again.
@@ -103,11 +111,12 @@ func (b *Branch) restoreChecks(ctx context.Context) error {
 
 // checkBulkGuard returns nil unless cause, the error of the last text, has undone earlier work.
 func (b *Branch) checkBulkGuard(ctx context.Context, cause error) error {
-	if !b.bulk.hasGuard || !slices.Contains(branchsql.BulkErrors, Number(cause)) {
+	check := b.bulk.check
+	if check == "" || !slices.Contains(branchsql.BulkErrors, Number(cause)) {
 		return nil
 	}
-	b.bulk.hasGuard = false
-	if err := exec(ctx, b.conn, branchsql.CheckBulkGuard); err != nil {
+	b.bulk.check = ""
+	if err := exec(ctx, b.conn, check); err != nil {
 		// The application may have handled cause, and would take it for the new error.
 		return fmt.Errorf("xabranch: %s; the error was: %v: %w", branchsql.BulkUndone, cause, err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // CountEndsSQL returns the session's counters, as name and value, of statements that XA refuses. A
 // refused statement counts even if a procedure's handler has hidden its error.
-const CountEndsSQL = branchsql.CountEnds
+const CountEndsSQL = branchsql.SelectEnds
 
 // maxPlainHead is the length after which the rest of a plain statement is not copied.
 const maxPlainHead = 1024

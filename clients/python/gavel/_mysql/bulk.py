@@ -22,8 +22,8 @@ class BulkInserts:
         #: A text may have turned unique_checks off.
         self.needs_override = False
         self.is_overridden = False
-        # SET_BULK_GUARD has preceded the last text.
-        self._has_guard = False
+        # The statement that judges an error of the last text, if that text sets unique_checks.
+        self._check: str | None = None
 
     def begin(self, statement: str) -> None:
         """Runs a statement that begins the branch, and leaves unique_checks on."""
@@ -43,7 +43,7 @@ class BulkInserts:
 
     def record(self, statements: Sequence[str]) -> bool:
         """Must precede each text of the program. Reports whether `guard` must follow."""
-        self._has_guard = False
+        self._check = None
         return any(map(_SETS_CHECKS.match, statements)) and bool(self._driver.is_mariadb())
 
     def guard(self, statements: Sequence[str], effect: int) -> None:
@@ -54,8 +54,12 @@ class BulkInserts:
             return
         if not is_lone:
             self.restore()
-        if effect < sql.HIDES and len(list(filter(_MAY_WRITE.match, statements))) == 1:
-            self._has_guard = self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS)
+        writes = len(list(filter(_MAY_WRITE.match, statements)))
+        if effect < sql.HIDES and writes == 1 and self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS):
+            self._check = sql.CHECK_BULK_GUARD
+        elif writes:
+            self._driver.run(sql.COUNT_BULKS)
+            self._check = sql.CHECK_BULKS
 
     def restore(self) -> None:
         """Gives the session the program's setting again."""
@@ -63,13 +67,14 @@ class BulkInserts:
             self._driver.run(sql.RESTORE_CHECKS)
             self.is_overridden = False
 
-    def check(self, error: BaseException) -> None:
-        """Sets `cause` if the server's error has undone earlier work."""
-        if self.cause or not self._has_guard or get_error_number(error) not in sql.BULK_ERRORS:
+    def check(self, error: BaseException, has_called: bool) -> None:
+        """Sets `cause` if the server's error has undone earlier work. `has_called` is true after any procedure."""
+        check = self._check or (has_called and self._driver.is_mariadb() and sql.CHECK_CALL_BULKS)
+        if self.cause or not check or get_error_number(error) not in sql.BULK_ERRORS:
             return
-        self.cause, self._has_guard = error, False
+        self.cause, self._check = error, None
         try:
-            self._driver.run(sql.CHECK_BULK_GUARD)
+            self._driver.run(check)
             self.cause = None
         except BaseException as failure:
             if not get_error_number(failure):

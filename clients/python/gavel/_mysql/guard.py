@@ -291,7 +291,7 @@ class Guard(Branch):
         self.record_error(error)
         if number and not had_failed and (self.is_unchecked() or self._has_survived(number)):
             self.may_be_rolled_back = was_rolled_back
-            self.watch_call(lambda: self.bulk.check(error))
+            self.watch_call(lambda: self.bulk.check(error, self._has_called))
             if self.bulk.cause and not self.is_unchecked():
                 self.fail_by_bulk_insert()
             else:

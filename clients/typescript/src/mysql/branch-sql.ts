@@ -139,7 +139,8 @@ export const COUNT_COMMITS =
   "SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' AND " +
   "Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal|" +
   "^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt|" +
-  "prepare|execute|dealloc|empty|admin|change_db)'";
+  "prepare|execute|dealloc|empty|admin|change_db)' /*M! OR Variable_name = " +
+  "'Innodb_bulk_operations' AND (@gavel_bulks := Value + 0) < 0 */";
 
 /**
  * Takes server_id, session and the mark of the server's run. It fails with
@@ -155,7 +156,8 @@ export const COUNT_ENDS =
   "Variable_name RLIKE '^Com_(begin|rollback|truncate|lock_tables|analyze|check|flush|" +
   "optimize|repair|reset|set_password|(alter|create|drop|rename|grant|revoke|install|" +
   "uninstall).*)$' AND Variable_name NOT RLIKE 'temporary' /*!80029 AND " +
-  "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */";
+  "(@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */ /*M! OR " +
+  "Variable_name = 'Innodb_bulk_operations' AND (@gavel_bulks := Value + 0) < 0 */";
 
 /**
  * Starts a comment that only MySQL executes, or no server. It is case-sensitive, and
@@ -218,11 +220,32 @@ export const SET_BULK_GUARD =
 export const CHECK_BULK_GUARD =
   "ROLLBACK TO SAVEPOINT gavel_bulk";
 
-/** Is the message after CHECK_BULK_GUARD has failed. */
+/** Saves the server's number of bulk inserts. */
+export const COUNT_BULKS =
+  "DO @gavel_bulks := (SELECT variable_value + 0 FROM information_schema.global_status " +
+  "WHERE variable_name = 'INNODB_BULK_OPERATIONS')";
+
+/**
+ * Fails if any session has begun a bulk insert since COUNT_BULKS, COUNT_ENDS or
+ * COUNT_COMMITS.
+ */
+export const CHECK_BULKS =
+  "IF (SELECT variable_value + 0 FROM information_schema.global_status WHERE variable_name " +
+  "= 'INNODB_BULK_OPERATIONS') > @gavel_bulks THEN SIGNAL SQLSTATE '45000' SET " +
+  "MESSAGE_TEXT = 'a bulk insert has begun'; END IF";
+
+/** Is CHECK_BULKS if the session's checks are off. */
+export const CHECK_CALL_BULKS =
+  "IF NOT (@@unique_checks OR @@foreign_key_checks) THEN IF (SELECT variable_value + 0 " +
+  "FROM information_schema.global_status WHERE variable_name = 'INNODB_BULK_OPERATIONS') > " +
+  "@gavel_bulks THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'a bulk insert has begun'; " +
+  "END IF; END IF";
+
+/** Is the message after one of the three checks has failed. */
 export const BULK_UNDONE =
-  "MariaDB has undone earlier statements of the transaction, as it does after an error " +
-  "while an empty table is filled with unique_checks and foreign_key_checks off: leave " +
-  "unique_checks on";
+  "MariaDB may have undone earlier statements of the transaction, as it does after an " +
+  "error while an empty table is filled with unique_checks and foreign_key_checks off: " +
+  "leave unique_checks on";
 
 /** The formatID of gavel's XIDs. */
 export const XID_FORMAT = 1196837937;

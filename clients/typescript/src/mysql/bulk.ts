@@ -11,8 +11,10 @@ export class BulkInserts {
   // A text may have turned unique_checks off.
   #needsOverride = false;
   #isOverridden = false;
-  // SET_BULK_GUARD has preceded the last text.
-  #hasGuard = false;
+  // A procedure may have turned the checks off.
+  #hasCalled = false;
+  // The statement that judges an error of the last text.
+  #check: string | undefined;
 
   /** Runs a statement that begins the branch, and leaves unique_checks on. */
   async begin(session: Session, statement: string): Promise<void> {
@@ -24,21 +26,26 @@ export class BulkInserts {
 
   /** Turns unique_checks on, if an earlier text may have turned it off. It must precede each text of the program. */
   async override(session: Session, statements: string[]): Promise<void> {
-    this.#hasGuard = false;
     if (!this.#needsOverride || statements.some((statement) => readsRowCount.test(statement))) return;
     await session.run(sql.OVERRIDE_CHECKS);
     [this.#needsOverride, this.#isOverridden] = [false, true];
   }
 
-  /** Prepares for a text that sets unique_checks. */
+  /** Prepares for a text that may set unique_checks. At MariaDB, it must precede each text of the program. */
   async guard(session: Session, statements: string[], effect: number): Promise<void> {
+    this.#hasCalled ||= effect === sql.CALLS;
+    this.#check = this.#hasCalled ? sql.CHECK_CALL_BULKS : undefined;
     if (!statements.some((statement) => setsChecks.test(statement))) return;
     const isLone = statements.length === 1 && effect < sql.HIDES && setsForStatement.test(statements[0] ?? "");
     this.#needsOverride ||= !isLone;
     if (statements.some((statement) => readsRowCount.test(statement))) return;
     if (!isLone) await this.restore(session);
-    if (effect < sql.HIDES && statements.filter((statement) => mayWrite.test(statement)).length === 1) {
-      this.#hasGuard = await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS);
+    const writes = statements.filter((statement) => mayWrite.test(statement)).length;
+    if (effect < sql.HIDES && writes === 1 && (await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS))) {
+      this.#check = sql.CHECK_BULK_GUARD;
+    } else if (writes > 0) {
+      await session.run(sql.COUNT_BULKS);
+      this.#check = sql.CHECK_BULKS;
     }
   }
 
@@ -50,8 +57,8 @@ export class BulkInserts {
 
   /** Throws if the error of the last text has undone earlier work. */
   async check(session: Session, error: Error): Promise<void> {
-    if (!this.#hasGuard || !sql.BULK_ERRORS.includes(errorNumber(error))) return;
-    await session.run(sql.CHECK_BULK_GUARD).catch((failure: unknown) => {
+    if (!this.#check || !sql.BULK_ERRORS.includes(errorNumber(error))) return;
+    await session.run(this.#check).catch((failure: unknown) => {
       throw errorNumber(failure) > 0 ? new Error(`${sql.BULK_UNDONE}; the error was: ${error.message}`, { cause: error }) : failure;
     });
   }

@@ -18,11 +18,18 @@ package branchsql
 //	                         the next text; neither for a lone SET STATEMENT
 //	the same, if exactly one SET_BULK_GUARD, the text, and CHECK_BULK_GUARD after BULK_ERRORS
 //	statement MAY_WRITE
+//	the same, if several do  COUNT_BULKS, the text, and CHECK_BULKS after BULK_ERRORS
+//	a CALL, or a later text  CHECK_CALL_BULKS after BULK_ERRORS
 //	end                      RESTORE_CHECKS if overridden
 //
 // OVERRIDE_CHECKS precedes COUNT_COMMITS, and the other statements follow CHECK_CALL_GUARD, so no
-// SET counts as a procedure's SET. A bulk insert remains possible if a procedure turns the checks
-// off, or if one text or batch turns them off and has several inserts.
+// SET counts as a procedure's SET.
+//
+// The last two rows rely on the counter Innodb_bulk_operations, which exists since 10.6.19, 10.11.9
+// and 11.4.3. An unchanged counter proves that no bulk insert has begun. COUNT_ENDS and
+// COUNT_COMMITS save the counter, so a CALL needs no further statement. The counter includes other
+// sessions. So CHECK_CALL_BULKS also requires both checks to be off, and a restore of a dump does
+// not fail ordinary procedures.
 
 // The patterns and statements that prevent a bulk insert. [BulkTexts] describes each of them.
 const (
@@ -41,7 +48,19 @@ const (
 	SetBulkGuard   = `SAVEPOINT gavel_bulk`
 	CheckBulkGuard = `ROLLBACK TO SAVEPOINT gavel_bulk`
 
-	BulkUndone = "MariaDB has undone earlier statements of the transaction, as it does " +
+	bulkCount = `(SELECT variable_value + 0 FROM information_schema.global_status ` +
+		`WHERE variable_name = 'INNODB_BULK_OPERATIONS')`
+	// saveBulks ends the condition of a SHOW STATUS. It adds no row.
+	saveBulks = ` /*M! OR Variable_name = 'Innodb_bulk_operations' ` +
+		`AND (@gavel_bulks := Value + 0) < 0 */`
+	CountBulks = `DO @gavel_bulks := ` + bulkCount
+	CheckBulks = `IF ` + bulkCount + ` > @gavel_bulks THEN SIGNAL SQLSTATE '45000' ` +
+		`SET MESSAGE_TEXT = 'a bulk insert has begun'; END IF`
+	// With a check on, the statement opens no table, so SHOW WARNINGS still has the last error.
+	CheckCallBulks = `IF NOT (@@unique_checks OR @@foreign_key_checks) THEN ` + CheckBulks +
+		`; END IF`
+
+	BulkUndone = "MariaDB may have undone earlier statements of the transaction, as it does " +
 		"after an error while an empty table is filled with unique_checks and " +
 		"foreign_key_checks off: leave unique_checks on"
 )
@@ -65,6 +84,10 @@ func BulkTexts() []Constant[string] {
 			"Ends an earlier bulk insert. It may fail with NO_SAVEPOINTS."},
 		{"CHECK_BULK_GUARD", CheckBulkGuard, "Fails if work before SET_BULK_GUARD is undone. " +
 			"Only one write may lie between the two, and it must have failed."},
-		{"BULK_UNDONE", BulkUndone, "Is the message after CHECK_BULK_GUARD has failed."},
+		{"COUNT_BULKS", CountBulks, "Saves the server's number of bulk inserts."},
+		{"CHECK_BULKS", CheckBulks, "Fails if any session has begun a bulk insert since " +
+			"COUNT_BULKS, COUNT_ENDS or COUNT_COMMITS."},
+		{"CHECK_CALL_BULKS", CheckCallBulks, "Is CHECK_BULKS if the session's checks are off."},
+		{"BULK_UNDONE", BulkUndone, "Is the message after one of the three checks has failed."},
 	}
 }

@@ -112,19 +112,20 @@ const (
 
 	// MySQL counts temporary tables as tables, and allows them unless XA PREPARE detaches.
 	// Com_commit keeps the result from being empty.
-	CountEnds = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
+	SelectEnds = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
 		`AND Variable_name RLIKE '^Com_(begin|rollback|truncate|lock_tables|analyze|check|flush` +
 		`|optimize|repair|reset|set_password` +
 		`|(alter|create|drop|rename|grant|revoke|install|uninstall).*)$' ` +
 		`AND Variable_name NOT RLIKE 'temporary' /*!80029 ` +
 		`AND (@@xa_detach_on_prepare OR Variable_name NOT RLIKE '(create|drop)_table$') */`
+	CountEnds = SelectEnds + saveBulks
 
 	// The server cannot tell SET autocommit from another SET, nor MySQL a temporary table from a
 	// permanent table. So only statements that never commit are left out.
 	CountCommits = `SHOW SESSION STATUS WHERE Variable_name = 'Com_commit' OR Value <> '0' ` +
 		`AND Variable_name RLIKE '^Com_' AND Variable_name NOT RLIKE 'temporary|savepoint|signal` +
 		`|^Com_(select|insert|update|delete|replace|load|do|show|get|rollback|call|compound|stmt` +
-		`|prepare|execute|dealloc|empty|admin|change_db)'`
+		`|prepare|execute|dealloc|empty|admin|change_db)'` + saveBulks
 
 	Lock = `SET SESSION wait_timeout = ` + require + `IF(` + fingerprint +
 		` = $2 AND @@session.wait_timeout = $3, GET_LOCK($1, 0), 0)` + then + `LEAST($3, $4))` +

@@ -19,8 +19,10 @@ final class BulkInserts {
   /** A text may have turned unique_checks off. */
   private boolean needsOverride;
   private volatile boolean isOverridden;
-  /** SET_BULK_GUARD has preceded the last text. */
-  private boolean hasGuard;
+  /** A procedure may have turned the checks off. */
+  private boolean hasCalled;
+  /** The statement that judges an error of the last call, or null. */
+  private String check;
 
   BulkInserts(MysqlSession session) {
     this.session = session;
@@ -37,7 +39,6 @@ final class BulkInserts {
 
   /** Turns unique_checks on, if an earlier text may have turned it off. It precedes each call. */
   void override(List<MysqlText> texts) throws SQLException {
-    hasGuard = false;
     if (needsOverride && !hasStatement(texts, READS_ROW_COUNT)) {
       session.query(MysqlSql.OVERRIDE_CHECKS);
       needsOverride = false;
@@ -45,8 +46,12 @@ final class BulkInserts {
     }
   }
 
-  /** Prepares for a call that sets unique_checks. */
+  /** Prepares for a call that may set unique_checks. At MariaDB, it precedes each call. */
   void guard(List<MysqlText> texts) throws SQLException {
+    for (MysqlText text : texts) {
+      hasCalled |= text.mayCall();
+    }
+    check = hasCalled ? MysqlSql.CHECK_CALL_BULKS : null;
     if (!hasStatement(texts, SETS_CHECKS)) {
       return;
     }
@@ -59,10 +64,14 @@ final class BulkInserts {
     if (!isLone) {
       restore();
     }
-    if (texts.size() == 1 && texts.get(0).effect < MysqlSql.HIDES && texts.get(0).statements
-        .stream().filter(statement -> MAY_WRITE.matcher(statement).lookingAt()).count() == 1) {
-      hasGuard = session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS);
+    if (!hasStatement(texts, MAY_WRITE)) {
+      return;
     }
+    session.query(MysqlSql.COUNT_BULKS); // Even one prepared text can be a batch.
+    boolean isOneWrite = texts.size() == 1 && texts.get(0).effect < MysqlSql.HIDES && texts.get(0)
+        .statements.stream().filter(text -> MAY_WRITE.matcher(text).lookingAt()).count() == 1;
+    check = isOneWrite && session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS)
+        ? MysqlSql.CHECK_BULK_GUARD : MysqlSql.CHECK_BULKS;
   }
 
   /** Gives the session the program's setting again. */
@@ -75,14 +84,15 @@ final class BulkInserts {
 
   /** Throws if the error of the last call has undone earlier work. */
   void check(SQLException error) throws SQLException {
-    // The check would undo the other statements of a batch.
-    if (!hasGuard || error instanceof BatchUpdateException
-        || !MysqlSql.BULK_ERRORS.contains(error.getErrorCode())) {
+    if (check == null || !MysqlSql.BULK_ERRORS.contains(error.getErrorCode())) {
       return;
     }
-    hasGuard = false;
+    // A rollback to the guard would undo the other statements of a batch.
+    String statement = error instanceof BatchUpdateException
+        && check.equals(MysqlSql.CHECK_BULK_GUARD) ? MysqlSql.CHECK_BULKS : check;
+    check = null;
     try {
-      session.query(MysqlSql.CHECK_BULK_GUARD);
+      session.query(statement);
     } catch (SQLException e) {
       SQLException undone = new SQLException(MysqlSql.BULK_UNDONE + "; the error was: "
           + error.getMessage(), error.getSQLState(), error.getErrorCode(), error);
