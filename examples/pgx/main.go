@@ -91,7 +91,7 @@ func run(ctx context.Context, from, to, amount string) error {
 func transfer(
 	ctx context.Context, poolA, poolB *pgxpool.Pool, from, to string, amount int64,
 ) error {
-	conn, err := remote.Dial(os.Getenv("GAVEL_ADDR")) // or replica.Open: no server at all
+	conn, err := remote.Dial(os.Getenv("GAVEL_ADDR")) // or embed it with replica.Open
 	if err != nil {
 		return err
 	}
