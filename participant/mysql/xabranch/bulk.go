@@ -49,8 +49,7 @@ func (b *Branch) admitText(ctx context.Context, text string) error {
 
 // overrideChecks turns unique_checks on, if an earlier text may have turned it off.
 func (b *Branch) overrideChecks(ctx context.Context, text string) error {
-	if !b.bulk.needsOverride ||
-		slices.ContainsFunc(b.place.scanText(text).statements, readsRowCount.MatchString) {
+	if !b.bulk.needsOverride || needsRowCount(b.place.scanText(text).statements) {
 		return nil
 	}
 	if err := exec(ctx, b.conn, branchsql.OverrideChecks); err != nil {
@@ -76,7 +75,7 @@ func (b *Branch) guardChecks(ctx context.Context, text string) error {
 	isLone := len(s.statements) == 1 && s.effect < branchsql.Hides &&
 		setsForStatement.MatchString(s.statements[0])
 	b.bulk.needsOverride = b.bulk.needsOverride || !isLone
-	if slices.ContainsFunc(s.statements, readsRowCount.MatchString) {
+	if needsRowCount(s.statements) {
 		return nil
 	}
 	if !isLone {
@@ -88,15 +87,22 @@ func (b *Branch) guardChecks(ctx context.Context, text string) error {
 	if first < 0 {
 		return nil
 	}
-	if s.effect < branchsql.Hides &&
+	err := exec(ctx, b.conn, branchsql.SetBulkGuard)
+	if err != nil && Number(err) != branchsql.NoSavepoints {
+		return err
+	}
+	if err == nil && s.effect < branchsql.Hides &&
 		!slices.ContainsFunc(s.statements[first+1:], mayWrite.MatchString) {
 		b.bulk.check = branchsql.CheckBulkGuard
-		if err := exec(ctx, b.conn, branchsql.SetBulkGuard); Number(err) != branchsql.NoSavepoints {
-			return err
-		}
+		return nil
 	}
 	b.bulk.check = branchsql.CheckBulks
 	return exec(ctx, b.conn, branchsql.CountBulks)
+}
+
+// needsRowCount reports whether a text may read the ROW_COUNT() of the previous text.
+func needsRowCount(statements []string) bool {
+	return len(statements) > 0 && readsRowCount.MatchString(statements[0])
 }
 
 // restoreChecks gives the session the application's setting again.

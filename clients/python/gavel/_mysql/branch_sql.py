@@ -190,7 +190,7 @@ ROLLBACK_TO = (
 
 #: Matches a statement that may read or change the setting.
 SETS_CHECKS = (
-    "\\s*SET\\b.*\\bunique_checks\\b"
+    "\\s*(?:SET|IF|ELSE|ELSEIF|CASE|WHEN|WHILE|FOR|LOOP|REPEAT)\\b.*\\bunique_checks\\b"
 )
 
 #: The setting ends with the statement.
@@ -203,7 +203,7 @@ MAY_WRITE = (
     "\\s*(?:[^\\sS]|S[^E]|SE[^T]|SET\\s+STATEMENT\\b|.*\\()"
 )
 
-#: The client sends nothing before this statement, so the count stays.
+#: The client sends nothing before a text that starts so, and the count stays.
 READS_ROW_COUNT = (
     ".*\\bROW_COUNT\\b"
 )

@@ -37,7 +37,7 @@ class BulkInserts:
 
     def override(self, statements: Sequence[str]) -> None:
         """Turns unique_checks on before the statements."""
-        if not any(map(_READS_ROW_COUNT.match, statements)):
+        if not any(map(_READS_ROW_COUNT.match, statements[:1])):
             self._driver.run(sql.OVERRIDE_CHECKS)
             self.needs_override, self.is_overridden = False, True
 
@@ -50,12 +50,13 @@ class BulkInserts:
         """Prepares for a text that sets unique_checks."""
         is_lone = len(statements) == 1 and effect < sql.HIDES and _SETS_FOR_STATEMENT.match(statements[0])
         self.needs_override |= not is_lone
-        if any(map(_READS_ROW_COUNT.match, statements)):
+        if any(map(_READS_ROW_COUNT.match, statements[:1])):
             return
         if not is_lone:
             self.restore()
         writes = len(list(filter(_MAY_WRITE.match, statements)))
-        if effect < sql.HIDES and writes == 1 and self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS):
+        has_guard = writes > 0 and self._driver.try_run(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS)
+        if has_guard and effect < sql.HIDES and writes == 1:
             self._check = sql.CHECK_BULK_GUARD
         elif writes:
             self._driver.run(sql.COUNT_BULKS)

@@ -26,7 +26,7 @@ export class BulkInserts {
 
   /** Turns unique_checks on, if an earlier text may have turned it off. It must precede each text of the program. */
   async override(session: Session, statements: string[]): Promise<void> {
-    if (!this.#needsOverride || statements.some((statement) => readsRowCount.test(statement))) return;
+    if (!this.#needsOverride || readsRowCount.test(statements[0] ?? "")) return;
     await session.run(sql.OVERRIDE_CHECKS);
     [this.#needsOverride, this.#isOverridden] = [false, true];
   }
@@ -38,10 +38,11 @@ export class BulkInserts {
     if (!statements.some((statement) => setsChecks.test(statement))) return;
     const isLone = statements.length === 1 && effect < sql.HIDES && setsForStatement.test(statements[0] ?? "");
     this.#needsOverride ||= !isLone;
-    if (statements.some((statement) => readsRowCount.test(statement))) return;
+    if (readsRowCount.test(statements[0] ?? "")) return;
     if (!isLone) await this.restore(session);
     const writes = statements.filter((statement) => mayWrite.test(statement)).length;
-    if (effect < sql.HIDES && writes === 1 && (await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS))) {
+    const hasGuard = writes !== 0 && (await session.tryRun(sql.SET_BULK_GUARD, sql.NO_SAVEPOINTS));
+    if (hasGuard && effect < sql.HIDES && writes === 1) {
       this.#check = sql.CHECK_BULK_GUARD;
     } else if (writes > 0) {
       await session.run(sql.COUNT_BULKS);

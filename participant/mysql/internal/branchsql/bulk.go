@@ -18,7 +18,7 @@ package branchsql
 //	                         the next text; neither for a lone SET STATEMENT
 //	the same, if exactly one SET_BULK_GUARD, the text, and CHECK_BULK_GUARD after BULK_ERRORS
 //	statement MAY_WRITE
-//	the same, if several do  COUNT_BULKS, the text, and CHECK_BULKS after BULK_ERRORS
+//	the same, if several do  SET_BULK_GUARD, COUNT_BULKS, the text, and CHECK_BULKS after BULK_ERRORS
 //	a CALL, or a later text  CHECK_CALL_BULKS after BULK_ERRORS
 //	end                      RESTORE_CHECKS if overridden
 //
@@ -29,11 +29,13 @@ package branchsql
 // and 11.4.3. An unchanged counter proves that no bulk insert has begun. COUNT_ENDS and
 // COUNT_COMMITS save the counter, so a CALL needs no further statement. The counter includes other
 // sessions. So CHECK_CALL_BULKS also requires both checks to be off, and a restore of a dump does
-// not fail ordinary procedures.
+// not fail ordinary procedures. A bulk insert continues across texts and counts only once, so
+// SET_BULK_GUARD must end it before a text that COUNT_BULKS precedes.
 
 // The patterns and statements that prevent a bulk insert. [BulkTexts] describes each of them.
 const (
-	SetsChecks       = `\s*SET\b.*\bunique_checks\b`
+	SetsChecks = `\s*(?:SET|IF|ELSE|ELSEIF|CASE|WHEN|WHILE|FOR|LOOP|REPEAT)\b` +
+		`.*\bunique_checks\b`
 	SetsForStatement = `\s*SET\s+STATEMENT\b`
 	MayWrite         = `\s*(?:[^\sS]|S[^E]|SE[^T]|SET\s+STATEMENT\b|.*\()`
 	ReadsRowCount    = `.*\bROW_COUNT\b`
@@ -75,7 +77,7 @@ func BulkTexts() []Constant[string] {
 		{"SETS_FOR_STATEMENT", SetsForStatement, "The setting ends with the statement."},
 		{"MAY_WRITE", MayWrite, "Matches each statement but a SET without function calls."},
 		{"READS_ROW_COUNT", ReadsRowCount,
-			"The client sends nothing before this statement, so the count stays."},
+			"The client sends nothing before a text that starts so, and the count stays."},
 		{"REQUIRE_CHECKS", RequireChecks, "Makes the statement after it fail with CHECK_FAILED " +
 			"if MariaDB's unique_checks is off. Nothing has changed then."},
 		{"OVERRIDE_CHECKS", OverrideChecks, "Saves the program's setting, and turns it on."},

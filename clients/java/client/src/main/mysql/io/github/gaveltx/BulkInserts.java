@@ -39,7 +39,7 @@ final class BulkInserts {
 
   /** Turns unique_checks on, if an earlier text may have turned it off. It precedes each call. */
   void override(List<MysqlText> texts) throws SQLException {
-    if (needsOverride && !hasStatement(texts, READS_ROW_COUNT)) {
+    if (needsOverride && !needsRowCount(texts)) {
       session.query(MysqlSql.OVERRIDE_CHECKS);
       needsOverride = false;
       isOverridden = true;
@@ -58,7 +58,7 @@ final class BulkInserts {
     boolean isLone = texts.size() == 1 && texts.get(0).statements.size() == 1
         && texts.get(0).effect < MysqlSql.HIDES && hasStatement(texts, SETS_FOR_STATEMENT);
     needsOverride |= !isLone;
-    if (hasStatement(texts, READS_ROW_COUNT)) {
+    if (needsRowCount(texts)) {
       return;
     }
     if (!isLone) {
@@ -70,7 +70,7 @@ final class BulkInserts {
     session.query(MysqlSql.COUNT_BULKS); // Even one prepared text can be a batch.
     boolean isOneWrite = texts.size() == 1 && texts.get(0).effect < MysqlSql.HIDES && texts.get(0)
         .statements.stream().filter(text -> MAY_WRITE.matcher(text).lookingAt()).count() == 1;
-    check = isOneWrite && session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS)
+    check = session.tryRun(MysqlSql.SET_BULK_GUARD, MysqlSql.NO_SAVEPOINTS) && isOneWrite
         ? MysqlSql.CHECK_BULK_GUARD : MysqlSql.CHECK_BULKS;
   }
 
@@ -99,6 +99,12 @@ final class BulkInserts {
       undone.addSuppressed(e);
       throw undone;
     }
+  }
+
+  /** Reports whether a call may read the ROW_COUNT() of the previous call. */
+  private static boolean needsRowCount(List<MysqlText> texts) {
+    return texts.stream().flatMap(text -> text.statements.stream()).limit(1)
+        .anyMatch(statement -> READS_ROW_COUNT.matcher(statement).lookingAt());
   }
 
   private static boolean hasStatement(List<MysqlText> texts, Pattern pattern) {

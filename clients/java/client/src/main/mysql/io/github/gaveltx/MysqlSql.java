@@ -184,7 +184,7 @@ final class MysqlSql {
 
   /** Matches a statement that may read or change the setting. */
   static final String SETS_CHECKS =
-      "\\s*SET\\b.*\\bunique_checks\\b";
+      "\\s*(?:SET|IF|ELSE|ELSEIF|CASE|WHEN|WHILE|FOR|LOOP|REPEAT)\\b.*\\bunique_checks\\b";
 
   /** The setting ends with the statement. */
   static final String SETS_FOR_STATEMENT =
@@ -194,7 +194,7 @@ final class MysqlSql {
   static final String MAY_WRITE =
       "\\s*(?:[^\\sS]|S[^E]|SE[^T]|SET\\s+STATEMENT\\b|.*\\()";
 
-  /** The client sends nothing before this statement, so the count stays. */
+  /** The client sends nothing before a text that starts so, and the count stays. */
   static final String READS_ROW_COUNT =
       ".*\\bROW_COUNT\\b";
 
