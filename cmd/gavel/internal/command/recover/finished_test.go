@@ -1,6 +1,7 @@
 package recover
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator"
@@ -35,5 +36,16 @@ func TestSummaryNamesTheWorkBehindExitCodeOne(t *testing.T) {
 	r := report{Heuristic: []string{"id: mixed"}, Unlisted: []string{"a", "b"}}
 	if got := r.describeRemaining(); got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestReplacedLogInPostgresNamesTheSettingOfReplicas(t *testing.T) {
+	t.Parallel()
+	for place, want := range map[string]bool{"postgres://db/log": true, "/var/lib/gavel": false} {
+		var out strings.Builder
+		report{Applied: true, isReplacement: true, place: place}.printConclusion(&out)
+		if strings.Contains(out.String(), "replica.Config.Log") != want {
+			t.Errorf("%s: got %s", place, &out)
+		}
 	}
 }

@@ -231,6 +231,10 @@ func (r report) printConclusion(out io.Writer) {
 		if r.isReplacement && !r.hasWorkLeft() && len(r.Unreachable) == 0 {
 			fmt.Fprintf(out, "Start the coordinators with this line in their settings file:\n"+
 				"  data: %s\n", r.place)
+			if logstore.InPostgres(r.place) {
+				fmt.Fprintln(out, "Embedded replicas read no settings file: give them this URL "+
+					"in replica.Config.Log.")
+			}
 		}
 	case len(r.Rows) == 0 && len(r.Unreachable) == 0 && len(r.Unlisted) == 0 &&
 		len(r.Heuristic)+len(r.Lost) == 0:

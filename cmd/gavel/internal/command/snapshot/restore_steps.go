@@ -25,8 +25,11 @@ type RestoreSteps struct {
 	// Commands are lines for one POSIX shell. They choose the place of a new log, create that log,
 	// and roll back the prepared branches.
 	Commands []string `json:"commands"`
-	// Missing describes the values that the operator must add to the commands.
+	// Missing describes the values and permissions that the operator must add first.
 	Missing []string `json:"missing,omitempty"`
+
+	// isForReplicas is set if the coordinators are embedded, and so read no settings file.
+	isForReplicas bool
 }
 
 // planRestore returns the steps for a confirmed point. The point is valid without them, so a value
@@ -34,7 +37,7 @@ type RestoreSteps struct {
 func (o *options) planRestore(
 	ctx context.Context, io ui.IO, set settings.Coordinator, point RestorePoint,
 ) RestoreSteps {
-	var steps RestoreSteps
+	steps := RestoreSteps{isForReplicas: o.coordinator.AsksReplicas()}
 	oldLog := o.coordinator.LogPlace(set)
 	newLog := steps.formatNewLog(io, oldLog, point.Name[strings.LastIndex(point.Name, "-")+1:])
 	shared := ` --apply --data "$NEW_LOG" ` +
@@ -63,9 +66,11 @@ func (s *RestoreSteps) formatNewLog(io ui.IO, oldLog, suffix string) string {
 			"log's PostgreSQL URL and another gavel_log=NAME, or with its etcd URL and another "+
 			"name. Add --lossless to --rebuild if the old log was declared lossless.")
 		return "NEW_PLACE"
-	case logstore.InPostgres(oldLog) && dsn.IsReference(oldLog):
-		s.Missing = append(s.Missing, "If "+oldLog+" contains a password, add "+
-			"password=env:VARIABLE to the URL of the new log.")
+	case logstore.InPostgres(oldLog) && hasSecret(io, oldLog):
+		s.Missing = append(s.Missing, "NEW_LOG omits the secrets of "+oldLog+". Add them to its "+
+			"URL, as in password=env:VARIABLE.")
+	case logstore.InEtcd(oldLog):
+		s.noteEtcdGrant(at, suffix)
 	}
 	before, after, _ := strings.Cut(at, suffix)
 	word := ui.ShellJoin(before+suffix) + "-$(date +%s)"
@@ -73,6 +78,28 @@ func (s *RestoreSteps) formatNewLog(io ui.IO, oldLog, suffix string) string {
 		word += ui.ShellJoin(after)
 	}
 	return word
+}
+
+// hasSecret reports whether the URL of a log in PostgreSQL has a part that must not be printed.
+func hasSecret(io ui.IO, at string) bool {
+	text, err := dsn.Source{Getenv: io.Getenv}.Lookup(at)
+	if err != nil {
+		return true
+	}
+	u, err := dsn.ParseLogURL(text)
+	return err != nil || u.CheckPrintable() != nil
+}
+
+// noteEtcdGrant adds the grant for a new log in etcd, if gavel logs in there. Its role may cover
+// only the old log's prefix. The grant omits the suffix, so it also covers later restores.
+func (s *RestoreSteps) noteEtcdGrant(at, suffix string) {
+	u, err := dsn.Parse(at)
+	if err != nil || u.User == "" && !u.Query().Has("cert") {
+		return
+	}
+	prefix, _, _ := strings.Cut(u.Path, suffix)
+	s.Missing = append(s.Missing, "If gavel's role in etcd covers only the old log, first run as "+
+		"etcd's root: etcdctl role grant-permission ROLE --prefix readwrite /"+prefix)
 }
 
 // formatResourceFlags names only the resources that the point covers. --config would also roll
@@ -142,13 +169,19 @@ func printRestoreSteps(out io.Writer, point RestorePoint) error {
 			"     recovery_target_timeline = '%d'\n     recovery_target_action = 'promote'\n",
 			strings.Join(s.Resources, ", "), point.Name, s.Timeline)
 	}
-	fmt.Fprintf(&text, "3. Create a new log, and roll back the prepared branches.\n     %s\n",
-		strings.Join(point.Restore.Commands, "\n     "))
+	text.WriteString("3. Create a new log, and roll back the prepared branches. Work as the " +
+		"coordinator's user.\n")
 	for _, missing := range point.Restore.Missing {
 		fmt.Fprintf(&text, "   %s\n", missing)
 	}
-	text.WriteString("4. Set data to the new log in the settings file. Start the coordinators, " +
-		"then the applications.\n")
+	fmt.Fprintf(&text, "     %s\n", strings.Join(point.Restore.Commands, "\n     "))
+	if point.Restore.isForReplicas {
+		text.WriteString("4. Give every replica the new log's URL in replica.Config.Log, and use " +
+			"it for --replicas. Then start the replicas.\n")
+	} else {
+		text.WriteString("4. Set data to the new log in the settings file. Start the " +
+			"coordinators, then the applications.\n")
+	}
 	_, err := io.WriteString(out, text.String())
 	return err
 }

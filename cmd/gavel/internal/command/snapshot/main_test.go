@@ -1,0 +1,9 @@
+package snapshot
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+)
+
+func TestMain(m *testing.M) { testmain.Run(m) }
