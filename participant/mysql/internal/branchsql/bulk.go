@@ -18,7 +18,8 @@ package branchsql
 //	                         the next text; neither for a lone SET STATEMENT
 //	the same, if exactly one SET_BULK_GUARD, the text, and CHECK_BULK_GUARD after BULK_ERRORS
 //	statement MAY_WRITE
-//	the same, if several do  SET_BULK_GUARD, COUNT_BULKS, the text, and CHECK_BULKS after BULK_ERRORS
+//	the same, if several do  SET_BULK_GUARD, COUNT_BULKS, the text, and CHECK_BULKS after
+//	                         BULK_ERRORS
 //	a CALL, or a later text  CHECK_CALL_BULKS after BULK_ERRORS
 //	end                      RESTORE_CHECKS if overridden
 //
