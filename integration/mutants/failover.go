@@ -18,7 +18,7 @@ var failoverMutants = []mutant{{
 	name: "FORCED_LACKS_MARKER", fault: "takes a forced outcome for a missing marker",
 	edits: []edit{{lostMarkerFile, `strings.HasPrefix(d.lastErr, lostMarkerReason)`,
 		`(strings.HasPrefix(d.lastErr, lostMarkerReason) || mutant.On())`}},
-	tests: lostMarkerHistory("S16", "pending [a] lacks its marker"),
+	tests: lostMarkerHistory("S16", "reply #25 HEURISTIC outcome HEURISTIC_HAZARD pending [a]"),
 }, {
 	name: "ADOPTED_LACKS_MARKER", fault: "offers to roll back a hazard of an adopted log",
 	edits: []edit{{lostMarkerFile, `t.id.Log() != s.Log`,
