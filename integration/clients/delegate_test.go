@@ -345,6 +345,8 @@ func delegateTask(c *trial, bank string) {
 	c.waitFor("the delegate's commit", visible)
 	c.expect(c.attemptOnly(transaction(c.expectBalance(bank, moved[bank], ""),
 		c.expectBalance(other, 0, ""))), "a task that does not wait", ok)
+	// Any trial's barrier finds this marker, and the coordinator soon finishes the transfer.
+	c.party.meet(func() {})
 	c.recordBarriers(func(string) { finish() })
 	c.expect(c.attemptOnly(
 		isolated(sql(bank, "SELECT 1"), sql(other, "SELECT 1")),
