@@ -146,6 +146,12 @@ func checkNativeAtMySQL(t *testing.T, s sample) {
 	if !isNew {
 		return
 	}
+	// The checks of two releases create the same rows and procedures.
+	layout := "mariadb-mysql"
+	if s.w.hasMarkers {
+		layout += "+markers"
+	}
+	s.w = newMixedWorld(t, layout)
 	path := languages.JavaClient(t, root)
 	path = append(path, languages.Javac(t, root, path, root+"/clients/java/jta/src/main", dir))
 	s.expectTests(t, "NativeChecks", junitOutput,

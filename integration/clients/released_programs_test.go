@@ -18,17 +18,26 @@ import (
 // exemptTests lists the released tests that must fail now, by release and language. For Java,
 // the class of the checks takes the place of the language. Markers have separate entries.
 func exemptTests() map[string][]string {
+	// The tests that are exempt with markers were written for XA. They also fail with the clients
+	// of 0.7.0.
+	sessionsWithXA := []string{
+		// Without XA, a SET TRANSACTION before the join takes effect.
+		"test_level_before_the_join_is_refused", "test_mode_before_the_client_is_refused",
+		"test_mode_before_the_first_join_is_refused",
+		// Only XA keeps a procedure from committing. See the row markers-hidden-commit.
+		"test_procedure_with_its_own_transaction_rolls_back", "test_swallowed_ddl_rolls_back",
+		// The procedure's SET could have committed, so its deadlock is an unknown outcome.
+		"test_swallowed_deadlock_is_retryable",
+	}
 	return map[string][]string{
-		"0.6.0/sqlalchemy-mysql+markers": {
-			// Without XA, a SET TRANSACTION before the join takes effect.
-			"test_level_before_the_join_is_refused", "test_mode_before_the_client_is_refused",
-			"test_mode_before_the_first_join_is_refused",
-			// Only XA keeps a procedure from committing. See the row markers-hidden-commit.
-			"test_procedure_with_its_own_transaction_rolls_back", "test_swallowed_ddl_rolls_back",
-			// The procedure's SET could have committed, so its deadlock is an unknown outcome.
-			"test_swallowed_deadlock_is_retryable",
-		},
-		"0.6.0/NativeChecks+markers": {"procedureCannotHideItsOwnTransaction"},
+		// Only an XA branch stays attached to its session.
+		"0.7.0/sqlalchemy-mysql+markers": slices.Concat(sessionsWithXA,
+			[]string{"test_waiting_commit_continues_in_the_background"}),
+		// Without XA, the first database needs no name, so no timeout begins before the second.
+		"0.7.0/NativeChecks+markers": {"procedureCannotHideItsOwnTransaction",
+			"oneDatabaseOutlastsADeferredTimeout"},
+		"0.6.0/sqlalchemy-mysql+markers": sessionsWithXA,
+		"0.6.0/NativeChecks+markers":     {"procedureCannotHideItsOwnTransaction"},
 		"0.4.0/python": {
 			// The refusal is lifted, because it broke programs of 0.3.0.
 			"test_begin_block_that_has_written_is_left_to_its_owner",
