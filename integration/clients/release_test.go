@@ -24,7 +24,7 @@ import (
 func TestReleasedClients(t *testing.T) {
 	t.Parallel()
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
-	output := runReleasedTests(t, testdb.Gavel(t),
+	output := runReleasedTests(t, releases.Previous(), testdb.Gavel(t),
 		"^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
 		t.Errorf("%d libraries have run, want %d:\n%s", n, len(libraries), output)
@@ -35,11 +35,20 @@ func TestReleasedClients(t *testing.T) {
 // MariaDB.
 func TestReleasedClientsAtMySQL(t *testing.T) {
 	t.Parallel()
-	runReleasedTestsAtMySQL(t, testdb.Gavel(t))
+	runReleasedTestsAtMySQL(t, releases.Previous(), testdb.Gavel(t))
 }
 
-func runReleasedTestsAtMySQL(t *testing.T, gavel string) {
-	output := runReleasedTests(t, gavel, "^TestSampledMySQL$")
+// TestReleasedClientsAsDelegates does the same with the release's sample for markers.
+func TestReleasedClientsAsDelegates(t *testing.T) {
+	t.Parallel()
+	output := runReleasedTests(t, releases.Previous(), testdb.Gavel(t), "^TestSampledMarkers$")
+	if !strings.Contains(output, "--- PASS: TestSampledMarkers/markers-commits/") {
+		t.Errorf("no library has run:\n%s", output)
+	}
+}
+
+func runReleasedTestsAtMySQL(t *testing.T, r releases.Release, gavel string) {
+	output := runReleasedTests(t, r, gavel, "^TestSampledMySQL$")
 	if !strings.Contains(output, "--- PASS: TestSampledMySQL/commits/") {
 		t.Errorf("no library has run:\n%s", output)
 	}
@@ -58,13 +67,14 @@ for arg; do
 done
 `
 
-// TestReleasedClientsWithMarkers checks that the opt-in changes nothing for older clients.
+// TestReleasedClientsWithMarkers checks that the opt-in changes nothing for the last clients that
+// lack markers.
 func TestReleasedClientsWithMarkers(t *testing.T) {
 	t.Parallel()
 	script := filepath.Join(t.TempDir(), "gavel")
 	text := fmt.Appendf(nil, gavelWithMarkers, testdb.Gavel(t), script)
 	rig.Must(t, os.WriteFile(script, text, 0o700))
-	runReleasedTestsAtMySQL(t, script)
+	runReleasedTestsAtMySQL(t, releases.Find(t, "0.6.0"), script)
 	marked, err := os.ReadFile(script + ".marked")
 	if rig.Must(t, err); !slices.Equal(strings.Fields(string(marked)), banks[:]) {
 		t.Errorf("the databases with markers are %q, want both banks", marked)
@@ -93,10 +103,10 @@ func TestReleasedProgramsWithDelegate(t *testing.T) {
 	w.forEachSample(t, checkPrograms)
 }
 
-// runReleasedTests runs tests of this package in the previous release's tree, with another binary
-// of gavel, and returns their output.
-func runReleasedTests(t *testing.T, gavel, pattern string) string {
-	tree := releases.Previous().Extract(t)
+// runReleasedTests runs tests of this package in a release's tree, with another binary of gavel,
+// and returns their output.
+func runReleasedTests(t *testing.T, r releases.Release, gavel, pattern string) string {
+	tree := r.Extract(t)
 	shareLibraries(t, tree)
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
 		"-tags=soak", "./integration/clients", "-run", pattern)
