@@ -133,6 +133,7 @@ func (s *site) yes(url string) bool {
 // databases is the environment that an operator sets. It names the boxes of newBankBoxes.
 func databases() map[string]string {
 	return map[string]string{"BANK_A": "grpc://bank-a:7450", "BANK_B": "grpc://bank-b:7450",
+		"COORD_A": "grpc://bank-a:7450", "COORD_B": "grpc://bank-b:7450",
 		"LOG_URL": "postgres://db-log/gavel"}
 }
 
