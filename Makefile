@@ -113,7 +113,7 @@ test-gate-race: tools ## the gate's part of test-race: the quick tests, and the 
 	@CGO_ENABLED=1 $(call run_tests,-race -tags=integration -run='^Test(Conformance|Delegate)$$',./participant/mysql)
 
 test-race: ## the coordinator, logs, the SDK, adapters, replicas and the relay under the race detector
-	@scripts/install-tools etcd mariadb-11.8
+	@scripts/install-tools etcd mariadb-11.8 mysql-8.4
 	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,$(call slow_first,$(RACED)))
 
 test-release: FIRST_TIER := soak
