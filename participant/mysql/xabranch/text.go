@@ -3,7 +3,6 @@ package xabranch
 import (
 	"bytes"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
@@ -101,8 +100,9 @@ func (s *scannedText) cutStatement(text string) (statement, rest string) {
 		}
 		if !isLong && len(b) > maxPlainHead {
 			isLong, isComplete = true, findEffect(string(b)) == branchsql.Plain
-			if !isComplete {
-				b = slices.Grow(b, n+len(text))
+			if size := len(b) + n + len(text); !isComplete && size > cap(b) {
+				// slices.Grow would allocate twice under the race detector.
+				b = append(make([]byte, 0, size), b...)
 			}
 		}
 		switch {
