@@ -18,11 +18,12 @@ import (
 )
 
 // TestShortStormIsSerializable is the gate's share of TestLongStormIsSerializable. It has no
-// failovers, and only the current Go SDK.
+// failovers, and only the current Go SDK. All its lists are hot, or a missing protection would cause
+// only about one cycle, and often none.
 func TestShortStormIsSerializable(t *testing.T) {
 	t.Parallel()
 	s := &storm{t: t, Rig: startWithoutStandbys(t), clients: newGoClients(),
-		activeLists: 48, longestPause: 200 * time.Millisecond}
+		activeLists: hotLists, longestPause: 200 * time.Millisecond}
 	s.run(1, 1000)
 }
 
