@@ -92,24 +92,30 @@ func TestBlockers(t *testing.T) {
 }
 
 // InnoDB renews what it shows of locks only after 100 ms without a question. A wait that begins
-// between frequent questions must still be seen.
+// between frequent questions must still be seen. A busy machine can cause such a pause by chance,
+// so the test has several waits.
 func TestFrequentQuestionsSeeANewWait(t *testing.T) {
-	r := openResource(t, config(srv))
-	holder, waiter := newName(), newName()
+	r, holder := openResource(t, config(srv)), newName()
 	running := connect(t, srv, "app", "bank").begin(holder, "frequent")
 	defer func() { _ = running.Rollback(context.WithoutCancel(t.Context())) }()
-	if _, err := r.Blockers(t.Context(), nil, nil); err != nil {
-		t.Fatal(err)
-	}
-	waits := []txn.LockWait{wanting(t, waiter, "frequent")}
-	for range 100 {
-		got, err := r.Blockers(t.Context(), waits, []txn.Name{holder, waiter})
-		if err != nil {
+	seesNewWait := func(t *testing.T) {
+		if _, err := r.Blockers(t.Context(), nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		if len(got[0].Holders) > 0 {
-			return
+		waiter := newName()
+		waits := []txn.LockWait{wanting(t, waiter, "frequent")}
+		for range 30 {
+			got, err := r.Blockers(t.Context(), waits, []txn.Name{holder, waiter})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if len(got[0].Holders) > 0 {
+				return
+			}
 		}
+		t.Error("30 answers in a row show no holder")
 	}
-	t.Error("100 answers in a row show no holder")
+	for range 10 {
+		t.Run("wait", seesNewWait)
+	}
 }
