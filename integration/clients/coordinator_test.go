@@ -164,7 +164,7 @@ func killedAfterPrepare(c *trial) {
 		if c.prepared(bankA) == "" || c.prepared(bankB) == "" {
 			c.errorf("the client asked for the commit before it had prepared")
 		}
-		c.party.meet(c.driver.Kill)
+		c.killDuringCommit()
 	})
 	outcomes, err := c.send(try("it", transaction(c.debit, c.credit).within(hang)))
 	if err == nil {

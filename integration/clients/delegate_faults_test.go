@@ -163,7 +163,7 @@ func (c *trial) expectOutcomeAfterLoss(p commitPoint, replace func() error) {
 // loseDelegateClient: the test requests the rollback, in place of the transaction's long timeout.
 func loseDelegateClient(c *trial, p commitPoint) {
 	await := c.injectAtDelegate(p, func() bool {
-		c.party.meet(c.driver.Kill)
+		c.killDuringCommit()
 		return true
 	})
 	if outcomes, err := c.send(try("it", c.delegated())); err == nil {

@@ -205,7 +205,7 @@ func loseClient(c *trial, bank string, p commitPoint) {
 	var name txn.Name
 	await := c.injectAt(bank, p, func() bool {
 		name, _ = c.findBranch(bank, c.account)
-		c.party.meet(c.driver.Kill)
+		c.killDuringCommit()
 		return true
 	})
 	if outcomes, err := c.send(try("it", c.transferThen())); err == nil {

@@ -61,7 +61,7 @@ func mysqlKilledAfterDecision(c *trial) {
 		x.lose = true
 		x.request["ackLevel"] = "ACK_LEVEL_DECIDED"
 		c.must(c.ask(web.Path+"CommitTransaction", x.request, &object{}))
-		c.party.meet(c.driver.Kill)
+		c.killDuringCommit()
 	})
 	if outcomes, err := c.send(try("it", c.transferThen())); err == nil {
 		c.errorf("the program was not killed, and ended with %+v", outcomes["it"])

@@ -76,6 +76,18 @@ func (c *trial) interceptOnce(method string, f func(*exchange)) {
 	})
 }
 
+// killDuringCommit kills the driver when the whole party has arrived. A client repeats a call that
+// takes long, so it holds up and loses all later requests for the commit.
+func (c *trial) killDuringCommit() {
+	killed := make(chan struct{})
+	defer close(killed)
+	c.intercept("CommitTransaction", func(x *exchange) {
+		<-killed
+		x.lose = true
+	})
+	c.party.meet(c.driver.Kill)
+}
+
 // rollBackFirst ends the transaction of a request before the coordinator gets that request.
 func (c *trial) rollBackFirst(x *exchange) {
 	id := object{"transactionId": x.request["transactionId"]}
