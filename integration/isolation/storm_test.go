@@ -18,8 +18,8 @@ import (
 )
 
 // TestShortStormIsSerializable is the gate's share of TestLongStormIsSerializable. It has no
-// failovers, and only the current Go SDK. All its lists are hot, or a missing protection would cause
-// only about one cycle, and often none.
+// failovers, and only the current Go SDK. All its lists are hot. With more lists, a missing
+// protection causes about one cycle, and often none.
 func TestShortStormIsSerializable(t *testing.T) {
 	t.Parallel()
 	s := &storm{t: t, Rig: startWithoutStandbys(t), clients: newGoClients(),
