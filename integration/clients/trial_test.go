@@ -119,11 +119,7 @@ func (c *trial) waitFor(what string, done <-chan struct{}) {
 }
 
 func (c *trial) send(steps ...step) (outcomes map[string]outcome, err error) {
-	limit := 2 * c.limit
-	if c.limit == hang {
-		limit = 5 * hang // A request may start Spring, which takes minutes on a busy machine.
-	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), limit)
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*c.limit)
 	defer cancel()
 	p := c.settings
 	p.Steps = c.translateSteps(steps)
