@@ -77,7 +77,7 @@ func (c *trial) interceptOnce(method string, f func(*exchange)) {
 }
 
 // killDuringCommit kills the driver when the whole party has arrived. A client repeats a call that
-// takes long, so it holds up and loses all later requests for the commit.
+// takes long. So later requests for the commit wait for the kill, and are then lost.
 func (c *trial) killDuringCommit() {
 	killed := make(chan struct{})
 	defer close(killed)
