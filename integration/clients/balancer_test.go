@@ -160,15 +160,14 @@ func (c *trial) awaitBegin(p *testproc.Process) {
 	}))
 }
 
+// resumeAsStandby returns when a former owner has noticed the takeover. Until then, it begins
+// transactions that cannot commit. A 503 of /ownerz is no proof, because any slow check causes one.
 func resumeAsStandby(c *trial, p *testproc.Process) {
 	c.must(p.Signal(syscall.SIGCONT))
-	hasStatus := func(path string, want int) bool {
-		status, _, err := c.world.send(c.t.Context(), http.MethodGet, p.URL()+path, nil)
-		return err == nil && status == want
-	}
 	c.must(p.Await("the standby", func() bool {
-		return hasStatus("/ownerz", http.StatusServiceUnavailable) &&
-			hasStatus("/readyz", http.StatusOK)
+		status, checks, err := c.world.send(c.t.Context(), http.MethodGet,
+			p.URL()+"/readyz?verbose", nil)
+		return err == nil && status == http.StatusOK && bytes.Contains(checks, []byte("[+]standby"))
 	}))
 }
 
