@@ -74,7 +74,10 @@ func TestTwoCoordinatorsShareALog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clitest.Eventually(t, "the second one is deposed", func() bool { return !owns(t, second) })
+	clitest.Eventually(t, "the second one is deposed", func() bool {
+		code, text := get(t, "http://"+second.HTTP+"/ownerz")
+		return code != http.StatusOK && strings.Contains(text, "this is a standby")
+	})
 	if err := other.Close(); err != nil {
 		t.Error(err)
 	}
