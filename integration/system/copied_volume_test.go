@@ -311,6 +311,8 @@ func TestMarkerStopsARollback(t *testing.T) {
 	snapshot := v.snapshot()
 	// This one lists only when it starts.
 	successor := startNode(t, r, snapshot.mount, paused)
+	// The snapshot may lack the end of the first transfer, which the plan would then list too.
+	must(t, successor.Settle(t.Context()))
 	// The original may learn that it is deposed before it answers.
 	_ = original.transfer(t.Context(), client.Delegate("a"), client.Ack(txn.AckDecided))
 	testmain.Await(t, "the original has stopped", func() bool { return original.Err() != nil })
