@@ -123,6 +123,9 @@ func barrierWaits(c *trial) {
 		if got := barriers(); got != r.barriers {
 			c.errorf("level %q: the barriers were at %q, want %q", r.level, got, r.barriers)
 		}
+		// A barrier of another library would find the marker of a held transfer at a delegate, and
+		// the coordinator would then finish that transfer.
+		c.party.meet(func() {})
 	}
 
 	barriers := c.recordBarriers(func(string) {})
