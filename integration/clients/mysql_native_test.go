@@ -183,12 +183,19 @@ func nativeNames(c *trial, bank string) {
 	c.useGateway(c.serveGateway)
 	c.front.allowsPrefetch.Store(true)
 	defer c.front.allowsPrefetch.Store(false)
-	var steps []step
-	for range 50 {
-		steps = append(steps, transaction(c.update(bank, 1)).over(bank))
+	var begins atomic.Int32
+	c.intercept("BeginTransaction", func(*exchange) { begins.Add(1) })
+	steps, sum := slices.Repeat([]step{transaction(c.update(bank, 1)).over(bank)}, 10), 0
+	// Only the name of a prefetched transaction can repeat. On a busy machine, many of those expire
+	// before their use.
+	if !testmain.Poll(hang, func() bool {
+		c.expect(c.attemptOnly(append(steps, c.joinLate())...), "a busy client", ok)
+		sum += len(steps)
+		return c.failure() != nil || sum >= 50 && sum-int(begins.Load()) >= len(steps)
+	}) {
+		c.errorf("the client has begun %d transactions without prefetching", begins.Load())
 	}
-	c.expect(c.attemptOnly(append(steps, c.joinLate())...), "a busy client", ok)
-	c.expectSum(len(steps))
+	c.expectSum(sum)
 	if !c.hasBinlog(bank) {
 		return
 	}
