@@ -63,7 +63,11 @@ func serviceStorm(t *testing.T, rounds int, languages ...*language) {
 			v.trial = w.newTrial(v.library, v.drivers.get(t, v.library), nil, hang)
 			v.trial.settings.Registered, v.trial.settings.PlainCommit = true, true
 			v.url = v.trial.startService()
-			c.must(v.trial.failure())
+			// A call without a URL reaches no client, so its ignored error would commit a debit.
+			if err := v.trial.failure(); err != nil {
+				t.Fatalf("start the service of %s: %v\n%s", v.library.name, err,
+					v.trial.driver.Tail())
+			}
 		}
 		var transfers sync.WaitGroup
 		for i := range transfersPerRound {
