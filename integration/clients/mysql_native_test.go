@@ -185,17 +185,20 @@ func nativeNames(c *trial, bank string) {
 	defer c.front.allowsPrefetch.Store(false)
 	var begins atomic.Int32
 	c.intercept("BeginTransaction", func(*exchange) { begins.Add(1) })
-	steps, sum := slices.Repeat([]step{transaction(c.update(bank, 1)).over(bank)}, 10), 0
+	const burst = 10
+	total := 0
 	// Only the name of a prefetched transaction can repeat. On a busy machine, many of those expire
 	// before their use.
 	if !testmain.Poll(hang, func() bool {
+		c.openAccount() // Repeated transfers would overdraw one account.
+		steps := slices.Repeat([]step{transaction(c.update(bank, 1)).over(bank)}, burst)
 		c.expect(c.attemptOnly(append(steps, c.joinLate())...), "a busy client", ok)
-		sum += len(steps)
-		return c.failure() != nil || sum >= 50 && sum-int(begins.Load()) >= len(steps)
+		c.expectSum(burst)
+		total += burst
+		return c.failure() != nil || total >= 50 && total-int(begins.Load()) >= burst
 	}) {
 		c.errorf("the client has begun %d transactions without prefetching", begins.Load())
 	}
-	c.expectSum(sum)
 	if !c.hasBinlog(bank) {
 		return
 	}
