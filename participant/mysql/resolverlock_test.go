@@ -191,6 +191,36 @@ func TestARightIsTakenAgain(t *testing.T) {
 	}
 }
 
+// A listing finds the resolver lock free, and another call takes the lock before the listing ends.
+// Taking the lock a second time would kill that call's sessions.
+func TestListingKeepsAConcurrentlyTakenLock(t *testing.T) {
+	server := startServer(t, "late resolver lock")
+	r, f := openResource(t, config(server)), newFence()
+	observer, blocker := connect(t, server, "root", "bank"), connect(t, server, "root", "bank")
+	// A listing reads the markers after it has looked for the lock.
+	blocker.run("LOCK TABLES gavel.marker WRITE")
+	listed := make(chan error, 1)
+	go func() {
+		_, err := r.List(t.Context(), f)
+		listed <- err
+	}()
+	await(t, "the listing to wait for the markers", func() bool {
+		return observer.queryNumber(`SELECT COUNT(*) FROM information_schema.processlist
+			WHERE state = 'Waiting for table metadata lock' AND info LIKE '%gavel.marker%'`) > 0
+	})
+	if err := r.Confirm(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	holder := rightHolder(observer)
+	blocker.run("UNLOCK TABLES")
+	if err := <-listed; err != nil {
+		t.Fatal(err)
+	}
+	if got := rightHolder(observer); got != holder || got == "0" {
+		t.Errorf("session %s holds the resolver lock, want session %s", got, holder)
+	}
+}
+
 // One adapter serves several logs, and no more than there is room for.
 func TestSeveralLogs(t *testing.T) {
 	r := openResource(t, config(srv))

@@ -156,6 +156,7 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	}
 	var l participant.Listing
 	var isConnected bool
+	held := r.shared.HeldLock(f)
 	err := r.shared.Poll(ctx, func(s *session) (err error) {
 		if l, err = r.listPrepared(ctx, s); err == nil {
 			l.Coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
@@ -172,8 +173,11 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		return err
 	})
 	if err == nil && !isConnected {
-		// Worker sessions may have outlived the control session.
-		r.shared.Release(f.Log)
+		// Worker sessions may have outlived the control session. The query says nothing about a
+		// lock that a concurrent call has taken since, and replacing it would kill its workers.
+		if held != nil && held == r.shared.HeldLock(f) {
+			r.shared.Release(f.Log)
+		}
 		err = r.shared.Reconnect(ctx, f)
 	}
 	if err != nil {
