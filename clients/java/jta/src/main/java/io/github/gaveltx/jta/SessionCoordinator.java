@@ -25,6 +25,7 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
   private static final int MAX_FRAMES = 24;
 
   private final SessionTransactions transactions = new SessionTransactions();
+  private final SharedSessionContractImplementor session;
 
   /** The value for Hibernate's setting {@code hibernate.transaction.coordinator_class}. */
   static final class Builder extends JtaTransactionCoordinatorBuilderImpl {
@@ -53,7 +54,8 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
             && owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session) {
           var listeners = session.getEventListenerManager();
           var coordinator = new SessionCoordinator(
-              this, owner, options.shouldAutoJoinTransaction(), session.getJdbcSessionContext());
+              this, owner, options.shouldAutoJoinTransaction(), session,
+              session.getJdbcSessionContext());
           listeners.addListener(new Borrowing(coordinator.transactions));
           return coordinator;
         }
@@ -66,14 +68,16 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
   }
 
   private SessionCoordinator(Builder builder, TransactionCoordinatorOwner owner, boolean joins,
-      JdbcSessionContext context) {
+      SharedSessionContractImplementor session, JdbcSessionContext context) {
     super(builder, owner, joins, builder.platform, context.isPreferUserTransaction(),
         context.isJtaTrackByThread());
+    this.session = session;
   }
 
   @Override
   public TransactionCoordinatorBuilder getTransactionCoordinatorBuilder() {
-    if (isInBegin() && !isInSpringManager()) {
+    // Hibernate 7 also asks three times while a session closes. A stack walk is too slow for that.
+    if (!session.isClosed() && isInBegin() && !isInSpringManager()) {
       transactions.begin();
     }
     return super.getTransactionCoordinatorBuilder();
