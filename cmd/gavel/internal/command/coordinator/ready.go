@@ -107,7 +107,9 @@ func (p *process) logChecks(ctx context.Context, c *node.Owner) []serve.Check {
 	}
 	unsynced, err := c.Unsynced(ctx)
 	disk := serve.Check{Name: "sync", OK: err == nil && unsynced < metrics.Stalled, Required: true}
-	if !disk.OK {
+	if err != nil {
+		disk.Detail = err.Error()
+	} else if !disk.OK {
 		disk.Detail = fmt.Sprintf("the log's disk has not finished a sync for %s", unsynced)
 	}
 	return append(all, disk, keysCheck(c.Keys(ctx)))
