@@ -18,7 +18,11 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-const topic = "paid"
+const (
+	topic = "paid"
+	// probeTopic is in the NATS stream of topic, and has no subscriber.
+	probeTopic = "probe"
+)
 
 // broker starts a server, and returns its address for --publish and what arrives there.
 type broker func(t *testing.T) (url string, messages <-chan *message.Message)
@@ -64,8 +68,8 @@ func startNATS(t *testing.T) (string, <-chan *message.Message) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The stream keeps copies: the test counts them.
-	if _, err := js.AddStream(&nats.StreamConfig{Name: "bank", Subjects: []string{topic},
+	// This is the shortest duplicate window that JetStream accepts.
+	if _, err := js.AddStream(&nats.StreamConfig{Name: "bank", Subjects: []string{topic, probeTopic},
 		Duplicates: 100 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
@@ -73,6 +77,23 @@ func startNATS(t *testing.T) (string, <-chan *message.Message) {
 		NatsOptions: options, Unmarshaler: &wmnats.NATSMarshaler{},
 		JetStream: wmnats.JetStreamConfig{DurablePrefix: "bank"}}, nil)
 	return "nats://app:p%40ss@" + s.Addr().String(), subscribe(t, sub, err)
+}
+
+// awaitExpiredIDs returns when the stream of startNATS accepts copies of all messages that it has
+// stored so far. JetStream forgets ids in the order of their arrival, so a new id expires last.
+func awaitExpiredIDs(t *testing.T, url string) {
+	conn, err := nats.Connect(url, nats.Timeout(time.Minute))
+	must(t, err)
+	defer conn.Close()
+	js, err := conn.JetStream(nats.MaxWait(time.Minute))
+	must(t, err)
+	isStored := func() bool {
+		ack, err := js.Publish(probeTopic, nil, nats.MsgId("probe"))
+		must(t, err)
+		return !ack.Duplicate
+	}
+	isStored()
+	testmain.Await(t, "the end of the duplicate window", isStored)
 }
 
 func startHTTP(t *testing.T) (string, <-chan *message.Message) {

@@ -31,6 +31,6 @@ func TestKafkaRefusesOnlyTheBadMessage(t *testing.T) {
 	}
 }
 
-func TestKilledRelayLosesNothingAtKafka(t *testing.T) { killed(t, startKafka) }
+func TestKilledRelayLosesNothingAtKafka(t *testing.T) { killed(t, startKafka, nil) }
 
 func TestUnknownTopicIsNoRefusalAtKafka(t *testing.T) { checkUnknownTopic(t, startKafka) }

@@ -9,9 +9,12 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
@@ -65,11 +68,12 @@ func (c *consumer) poll(messages <-chan *message.Message) {
 // database. They arrive again, with the same ids and in the same order, and their work is done
 // once.
 func TestKilledRelayLosesNothing(t *testing.T) {
-	t.Run("HTTP", func(t *testing.T) { killed(t, startHTTP) })
-	t.Run("NATS", func(t *testing.T) { killed(t, startNATS) })
+	t.Run("HTTP", func(t *testing.T) { killed(t, startHTTP, nil) })
+	t.Run("NATS", func(t *testing.T) { killed(t, startNATS, awaitExpiredIDs) })
 }
 
-func killed(t *testing.T, start broker) {
+// killed calls beforeRestart, if it is not nil, between the kill and the start of the next relay.
+func killed(t *testing.T, start broker, beforeRestart func(t *testing.T, url string)) {
 	emptyOutbox(t)
 	w := banktest.New(t)
 	bankB := pgxtx.New("bank_b", banktest.Pool(t, banktest.B))
@@ -104,6 +108,9 @@ func killed(t *testing.T, start broker) {
 	})
 	killed.end(syscall.SIGKILL)
 	release()
+	if beforeRestart != nil {
+		beforeRestart(t, url)
+	}
 	startRelay(t, url)
 	publish(10)
 	for len(c.ids) < 22 {
@@ -126,6 +133,30 @@ func killed(t *testing.T, start broker) {
 		count(DISTINCT note) FROM notes`); done != "22 of 22" {
 		t.Errorf("the work was done %s times", done)
 	}
+}
+
+// JetStream drops the copies that the next relay sends within the stream's duplicate window.
+func TestNATSDropsCopiesOfKilledRelay(t *testing.T) {
+	emptyOutbox(t)
+	n := newNATSNode(t, server.Options{})
+	js := n.connect()
+	addStream(t, js, nats.StreamConfig{Name: topic, Duplicates: time.Hour})
+	writeNumbers(t, topic, 1, 5)
+	release := keepMessages(t)
+	killed := startRelay(t, "nats://"+n.address())
+	testmain.Await(t, "a relay that wants to remove messages", func() bool {
+		return banktest.Scan[int](t, banktest.A, "SELECT count(*) FROM "+waiting) == 1
+	})
+	killed.end(syscall.SIGKILL)
+	release()
+	startRelay(t, "nats://"+n.address())
+	awaitSent(t)
+	info, err := js.StreamInfo(topic)
+	must(t, err)
+	if info.State.Msgs != 5 {
+		t.Errorf("the stream has %d messages, want 5", info.State.Msgs)
+	}
+	checkFirstCopies(t, readStream(t, js, topic, 5), 5)
 }
 
 // keepMessages lets messages be read and not removed, until the returned function ends the sessions
