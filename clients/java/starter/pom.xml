@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.gavel-tx</groupId>
     <artifactId>gavel-parent</artifactId>
-    <version>0.8.0</version>
+    <version>0.9.0</version>
   </parent>
   <artifactId>gavel-spring-boot-starter</artifactId>
   <name>gavel starter for Spring Boot</name>

@@ -7,7 +7,7 @@
   <version>1</version>
 
   <properties>
-    <gavel.version>0.8.0</gavel.version>
+    <gavel.version>0.9.0</gavel.version>
     <maven.compiler.source>17</maven.compiler.source>
     <maven.compiler.target>17</maven.compiler.target>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

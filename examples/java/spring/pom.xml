@@ -13,7 +13,7 @@
   <version>1</version>
 
   <properties>
-    <gavel.version>0.8.0</gavel.version>
+    <gavel.version>0.9.0</gavel.version>
   </properties>
 
   <!-- The unpacked gavel-maven-VERSION.tar.gz. It is not needed after "mvn -f clients/java install". -->
