@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 
 // clientSQL returns a text of the other languages' clients, with its arguments as literals.
 func clientSQL(name string, args ...string) string {
-	for _, c := range branchsql.Statements() {
+	for _, c := range slices.Concat(branchsql.Statements(), branchsql.Helpers()) {
 		if c.Name == name {
 			for i, arg := range args {
 				c.Text = strings.ReplaceAll(c.Text, fmt.Sprintf("$%d", i+1), "'"+arg+"'")

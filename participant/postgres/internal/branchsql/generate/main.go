@@ -56,7 +56,8 @@ var (
 
 func listConstants(omitted []string) []branchsql.Constant {
 	return slices.DeleteFunc(
-		slices.Concat(branchsql.Statements(), branchsql.Patterns(), branchsql.Settings()),
+		slices.Concat(branchsql.Statements(), branchsql.Patterns(), branchsql.Settings(),
+			branchsql.Helpers()),
 		func(c branchsql.Constant) bool { return slices.Contains(omitted, c.Name) })
 }
 
@@ -70,11 +71,11 @@ func renderGo() string {
 		declare("modeWords", branchsql.ModeWords) + declare("modeNames", branchsql.ModeNames)
 }
 
-// renderGoSettings writes the constants for local settings, with Go's spelling of their names.
+// renderGoSettings writes the constants for settings and helpers, with names in Go's spelling.
 func renderGoSettings() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "// %s\n\npackage pglocal\n", header)
-	for _, c := range branchsql.Settings() {
+	for _, c := range slices.Concat(branchsql.Settings(), branchsql.Helpers()) {
 		if slices.Contains(unusedInGo, c.Name) {
 			continue
 		}
