@@ -29,6 +29,8 @@ type program struct {
 	TokenFile       string `json:"token_file,omitempty"`
 	Registered      bool   `json:"registered,omitempty"`
 	TestMode        bool   `json:"test_mode,omitempty"`
+	// Control runs a program of helpers without gavel.
+	Control bool `json:"control,omitempty"`
 	// GRPC has the addresses of the coordinators, for the driver of Go.
 	GRPC string `json:"grpc,omitempty"`
 	// CommitHook is a URL to which the driver of Go posts each commitCall.
