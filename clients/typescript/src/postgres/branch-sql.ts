@@ -599,10 +599,10 @@ export const READ_CATALOG =
   "tree, pg_catalog.regexp_matches(source, E':funcid (\\\\d+)', 'gi') AS m JOIN " +
   "pg_catalog.pg_proc ON oid = m[1]::pg_catalog.oid UNION SELECT key, 'FOR UPDATE' FROM " +
   "tree WHERE source ~ ':hasForUpdate true' UNION SELECT key, 'UPDATE SET' FROM tree WHERE " +
-  "source ~ ':commandType [245] |:action 2 '), edge (key, target, is_trigger) AS ( SELECT " +
-  "key, pg_catalog.lower(pg_catalog.btrim(m[1], '\"')), false FROM code, " +
-  "pg_catalog.regexp_matches(source, E'((?:\"[^\"]+\"|[\\\\w\\\\044]+))\\\\s*\\\\(', 'gi') AS m UNION " +
-  "SELECT key, pg_catalog.lower(pg_catalog.btrim(m[2], '\"')), false FROM code, " +
+  "source ~ ':commandType [245] |:action 2 '), edge (key, target, is_trigger) AS " +
+  "MATERIALIZED ( SELECT key, pg_catalog.lower(pg_catalog.btrim(m[1], '\"')), false FROM " +
+  "code, pg_catalog.regexp_matches(source, E'((?:\"[^\"]+\"|[\\\\w\\\\044]+))\\\\s*\\\\(', 'gi') AS m " +
+  "UNION SELECT key, pg_catalog.lower(pg_catalog.btrim(m[2], '\"')), false FROM code, " +
   "pg_catalog.regexp_matches(source, " +
   "E'(?:^|[;()''\\\\044]|\\\\y(?:BEGIN|ATOMIC|THEN|ELSE|LOOP|ANALYZE)\\\\y)\\\\s*(?:UPDATE\\\\s+SET\\\\y|(?:(INSERT|COPY)|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE)\\\\s+(?:(?:LOW_PRIORITY|QUICK|IGNORE|INTO|FROM|TABLE|ONLY)\\\\s+){0,4}(?:(?:\"[^\"]+\"|[\\\\w\\\\044]+)\\\\s*\\\\.\\\\s*){0,2}((?:\"[^\"]+\"|[\\\\w\\\\044]+)))', " +
   "'gi') AS m UNION SELECT pg_catalog.lower(relname), pg_catalog.lower(proname), true FROM " +

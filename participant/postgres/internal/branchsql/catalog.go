@@ -61,7 +61,7 @@ var readCatalog = `
 			JOIN pg_catalog.pg_proc ON oid = m[1]::pg_catalog.oid
 		UNION SELECT key, 'FOR UPDATE' FROM tree WHERE source ~ ':hasForUpdate true'
 		UNION SELECT key, 'UPDATE SET' FROM tree WHERE source ~ ':commandType [245] |:action 2 '),
-	edge (key, target, is_trigger) AS (
+	edge (key, target, is_trigger) AS MATERIALIZED (
 		SELECT key, ` + toKey("m[1]") + `, false FROM code, ` + findAll(`(`+identifier+`)\s*\(`) + `
 		UNION SELECT key, ` + toKey("m[2]") + `, false FROM code, ` + findAll(writePattern) + `
 		UNION SELECT pg_catalog.lower(relname), pg_catalog.lower(proname), true
