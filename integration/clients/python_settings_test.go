@@ -16,6 +16,14 @@ func TestPythonLocalSettings(t *testing.T) {
 	languages.Output(t, append(w.setUpSessionTests(t, dir, "3"), "--verbose", "local_settings")...)
 }
 
+// TestPythonHelpers covers turns, the end of a session's transaction, and the events of each session.
+func TestPythonHelpers(t *testing.T) {
+	t.Parallel()
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)
+	w.createTenantTables(t)
+	languages.Output(t, append(w.setUpSessionTests(t, dir, "3"), "--verbose", "with_helpers")...)
+}
+
 // createTenantTables creates notes that only their tenant and the staff can see. A deferred trigger
 // rejects a note that it cannot see.
 func (w *world) createTenantTables(t *testing.T) {
@@ -31,7 +39,15 @@ func (w *world) createTenantTables(t *testing.T) {
 			ASSERT EXISTS (SELECT FROM public.note WHERE tenant = NEW.tenant); RETURN NULL; END$$;
 		CREATE CONSTRAINT TRIGGER visible AFTER UPDATE ON note INITIALLY DEFERRED
 			FOR EACH ROW EXECUTE FUNCTION check_note();
-		GRANT ALL ON note TO app; GRANT SELECT ON note TO note_reader`)
+		GRANT ALL ON note TO app; GRANT SELECT ON note TO note_reader;
+		CREATE EXTENSION pg_trgm; CREATE SEQUENCE note_number; GRANT ALL ON note_number TO app;
+		CREATE FUNCTION set_tenant(name text) RETURNS text LANGUAGE sql AS
+			$$SELECT set_config('app.tenant', name, true)$$;
+		CREATE FUNCTION lock_order() RETURNS int LANGUAGE plpgsql AS
+			$$BEGIN RETURN (SELECT code FROM session_order WHERE id = 1 FOR UPDATE); END$$;
+		CREATE SCHEMA tenant AUTHORIZATION app;
+		CREATE TABLE tenant.session_order (id int, code int);
+		GRANT ALL ON tenant.session_order TO app`)
 	if err := c.failure(); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestClients(t *testing.T) {
 		python := languages.Python(t)
 		path := "PYTHONPATH=" + languages.PythonClient(t, root, python)
 		for _, file := range []string{"test_gavel.py", "test_keepalive.py", "test_leads.py",
-			"test_assignments.py", "test_pool_wait.py"} {
+			"test_assignments.py", "test_effects.py", "test_pool_wait.py"} {
 			languages.Output(t, "env", path, python, "-B", root+"/clients/python/tests/"+file)
 		}
 	})

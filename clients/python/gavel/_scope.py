@@ -122,6 +122,10 @@ class Scope:
     #: A branch's driver blocks all greenlets while it waits.
     blocks_greenlets = False
     can_suspend = False
+    #: The task or thread that has entered the block.
+    flow: object = None
+    #: The open helpers. A Committer sets it, so an ordinary transaction does not pay for the set.
+    helpers: set[object]
     #: While an idle transaction is suspended: must run before each statement.
     resume: Callable[[], Awaitable[None]] | None = None
 

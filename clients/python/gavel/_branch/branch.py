@@ -11,7 +11,10 @@ from .._errors import Error
 from .._scope import Claim, Scope
 from .barrier import Barrier
 from .driver import Driver
+from .effects import Effects
 from .enlistment import Enlistment
+from .mutex import ConnectionMutex
+from .turns import Turns
 
 STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
 STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
@@ -62,6 +65,11 @@ class Branch(Claim, abc.ABC):
     prepare_cause = ""
     #: All branches of the transaction are readers, so global isolation needs none of them prepared.
     has_only_readers = False
+
+    def __init__(self, scope: Scope, target: object) -> None:
+        self.turns = Turns(scope, self.resource)
+        self.connection_mutex = ConnectionMutex(scope)
+        super().__init__(scope, target)
 
     def is_returned(self) -> bool:
         return (self.check_returned or self.driver.is_returned)()
@@ -117,7 +125,18 @@ class Branch(Claim, abc.ABC):
     def cancel(self, statement: int) -> None:
         """For the watchdog: starts to cancel a statement, if that still runs."""
 
+    @abc.abstractmethod
+    def find_effects(self, text: str) -> Effects:
+        """Returns the effects of a text of the program. It sends nothing."""
+
     # The remaining methods are optional.
+
+    def is_catalog_due(self) -> bool:
+        """Reports whether `refresh_catalog` must come before `find_effects`."""
+        return False
+
+    async def refresh_catalog(self, text: str) -> None:
+        """Reads the effects of the code in the database, unless that must not precede the text."""
 
     async def publish(self, statement: str) -> None:
         """Writes a message into the outbox."""

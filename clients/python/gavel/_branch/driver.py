@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import abc
+import contextlib
 import enum
 import socket
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 
 from .._errors import Aborted
 
@@ -78,6 +79,16 @@ class Driver(abc.ABC):
     @abc.abstractmethod
     def native_error(self, aborted: Aborted) -> Exception:
         """Returns the error that the library would raise for the same cause."""
+
+    @contextlib.asynccontextmanager
+    async def pause_call(self) -> AsyncIterator[None]:
+        """Returns a block in which other tasks or threads can use the connection, although a call has begun."""
+        yield
+
+    @contextlib.asynccontextmanager
+    async def exclude_calls(self) -> AsyncIterator[None]:
+        """Returns a block outside the program's calls, during which the library begins no call of the program."""
+        yield
 
     def blocks_greenlets(self) -> bool:
         """Reports whether the process uses gevent, and no other greenlet can run during a statement."""

@@ -14,6 +14,7 @@ from typing import Any
 from .._branch.barrier import Barrier
 from .._branch.branch import NO_COORDINATOR, Branch, fail_without_name
 from .._branch.enlistment import Enlistment
+from .._branch.helpers import get_flow
 from .._errors import Aborted, Committed, Error, Heuristic, Refused, is_statement_error, log, sqlstate
 from .._scope import NOT_OPEN, Scope, State, detached
 from .._tasks import bind_context, run_in_thread, run_interleaved
@@ -74,6 +75,7 @@ class Committer:
         self.scope.is_isolated = options.global_isolation == "read committed"
         self.scope.connect_timeout = service.connect_timeout
         self.scope.committer, self.scope.policy = self, options.registry.policy
+        self.scope.helpers = set()
         if options.registry.is_test_mode and not adopted:
             self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
         #: The objects that have joined, by resource.
@@ -123,7 +125,7 @@ class Committer:
             scope.deadline = self._begun_at + min(request.timeout, MAX_TIMEOUT)
         else:
             await self._begin_at_coordinator(request)
-        self.active = True
+        self.active, scope.flow = True, get_flow(scope)
         self.pool_user.record_outers(scope.asynchronous)
         scope.enter()
         # The outer transaction of a separate one may be in another thread.
@@ -252,6 +254,7 @@ class Committer:
         try:
             if resource not in self.handles:
                 await self._lease_and_join(source, key)
+            await source.before_return(self.handles[resource])
             return self.handles[resource]
         finally:
             mutex.release()

@@ -7,6 +7,7 @@ import threading
 from typing import get_args
 
 from .._branch.enlistment import Isolation
+from .._branch.helpers import Helper
 from .._scope import current_scope
 from .commit import Committer
 from .options import Options
@@ -63,6 +64,8 @@ class InnerBlock:
     def __init__(self, outer: Committer) -> None:
         self._scope = outer.scope
         self._scope.inner_blocks.append(self)
+        self._helper = Helper(self._scope)
+        self._helper.enclose()
 
     async def complete(self, *, asynchronous: bool) -> None:
         if self not in self._scope.inner_blocks:
@@ -85,6 +88,7 @@ class InnerBlock:
                 scope.fail(f"an inner block raised {type(error).__name__}", cause=error)
         finally:
             scope.inner_blocks.remove(self)
+            self._helper.end()
 
     def roll_back(self, reason: str) -> None:
         self.end(self._scope.fail(reason or "an inner block rolled back", reason="ROLLED_BACK_BY_CLIENT"))

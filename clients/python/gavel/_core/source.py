@@ -58,6 +58,9 @@ class Source(abc.ABC):
     async def acquire(self, timeout: float) -> Any:
         """Returns an object that can join. `timeout` is the time that the transaction has left, in seconds."""
 
+    async def before_return(self, handle: Any) -> None:
+        """Runs before each join returns the resource's object. Another source may have lent that object."""
+
     def discard(self, driver: Driver) -> None:
         """Runs before `release` if the pool must not lend the connection again, unless the adapter ensures that."""
 
@@ -109,6 +112,8 @@ class Registry:
     local_locks: dict[str, threading.Lock] = field(default_factory=dict)
     #: The committed idempotency keys of the test mode.
     local_keys: dict[str, IdempotencyKey] = field(default_factory=dict)
+    #: By resource: what its branches know about the code in the database.
+    catalogs: dict[str, Any] = field(default_factory=dict)
 
     def get_pool_gate(self) -> PoolGate:
         return self.pool_gates.get(os.getpid()) or self.pool_gates.setdefault(os.getpid(), PoolGate())

@@ -14,6 +14,7 @@ from .._mysql.driver import MysqlDriver
 from .._postgres import writes
 from .._postgres.branch import PostgresBranch
 from .._postgres.driver import PostgresDriver
+from .._postgres.effects import scan_mysql
 from .._postgres.flagged import FlaggedBranch
 from .._postgres.guard import is_stray_commit
 from .._postgres.message import insert_message
@@ -39,7 +40,9 @@ def create_ordinary_branch(scope: Scope, resource: str, driver: Any, *more: Any)
 
 def create_branch(scope: Scope, resource: str, driver: Driver) -> Branch:
     if isinstance(driver, MysqlDriver):
-        return mysql.MysqlBranch(scope, resource, driver)
+        branch = mysql.MysqlBranch(scope, resource, driver)
+        branch.scan_code = scan_mysql
+        return branch
     assert isinstance(driver, PostgresDriver)
     return PostgresBranch(scope, resource, driver)
 

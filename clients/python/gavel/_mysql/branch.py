@@ -393,6 +393,10 @@ class WriteDetector:
         self._counts: list[str] = []
 
     async def poll(self) -> bool:
+        with await self._branch.connection_mutex.acquire():
+            return self._poll_alone()
+
+    def _poll_alone(self) -> bool:
         branch, before = self._branch, self._counts
         self.stop()
         if not branch.scope.open or branch.scope.has_failed() or branch.may_have_results():

@@ -10,8 +10,11 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import TypeVar
 
+from .._branch.admission import admit_statement
 from .._branch.barrier import OTHER_LEVEL, Barrier
 from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch, fail_without_name
+from .._branch.effects import Effects
+from .._branch.helpers import get_borrower
 from .._errors import Error, log, sqlstate
 from .._scope import Scope
 from .._tasks import run_blocking, run_in_thread
@@ -33,6 +36,7 @@ from .text import (
     find_effect,
     is_plain,
     split_text,
+    strip_text,
 )
 
 T = TypeVar("T")
@@ -61,6 +65,8 @@ _LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use
 
 class Guard(Branch):
     driver: MysqlDriver
+    #: Returns the effects of a result of `strip_text`. The creator of the branch sets it.
+    scan_code: Callable[[str], Effects]
 
     def __init__(self, scope: Scope, resource: str, driver: MysqlDriver) -> None:
         self.resource, self.driver = resource, driver
@@ -98,6 +104,15 @@ class Guard(Branch):
 
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Sends statements of the program."""
+        if not self.scope.helpers:
+            return self._run_admitted(send, text)
+        with run_blocking(admit_statement(self, get_borrower(self.scope), text, is_within_driver=True)):
+            return self._run_admitted(send, text)
+
+    def find_effects(self, text: str) -> Effects:
+        return self.scan_code(strip_text(text, bool(self.driver.is_mariadb())))
+
+    def _run_admitted(self, send: Callable[[], T], text: str) -> T:
         with self.call_mutex:
             for hook in list(self.statement_hooks.values()):
                 hook()

@@ -53,6 +53,11 @@ def split_text(text: str, is_mariadb: bool | None = None) -> list[str]:
     return list(filter(None, _scan_statements(text)))
 
 
+def strip_text(text: str, is_mariadb: bool) -> str:
+    """Returns a text without comments, and with empty literals."""
+    return ";".join(_scan_statements(_SKIPPED[is_mariadb].sub("/* ", text)))
+
+
 def _trim_prefix(statement: str) -> str:
     prefix = _PREFIX.match(statement)
     return statement[prefix.end() :] if prefix else statement

@@ -12,15 +12,18 @@ from typing import Any
 
 from .._branch.barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
 from .._branch.driver import ENDED, Status
+from .._branch.effects import Effects
 from .._branch.enlistment import Enlistment
 from .._branch.watchdog import watchdog
 from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate, warn_once
 from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from . import branch_sql as sql
+from .catalog import Catalog
 from .driver import PostgresDriver, PrepareResult, Row
-from .guard import Guard
+from .effects import scan_postgres
+from .guard import Guard, Send
 from .marker import Marker, describe_wrong_database
-from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening
+from .opening import LATE_LOCK, TOO_LATE, UNGUARDED, Lead, Opening, read_lead
 from .ordinary import UnguardedBranch
 from .quoting import fill
 from .statements import RESTORE_IDLE_LIMIT, SAVE_IDLE_LIMIT, History, Statements, encode_evidence
@@ -48,6 +51,25 @@ _EARLY_SNAPSHOT = (
     "above READ COMMITTED, a plain connection of psycopg2 may have taken its snapshot before its first query: "
     "connect with connection_factory=gavel.psycopg2.Connection"
 )
+
+
+async def run_before_call(driver: PostgresDriver, work: Send[None], *, may_continue: bool = False) -> None:
+    """Runs statements before a call of the program. In a failed transaction, that call is a rollback or fails.
+
+    A call that `may_continue` a stream or a COPY needs nothing on a busy connection. Before any other call, the
+    connection is busy with another thread, so the statements must wait or fail.
+    """
+    had_hidden_calls = driver.has_hidden_calls()
+    try:
+        async with driver.interpose():
+            status = driver.status()
+            if status is Status.OPEN or (status is Status.ACTIVE and not may_continue):
+                await work()
+    except Exception as error:
+        if sqlstate(error) != IN_FAILED_TRANSACTION:  # asyncpg does not show that a transaction has failed.
+            raise
+    if not had_hidden_calls:
+        driver.watch_hidden_calls()
 
 
 class PostgresBranch(Guard):
@@ -176,7 +198,36 @@ class PostgresBranch(Guard):
 
     async def publish(self, statement: str) -> None:
         send = partial(super().publish, statement)
-        await (self.settings.run_as_outer(send) if self.settings else send())
+        with await self.connection_mutex.acquire() if self.scope.helpers else contextlib.nullcontext():
+            await (self.settings.run_as_outer(send) if self.settings else send())
+
+    @property
+    def catalog(self) -> Catalog:
+        catalogs: dict[str, Catalog] = self.scope.committer.options.registry.catalogs
+        return catalogs.get(self.resource) or catalogs.setdefault(self.resource, Catalog())
+
+    def find_effects(self, text: str) -> Effects:
+        return self.cleanup.add_effects(self.catalog.add_effects(scan_postgres(text)))
+
+    def is_catalog_due(self) -> bool:
+        """Inner blocks in the task or thread of the outermost block send nothing more, while they are alone."""
+        if not self.catalog.is_due():
+            return False
+        helpers: Any = list(self.scope.helpers)
+        return any(helper.is_session or helper.flow != self.scope.flow for helper in helpers)
+
+    async def refresh_catalog(self, text: str) -> None:
+        if self.is_open and self.catalog.is_due() and self.can_query_before(read_lead(text)):
+            await self.interpose(partial(self.catalog.refresh, self.driver), may_continue=True)
+
+    def can_query_before(self, lead: Lead) -> bool:
+        """Reports whether a query before a text would leave the snapshot where it is."""
+        return self.opening is None or (lead.has_query and not (lead.locks or lead.sets_mode))
+
+    async def interpose(self, work: Send[None], *, may_continue: bool = False) -> None:
+        """Is `run_before_call`, unless the transaction has failed."""
+        if self.is_ending or not self.scope.has_failed():
+            await self.run_internal(partial(run_before_call, self.driver, work, may_continue=may_continue))
 
     async def has_only_read(self) -> bool:
         """Asks the server, because a query can write or lock rows."""

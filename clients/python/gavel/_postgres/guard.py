@@ -13,14 +13,18 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Protocol, TypeVar
 
+from .._branch.admission import admit_statement
 from .._branch.barrier import Barrier
 from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch
 from .._branch.driver import ENDED, Status, unjoined_checks
+from .._branch.helpers import get_borrower
 from .._errors import Error, log, sqlstate
 from .._scope import Scope, find_claim
 from .._tasks import run_in_thread
 from .branch_sql import STATE_STRAY_COMMIT
+from .cleanup import Cleanup
 from .driver import PostgresDriver
+from .effects import may_need_cleanup
 from .opening import Lead, Opening
 from .ordinary import INTERRUPTED, WRITE_TAG, UnguardedBranch, is_interruption, record_database_error
 
@@ -37,7 +41,7 @@ _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
 class Settings(Protocol):
     """What a branch needs of `LocalSettings`."""
 
-    async def run(self, send: Send[T], lead: Callable[[], Lead] | None, query: object) -> T: ...
+    async def run(self, send: Send[T], lead: Callable[[], Lead] | None) -> T: ...
 
     async def run_as_outer(self, send: Send[T]) -> T: ...
 
@@ -106,7 +110,7 @@ async def intercept(
         if is_work and kind is Kind.STATEMENT and connection in unjoined_checks:
             unjoined_checks[connection](connection)
         if fixture_settings and _uses_settings(kind, lead) and (settings := fixture_settings.get(id(connection))):
-            return await settings.run(send, lead, query)
+            return await settings.run(send, lead)
         return await send()
     return await guard.run(send, kind, lead, read_tag, query)
 
@@ -164,6 +168,7 @@ class Guard(Branch):
         self._running: list[int] = []
         self._started = 0
         self._cancel: Future[None] | None = None
+        self.cleanup = Cleanup(scope, resource, driver)
         super().__init__(scope, driver.key)
 
     @abc.abstractmethod
@@ -199,6 +204,20 @@ class Guard(Branch):
         query: object,
     ) -> T:
         """Makes a call of the program."""
+        needs_turns = self.scope.helpers and self.is_open and not self.connection_mutex.is_own()
+        if needs_turns and kind is Kind.STATEMENT and lead and (text := lead().text):
+            with await admit_statement(self, get_borrower(self.scope), text, is_within_driver=True):
+                return await self._run_admitted(send, kind, lead, read_tag, query)
+        return await self._run_admitted(send, kind, lead, read_tag, query)
+
+    async def _run_admitted(
+        self,
+        send: Send[T],
+        kind: Kind,
+        lead: Callable[[], Lead] | None,
+        read_tag: Callable[[T], str | None],
+        query: object,
+    ) -> T:
         with self._mutex:
             self._admit_call(kind)
             thread = self._count_start()
@@ -215,7 +234,9 @@ class Guard(Branch):
                 if (self.opening or self.is_nested or self.is_promoted) and lead and kind is not Kind.ROLLBACK:
                     send = partial(self._run_promoted_text if self.is_promoted else self._run_text, send, lead())
                 if self.settings and _uses_settings(kind, lead):
-                    send = partial(self.settings.run, send, lead, query)
+                    send = partial(self.settings.run, send, lead)
+                elif lead and kind is Kind.STATEMENT and (self.cleanup.clauses or may_need_cleanup(query, lead)):
+                    self.cleanup.admit(None, text := lead().text, self.find_effects(text))  # A session may follow.
                 if self.barrier:
                     with self.barrier.count_statement():
                         result = await send()

@@ -32,6 +32,10 @@ class WriteDetector:
 
     async def poll(self) -> bool:
         """Reports whether the branch may have written since the last call. An error makes the transaction fail."""
+        with await self._branch.connection_mutex.acquire():
+            return await self._poll_alone()
+
+    async def _poll_alone(self) -> bool:
         branch, driver, scope = self._branch, self._branch.driver, self._branch.scope
         if not scope.open or scope.has_failed() or driver.status() is not Status.OPEN:
             return True

@@ -12,6 +12,7 @@ import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
 from typing import Any
 from unittest import mock
 
@@ -19,7 +20,7 @@ import test_differential
 from banks import NAMES
 from driver.library import parse_mysql_url
 from shop import MODELS, OBSERVERS, Invoice, Order, Shop, clear_tables, read_rows
-from sqlalchemy import exc, func, insert, select, text
+from sqlalchemy import event, exc, func, insert, select, text
 
 import gavel.sqlalchemy
 import gavel.testing
@@ -75,6 +76,46 @@ class Sessions(Shop):
             for id in session.scalars(select(Order.id).execution_options(yield_per=1)):
                 session.execute(insert(Invoice).values(id=id))
         self.expect_rows(4, 4)
+
+    def test_concurrent_sessions_keep_their_locks(self) -> None:
+        def withdraw() -> None:
+            with self.Session.begin() as session:
+                order = session.get_one(Order, 1, with_for_update=True)
+                time.sleep(0.02)
+                order.code = (order.code or 0) - 10
+
+        self.connect(DRIVER)
+        OBSERVERS[0].execute("INSERT INTO session_order VALUES (1, 1000)")
+        with self.client.transaction(), ThreadPoolExecutor(3) as threads:
+            for job in [threads.submit(copy_context().run, withdraw) for _ in range(3)]:
+                job.result()
+        self.assertEqual(list(read_rows()[0]), [(1, 970)])
+
+    def test_open_session_never_gets_another_configuration(self) -> None:
+        def read_after(first_zone: str, second_zone: str) -> object:
+            with self.client.transaction(), self.open_at_first() as first, self.open_at_first() as second:
+                for session, zone in (first, first_zone), (second, second_zone):
+                    session.execute(text("SET time_zone = :zone"), {"zone": zone})
+                return first.scalar(text("SELECT @@time_zone"))
+
+        self.connect(DRIVER)
+        self.assertEqual(read_after("+01:00", "+01:00"), "+01:00")
+        self.assertRaisesRegex(gavel.Aborted, "of another open session", read_after, "+01:00", "+02:00")
+
+    def test_each_session_has_the_values_of_its_checkout(self) -> None:
+        def read(session: Any, name: str) -> object:
+            tenant.set(name)
+            return session.scalar(text("SELECT @tenant"))
+
+        self.connect(DRIVER)
+        tenant = ContextVar[str]("tenant")
+        event.listen(self.engines[0], "checkout", lambda c, *_: c.cursor().execute("SET @tenant = %s", [tenant.get()]))
+        with self.client.transaction(), self.open_at_first() as first, self.open_at_first() as second:
+            seen = [read(first, "north"), read(second, "south"), read(first, "west"), read(second, "west")]
+        self.assertEqual(seen, ["north", "south", "north", "south"])
+
+    def open_at_first(self) -> gavel.sqlalchemy.Session:
+        return gavel.sqlalchemy.Session(self.engines[0])
 
     def test_query_with_a_setting_is_no_write(self) -> None:
         if "MariaDB" not in OBSERVERS[0].execute("SELECT VERSION()").fetchone()[0]:

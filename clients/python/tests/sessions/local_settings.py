@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import Any
+from unittest import mock
 
 import asyncpg
 import psycopg
@@ -32,6 +33,7 @@ import gavel
 import gavel.sqlalchemy
 import gavel.testing
 from gavel._errors import sqlstate
+from gavel._postgres import catalog
 
 SEEDS = int(os.environ.get("SEEDS", "3"))
 DRIVERS = "psycopg", "psycopg2", "asyncpg", "psycopg_async"
@@ -393,12 +395,6 @@ class Sessions(Tenants):
             self.assertEqual(send(self.client.join("bank_a"), state), [(0, "serializable", "")])
             self.assertEqual(send(session, state), [(4, "serializable", "mine")])
 
-    def test_computed_name_causes_a_warning(self) -> None:
-        self.connect()
-        with self.client.transaction(), self.Session() as session, self.assertLogs("gavel", "WARNING") as logs:
-            session.execute(text("SELECT set_config('app.' || 'staff', 'on', true)"), bind_arguments={"mapper": Order})
-        self.assertIn("will outlive its inner transaction", logs.output[0])
-
     def test_message_belongs_to_the_block(self) -> None:
         self.connect()
         with self.assertRaises(KeyError), self.client.transaction() as tx, self.Session() as session:
@@ -411,15 +407,18 @@ class Sessions(Tenants):
     def test_sessions_without_local_settings_send_nothing_more(self) -> None:
         wire = self.enterContext(Wire(A))
         self.connect(first=wire.dsn)
+        self.enterContext(mock.patch.object(catalog, "MAX_AGE", 1e6))
+        with self.client.transaction(), self.Session() as session:  # It reads the catalog.
+            session.get(Order, 1)
         with self.client.transaction() as tx:
             outer = self.client.join("bank_a")
             wire.take_words()
             send(outer, NORTH)
             with self.Session() as session, session.begin():
                 session.execute(insert(Order).values(id=1))
-                send(session.connection({"mapper": Order}), "UPDATE note\nSET views = 0", "RESET lock_timeout")
+                send(session.connection({"mapper": Order}), "UPDATE note\nSET views = 0")
                 tx.join("bank_a", session.connection({"mapper": Order}))
-            self.assertEqual(wire.take_words(), "SET, INSERT, UPDATE, RESET")
+            self.assertEqual(wire.take_words(), "SET, INSERT, UPDATE")
 
 
 class TestModes(Tenants):

@@ -22,7 +22,7 @@ from ..._postgres.guard import Kind, intercept
 from ..._postgres.opening import Lead, list_executions, read_lead
 from ..._postgres.ordinary import UnguardedBranch
 from ..._scope import get_claim_by_id, list_entered
-from ..._tasks import pause, run_blocking
+from ..._tasks import pause, run_blocking, run_to_end
 from ..._threads import has_greenlets
 from ..compatibility import PrivateNames, is_called_by_program, require_version
 from .plans import PsycopgPlans
@@ -136,6 +136,25 @@ class PsycopgDriver(PostgresDriver):
         finally:
             if self.status() not in (Status.CLOSED, Status.ACTIVE):
                 connection.pgconn.enter_pipeline_mode()
+
+    @contextlib.asynccontextmanager
+    async def pause_call(self) -> AsyncIterator[None]:
+        """The library holds the connection's lock around each operation with a text."""
+        lock = self._connection.lock
+        lock.release()
+        try:
+            yield
+        finally:  # The library releases the lock after a cancellation too.
+            await run_to_end(lock.acquire(), lambda: None) if self.asynchronous else lock.acquire()
+
+    @contextlib.asynccontextmanager
+    async def exclude_calls(self) -> AsyncIterator[None]:
+        lock = self._connection.lock
+        await lock.acquire() if self.asynchronous else lock.acquire()
+        try:
+            yield
+        finally:
+            lock.release()
 
     async def execute(self, statements: Sequence[str]) -> str:
         return str(((await self._send_query(statements))[-1].command_status or b"").decode())

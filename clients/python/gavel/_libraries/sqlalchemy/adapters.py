@@ -29,8 +29,10 @@ from ..compatibility import require_version
 from ..find_driver import MYSQL, find_driver, is_instance, is_sqlalchemy, unwrap
 from ..mysql import patch_mysql_drivers
 from . import private_names
+from .listeners import Users
 from .patches import discard_at_close, replace_method, screen_methods
 from .pools import admit_session, run_from_library
+from .statements import watch_dialect
 from .views import get_original
 
 T = TypeVar("T")
@@ -203,9 +205,14 @@ class ConnectionAdapter(BaseAdapter):
         elif not connection.in_transaction():
             self.defer_listeners(connection, "begin")
             connection.begin()
+            if hasattr(connection, "_gavel_lacks_outer"):  # The session sends the event, on its own view.
+                self._deferred_events.clear()
         else:
             self._join_outer_block(connection)
-        return self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
+        branch = self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
+        if not (self._is_enclosed or hasattr(connection, "_gavel_lacks_outer")):
+            connection._gavel_users.add(connection, connection.engine, has_checked_out=True)
+        return branch
 
     def _get_transaction(self) -> Any:
         return self._savepoint if self._is_enclosed else self._target.get_transaction()
@@ -431,6 +438,8 @@ class _Link:
         self.branch = create_branch(scope, resource, driver)
         self.branch.check_returned = lambda: connection.closed
         self._announcing = False
+        connection._gavel_branch, connection._gavel_users = self.branch, Users()
+        watch_dialect(connection.dialect)
         event.listen(connection, "commit", self._on_commit)
         event.listen(connection, "rollback", self._on_rollback)
 
@@ -443,6 +452,7 @@ class _Link:
             self._announcing = False
 
     def release(self) -> None:
+        self.connection._gavel_branch = self.connection._gavel_users = None
         event.remove(self.connection, "commit", self._on_commit)
         event.remove(self.connection, "rollback", self._on_rollback)
         if self.connection.closed or self.connection.invalidated:

@@ -5,10 +5,23 @@ from __future__ import annotations
 import contextlib
 import weakref
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from ..._branch.branch import STRAY_COMMIT
 from ..._scope import find_claim
+
+_ignores_ends = ContextVar("gavel_ignores_ends", default=False)
+
+
+@contextlib.contextmanager
+def ignore_ends() -> Iterator[None]:
+    """Returns a block in which commit() and rollback() of a screened object do nothing."""
+    token = _ignores_ends.set(True)
+    try:
+        yield
+    finally:
+        _ignores_ends.reset(token)
 
 
 @contextlib.contextmanager
@@ -42,6 +55,8 @@ def _screen_method(target: Any, name: str) -> None:
     get_target, replaced = weakref.ref(target), vars(target).get(name)
 
     def call(*args: Any, **kwargs: Any) -> Any:
+        if name in ("commit", "rollback") and _ignores_ends.get():
+            return None
         owner = get_target()
         claim = find_claim(owner)
         if claim is not None and name != "rollback":

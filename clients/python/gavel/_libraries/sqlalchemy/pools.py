@@ -23,6 +23,16 @@ def run_from_library(coroutine: Coroutine[Any, Any, T], asynchronous: bool) -> T
     return util.await_only(coroutine) if asynchronous else run_blocking(coroutine)
 
 
+@contextlib.contextmanager
+def enter_from_library(block: contextlib.AbstractAsyncContextManager[None], asynchronous: bool) -> Iterator[None]:
+    """Is `run_from_library` for a block that does not depend on the error of its body."""
+    run_from_library(block.__aenter__(), asynchronous)
+    try:
+        yield
+    finally:
+        run_from_library(block.__aexit__(None, None, None), asynchronous)
+
+
 def get_pool_limit(engine: Any) -> PoolLimit:
     pool = engine.pool
     if not isinstance(pool, QueuePool):

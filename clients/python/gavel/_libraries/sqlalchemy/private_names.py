@@ -27,6 +27,8 @@ SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
 ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
 POOL_PROXY = PrivateNames("SQLAlchemy", "_counter")
+POOL_RECORD = PrivateNames("SQLAlchemy", "_connection_record")
+OPEN_CONNECTION = PrivateNames("SQLAlchemy", "_execution_options")
 QUEUE_POOL = PrivateNames("SQLAlchemy", "_max_overflow")
 ADAPTED_ASYNCPG = PrivateNames("SQLAlchemy", "_handle_exception")
 

@@ -11,24 +11,25 @@ import functools
 import sys
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 import sqlalchemy
 from sqlalchemy import event, orm
 from sqlalchemy.engine import Connection
 
+from ..._branch.helpers import Helper
 from ..._core.commit import Committer
 from ..._core.implicit import ImplicitCommitter
 from ..._core.lock import held_locks
 from ..._core.ordinary import can_be_ordinary, was_delegate
 from ..._core.source import Registry
-from ..._errors import Refused
+from ..._errors import Aborted, Refused
 from ..._scope import Scope, current_scope, list_entered
 from ..branches import LocalSettings, Sender, find_settings
 from ..compatibility import require_version
 from . import adapters, private_names
 from .pools import run_from_library
-from .session_binds import begin_implicit, find_engine_source, join_bind, list_candidates
+from .session_binds import BindSource, begin_implicit, find_engine_source, join_bind, list_candidates, refuse_other_bind
 from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
 from .session_ordinary import OrdinarySession
 from .session_writes import StatementWatch
@@ -98,6 +99,13 @@ class Session(orm.Session):
             self._gavel_watch = outer
 
 
+class _View(NamedTuple):
+    connection: Connection
+    sender: Sender | None
+    #: The execution options that the session has asked for.
+    options: Mapping[str, Any]
+
+
 class _SharedTransaction:
     """Takes the place of the library's transaction at each connection that has joined."""
 
@@ -110,7 +118,11 @@ class _SharedTransaction:
     #: The connections that the library would commit separately.
     unjoined: frozenset[Connection] = frozenset()
     #: The transaction's view of each connection that it shares with other transactions.
-    views: Mapping[Connection, tuple[Connection, Sender]] = MappingProxyType({})
+    views: Mapping[Connection, _View] = MappingProxyType({})
+    #: It is set within a block, by the first statement.
+    helper: Helper | None = None
+    #: The session-wide settings of the transaction outlive it.
+    is_committed = False
 
     def __del__(self) -> None:
         # The pool takes back the connections of a dropped session, but a branch keeps its connection alive.
@@ -157,27 +169,77 @@ class _SharedTransaction:
             )
             raise self.committer.scope.refuse(why) if self.committer else Refused(why, reason="NOT_JOINED")
 
-    def join(self, session: Any, source: EngineSource, bind: Any, options: dict[str, Any]) -> Connection:
+    def join(self, session: Any, source: EngineSource, lender: BindSource) -> Connection:
         if self.ordinary:
             self.ordinary.adopt_from_library()
         if committer := self.committer:
-            return join_bind(committer, source, bind, options)
+            return join_bind(committer, lender)
         self.implicit = begin_implicit(source, list_candidates(source, session), session._gavel_timeout)
         try:
-            return join_bind(self.implicit, source, bind, options)
+            return join_bind(self.implicit, lender)
         except BaseException:  # No work is lost, so the session may try to connect again.
             self.end(commits=False)
             self.implicit = None
             raise
 
-    def get_view(self, connection: Connection, settings: LocalSettings | None) -> Connection:
-        """Returns the connection on which the transaction has its own local settings."""
-        if settings is None:
-            return connection
+    def get_view(self, connection: Connection, settings: LocalSettings | None, options: dict[str, Any]) -> Connection:
+        """Returns the connection on which the transaction has its own settings and execution options."""
         if connection not in self.views:
-            sender = settings.begin_inner()
-            self.views = {**self.views, connection: (create_view(connection, sender), sender)}
-        return self.views[connection][0]
+            sender = settings.begin_inner() if settings else None
+            view = _View(create_view(connection, sender, self.helper, options), sender, options)
+            self.views = {**self.views, connection: view}
+        return self.views[connection].connection
+
+    def share(self, connection: Any, lender: BindSource, bind: Any, options: dict[str, Any]) -> Connection:
+        """Returns the transaction's view of a block's connection. The first call runs the listeners for its begin."""
+        assert self.block
+        if known := self.views.get(connection):
+            if known.options != options:
+                raise refuse_other_bind(self.block.scope, lender.resource)
+            return known.connection
+        self.helper = self.helper or Helper(self.block.scope, is_session=True)
+        view: Any = self.get_view(connection, find_settings(adapters.find_branch(connection)), options)
+        self.block.views.append(view)
+        if isinstance(bind, Connection):
+            return cast(Connection, view)
+        try:
+            view._execution_options = sqlalchemy.util.immutabledict(lender.lent_options)
+            connection._gavel_users.add(view, bind, has_checked_out=lender.has_lent)
+            bind.dispatch.begin(view)
+        except BaseException:  # The session may try to connect again.
+            self.views = {key: other for key, other in self.views.items() if other.connection is not view}
+            if view._gavel_sender:
+                view._gavel_sender.end(committed=False)
+            raise
+        return cast(Connection, view)
+
+    def count_other_locks(self) -> dict[Helper, int]:
+        """Returns the `lock_count` of each other open session of the block that has one."""
+        helpers: list[Any] = list(self.block.scope.helpers) if self.block else []
+        others = (helper for helper in helpers if helper.is_session and helper is not self.helper)
+        return {helper: helper.lock_count for helper in others if helper.lock_count}
+
+    def clean_up(self) -> None:
+        """Ends what the transaction's end would end at each database. An error makes the block fail."""
+        scope = self.scope
+        for _, sender, _ in self.views.values():
+            if sender and scope and scope.open and not scope.has_failed():
+                try:
+                    run_from_library(sender.settings.clean_up(sender), scope.asynchronous)
+                except Exception as error:
+                    failure = scope.fail(f"a session could not end its transaction: {error}", cause=error)
+                    if isinstance(failure, Aborted):
+                        raise scope.owner.add_native_class(failure) from error
+                    raise failure from error
+
+    def release_views(self) -> None:
+        try:
+            for _, sender, _ in self.views.values():
+                if sender:
+                    sender.end(committed=self.is_committed)
+        finally:
+            if self.helper:
+                self.helper.end()
 
     def commit(self) -> None:
         own = self.own or self.ordinary
@@ -201,6 +263,7 @@ class _Transaction(orm.SessionTransaction):
     shared: _SharedTransaction
     #: Within a block: the state of `BlockSession` at the begin of a savepoint.
     had_written, other_writes = False, 0
+    other_locks: Mapping[Helper, int] = MappingProxyType({})
 
     def _connection_for_bind(self, bind: Any, execution_options: Any) -> Connection:
         if not self.is_active:  # The library raises its own error.
@@ -253,25 +316,30 @@ class _Transaction(orm.SessionTransaction):
         is_view = key is not bind  # The session is bound to the transaction of another session.
         fixture = None
         source = find_engine_source(bind, shared.get_registry())
-        options = _merge_options(bind, session, given)
-        if source and source.pinned and not isinstance(bind, Connection):  # A rollback fixture has one connection.
+        options = _merge_options(key, session, given)
+        is_pinned = bool(source and source.pinned) and not isinstance(bind, Connection)
+        if source and is_pinned:  # A rollback fixture has one connection.
             bind = getattr(source.pinned, "sync_connection", source.pinned)
             options.pop("isolation_level", None)
             session.join_transaction_mode, given = "create_savepoint", None
-            bind.execution_options(**options)
             fixture = source.pinned_settings
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not shared.block
         if not source or is_borrowed or options.get("isolation_level") == "AUTOCOMMIT":
-            connection = super()._connection_for_bind(key if is_view else shared.get_view(bind, fixture), given)
+            connection = super()._connection_for_bind(
+                shared.get_view(bind, fixture, options) if is_pinned else key, given
+            )
             is_autocommit = adapters.is_autocommit(connection.connection)
             if not is_autocommit and (not is_borrowed or session.join_transaction_mode == "control_fully"):
                 shared.unjoined |= {connection}
             return connection
-        connection = shared.join(session, source, bind, options)
+        lender = BindSource(source, bind, options, is_shared=shared.block is not None)
+        connection = shared.join(session, source, lender)
         if is_view:
+            if options != key.get_execution_options():
+                raise refuse_other_bind(cast(Scope, shared.scope), source.resource)
             connection = key
         elif shared.block:
-            connection = shared.get_view(connection, find_settings(adapters.find_branch(connection)))
+            connection = shared.share(connection, lender, bind, options)
         is_new = connection not in self._connections
         entry: Any = (connection, shared, True, False)  # The library commits `shared`, and closes no connection.
         self._connections.update(dict.fromkeys((key, connection, connection.engine), entry))
@@ -285,10 +353,13 @@ class _Transaction(orm.SessionTransaction):
             shared.check()
             if shared.block:
                 self._prepare_impl()
+                shared.clean_up()
+                shared.is_committed = True
                 shared.block.record_commit(list(self._new), list(self._dirty), list(self._deleted))
                 self._remove_snapshot()
                 self.close()
                 return
+            shared.is_committed = True  # In a rollback fixture, a failed commit returns to its savepoint.
         try:
             super().commit(*args, **kwargs)
         except BaseException:
@@ -323,17 +394,19 @@ class _Transaction(orm.SessionTransaction):
             if self.session.get_transaction() is self:
                 self._end_shared(invalidate)
         finally:
-            super().close(invalidate)
-        if self.shared.views and not self.parent:
-            for _, sender in self.shared.views.values():
-                sender.end()
+            try:
+                super().close(invalidate)
+            finally:
+                if (self.shared.views or self.shared.helper) and not self.parent:
+                    self.shared.release_views()
 
     def _record_undo(self) -> None:
         """Must come before the rollback to this savepoint."""
         if block := self.shared.block:
             block.finish_checks()
             block.has_written = self.had_written
-            if self._connections and block.count_other_writes() != self.other_writes:
+            has_new_locks = not self.shared.count_other_locks().items() <= self.other_locks.items()
+            if self._connections and (block.count_other_writes() != self.other_writes or has_new_locks):
                 block.scope.fail(SHARED_SAVEPOINT, reason="ROLLED_BACK_BY_CLIENT")
 
     def _end_shared(self, invalidate: bool) -> None:
@@ -349,6 +422,7 @@ class _Transaction(orm.SessionTransaction):
                     entry[0].invalidate()
         if shared.block:
             shared.block.record_end()
+            shared.clean_up()
         shared.end(commits=False)
 
     def _forget_savepoints_if_failed(self) -> None:
@@ -387,5 +461,6 @@ def _adopt_transaction(session: Session, transaction: Any) -> None:
         if transaction.nested:
             block.finish_checks()
             transaction.had_written, transaction.other_writes = block.has_written, block.count_other_writes()
+            transaction.other_locks = transaction.shared.count_other_locks()
         else:  # It is a flush or a bulk operation.
             block.record_write()

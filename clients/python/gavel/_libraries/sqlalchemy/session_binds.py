@@ -14,9 +14,13 @@ from ..._core.pool_gate import PoolLimit
 from ..._core.source import Registry, Source, session_sources
 from ..._errors import Aborted
 from ..._scope import Scope, detached, find_claim
+from . import private_names
 from .adapters import list_binds
 from .pools import get_pool_limit, run_from_library
 from .sources import EngineSource
+
+# These execution options belong to the database's transaction.
+_MODES = ("isolation_level", "postgresql_readonly", "postgresql_deferrable")
 
 
 def find_engine_source(bind: Any, registry: Registry | None) -> EngineSource | None:
@@ -58,36 +62,53 @@ def begin_implicit(source: EngineSource, candidates: list[str], timeout: float) 
     return committer
 
 
-def join_bind(committer: Committer, source: EngineSource, bind: Any, options: Mapping[str, Any]) -> Connection:
-    """Returns the transaction's only connection to the resource. `options` are its execution options."""
-    lender = BindSource(source, bind, options)
+def join_bind(committer: Committer, lender: BindSource) -> Connection:
+    """Returns the transaction's only connection to the resource."""
     try:
-        handle = run_from_library(committer.join_registered(source.resource, lender), source.asynchronous)
+        handle = run_from_library(committer.join_registered(lender.resource, lender), lender.asynchronous)
     except Aborted as error:
         raise committer.add_native_class(error) from error.__cause__
     connection = getattr(handle, "sync_connection", handle)
-    # An option such as schema_translate_map decides which rows a statement changes.
-    if not isinstance(connection, Connection) or (not lender.has_lent and _differs(connection, bind, options)):
-        raise committer.scope.refuse(
-            f"{source.resource} has already joined through another session class, connection or execution options: "
-            "use one engine for each database, and give differing options to the statements"
-        )
+    if not isinstance(connection, Connection) or not (lender.has_lent or lender.can_use(connection)):
+        raise refuse_other_bind(committer.scope, lender.resource)
     return connection
 
 
-def _differs(connection: Connection, bind: Any, options: Mapping[str, Any]) -> bool:
-    is_other = isinstance(bind, Connection) and bind is not connection
-    return is_other or connection.get_execution_options() != options
+def refuse_other_bind(scope: Scope, resource: str) -> Exception:
+    return scope.refuse(
+        f"{resource} has already joined through another session class, connection or execution options: use one "
+        "engine for each database, and give differing options to the statements"
+    )
+
+
+def _select_modes(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: options[name] for name in _MODES if name in options}
 
 
 class BindSource(Source):
     """Lends a connection of the session's own bind, which may be a variant of the registered engine."""
 
-    def __init__(self, registered: EngineSource, bind: Any, options: Mapping[str, Any]) -> None:
+    def __init__(
+        self, registered: EngineSource, bind: Any, options: Mapping[str, Any], *, is_shared: bool = False
+    ) -> None:
+        """`options` are the session's execution options. The session of a shared connection has them on its view."""
         self.resource, self.asynchronous = registered.resource, registered.asynchronous
         self.factory = registered  # The mutex of the join is shared with `Client.join`.
         self.has_lent = False
-        self._bind, self._options = bind, options
+        self._bind, self._options, self._is_shared = bind, options, is_shared
+        #: The options of a shared connection after the listeners for "engine_connect".
+        self.lent_options = options
+
+    def can_use(self, connection: Connection) -> bool:
+        """Reports whether the session can work on a connection that has joined before."""
+        if isinstance(self._bind, Connection) and self._bind is not connection:
+            return False
+        # An option such as schema_translate_map decides which rows a statement changes.
+        found = connection.get_execution_options()
+        if not self._is_shared:
+            return found == self._options
+        # A rollback fixture ignores the isolation level.
+        return bool(self.factory.pinned) or _select_modes(found) == _select_modes(self._options)
 
     def get_limit(self) -> PoolLimit | None:
         return None if isinstance(self._bind, Connection) else get_pool_limit(self._bind)
@@ -100,8 +121,20 @@ class BindSource(Source):
     async def acquire(self, timeout: float) -> Any:
         self.has_lent = True
         if not self.asynchronous:
+            return self._connect()
+        return self.wrap_connection(await util.greenlet_spawn(self._connect))
+
+    def _connect(self) -> Any:
+        if not self._is_shared:
             return connect_bind(self._bind, self._options)
-        return self.wrap_connection(await util.greenlet_spawn(connect_bind, self._bind, self._options))
+        if isinstance(self._bind, Connection):
+            return connect_bind(self._bind, _select_modes(self._options))
+        connection = connect_bind(self._bind, self._options)
+        private_names.OPEN_CONNECTION.require_once(connection)
+        self.lent_options, connection._gavel_lacks_outer = connection.get_execution_options(), True
+        outer = {**self.factory._engine.get_execution_options(), **_select_modes(self.lent_options)}
+        connection._execution_options = util.immutabledict(outer)
+        return connection
 
     def wrap_connection(self, connection: Connection) -> Any:
         if not self.asynchronous:

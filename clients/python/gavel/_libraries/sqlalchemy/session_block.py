@@ -33,6 +33,8 @@ class BlockSession(Adapter):
         self.awaits_outcome = False
         #: For each connection: the postponed check of the session's latest queries. See `finish_checks`.
         self.open_checks: dict[object, WriteDetector] = {}
+        #: The views of the session's transactions. Each may be a weak key that a listener needs at the block's commit.
+        self.views: list[object] = []
         self._writes = 0
         self._claim: Claim | None = None
         # The objects that earlier commits have inserted, with the attributes that those commits have expired.

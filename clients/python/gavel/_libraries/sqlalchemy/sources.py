@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 import sqlalchemy
-from sqlalchemy import event
+from sqlalchemy import event, util
 from sqlalchemy.orm import Session
 from sqlalchemy.orm.state import InstanceState
 
@@ -89,6 +89,21 @@ class EngineSource(Source):
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._await_result(self._engine.connect())
+
+    async def before_return(self, handle: Any) -> None:
+        """The program is a new user of a connection that a session has taken."""
+        connection = getattr(handle, "sync_connection", handle)
+        if getattr(connection, "_gavel_lacks_outer", False):
+            connection._gavel_lacks_outer = False
+            if self.asynchronous:
+                await util.greenlet_spawn(self._begin_outer, connection)
+            else:
+                self._begin_outer(connection)
+
+    def _begin_outer(self, connection: Any) -> None:
+        engine = getattr(self._engine, "sync_engine", self._engine)
+        connection._gavel_users.add(connection, engine, has_checked_out=False)
+        engine.dispatch.begin(connection)
 
     async def release(self, handle: Any) -> None:
         if handle is not self.pinned:

@@ -1,22 +1,29 @@
 """Shows which transaction sends a statement on a connection that several sessions share.
 
 Each session's transaction gets a *view*: a second Connection object with the same `__dict__`. The program can keep the
-result of `session.connection()` and the result of `join`, and their statements have separate local settings.
+result of `session.connection()` and the result of `join`, and their statements have separate settings, turns and
+execution options.
 
 Some events get the view, and others the connection. Listeners match them in dictionaries, so the two are equal.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
+from sqlalchemy import util
 from sqlalchemy.engine import Connection, CursorResult
 
+from ..._branch.helpers import Helper, set_borrower
+from ..._branch.mutex import ConnectionMutex
 from ..branches import Sender
 from ..compatibility import is_called_by_program
+from . import private_names
+from .pools import enter_from_library, run_from_library
 
 # Each statement reads `connection` several times from this module of the library.
 _ENGINE_GLOBALS = vars(sys.modules[Connection.__module__])
@@ -24,16 +31,25 @@ _ENGINE_GLOBALS = vars(sys.modules[Connection.__module__])
 _Wrapper = Callable[[Callable[..., Any]], Callable[..., Any]]
 
 
-def create_view(connection: Any, sender: Sender) -> Any:
-    """Returns a connection whose statements belong to an inner transaction."""
-    set_outer(connection, sender.settings.outer)
+def create_view(connection: Any, sender: Sender | None, helper: Helper | None, options: Mapping[str, Any]) -> Any:
+    """Returns a connection whose statements belong to an inner transaction. Only PostgreSQL has a `sender`."""
+    private_names.OPEN_CONNECTION.require_once(connection)
+    set_outer(connection, sender.settings.outer if sender else None)
     view: Any = object.__new__(_derive_view_class(connection.__class__))
     view.__dict__, view._gavel_sender, view._gavel_original = vars(connection), sender, connection
-    sender.settings.kept.append(view)  # It may be a weak key that a listener needs at the block's commit.
+    view._gavel_helper, view._execution_options = helper, util.immutabledict(options)
     return view
 
 
-def set_outer(connection: Any, outer: Sender) -> None:
+def hold_connection(connection: Any) -> contextlib.AbstractContextManager[None]:
+    """Returns a block in which no other task or thread uses a joined connection."""
+    if (branch := getattr(connection, "_gavel_branch", None)) is None:
+        return contextlib.nullcontext()
+    mutex: ConnectionMutex = run_from_library(branch.connection_mutex.acquire(), branch.scope.asynchronous)
+    return mutex
+
+
+def set_outer(connection: Any, outer: Sender | None) -> None:
     if not hasattr(connection, "_gavel_sender"):
         connection.__class__ = _derive_sending_class(connection.__class__)
     connection._gavel_sender = outer
@@ -46,10 +62,25 @@ def get_original(bind: Any) -> Any:
 
 def is_stream(result: object) -> bool:
     """Reports whether the server runs the query while the program fetches its rows."""
-    if not isinstance(result, CursorResult) or result.cursor is None:
-        return False
-    streams_by_default = getattr(result.dialect, "server_side_cursors", False)
-    return bool(result.context.execution_options.get("stream_results", streams_by_default))
+    return isinstance(result, CursorResult) and result.cursor is not None and _wants_stream(result.context)
+
+
+def _wants_stream(context: Any) -> bool:
+    streams_by_default = getattr(context.dialect, "server_side_cursors", False)
+    return bool(context.execution_options.get("stream_results", streams_by_default))
+
+
+def identify_first_fetch(context: Any, cursor: object) -> None:
+    """Must follow the execution of a statement. The library fetches a stream's first row before it has a result."""
+    sender = getattr(context.root_connection, "_gavel_sender", None)
+    if sender and _wants_stream(context) and context.cursor is cursor:
+        _identify_fetches(context, context, sender)
+
+
+def _identify_fetches(stream: Any, context: Any, sender: Sender) -> None:
+    if not isinstance(stream.cursor, _WatchedCursor):
+        query = context.root_connection, context.statement, context.parameters
+        wrap_fetches(stream, lambda fetch: functools.partial(_fetch_rows, query, sender, fetch))
 
 
 def wrap_fetches(stream: Any, wrap: _Wrapper) -> None:
@@ -67,19 +98,22 @@ class _WatchedCursor:
         return self._wrap(member) if name.startswith("fetch") else member
 
 
-def _fetch_rows(sender: Sender, fetch: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    sender.settings.prepare_hidden_calls(sender)
-    return sender.call(fetch, *args, **kwargs)
+def _fetch_rows(query: Any, sender: Sender, fetch: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    connection, text, executions = query
+    block = sender.settings.fetch(sender, text, executions)
+    with hold_connection(connection), enter_from_library(block, connection.dialect.is_async):
+        return sender.call(fetch, *args, **kwargs)
 
 
 @functools.cache
 def _derive_sending_class(base: Any) -> Any:
     def identify_sender(name: str) -> Callable[..., Any]:
         def method(connection: Any, *args: Any, **kwargs: Any) -> Any:
-            sender = connection._gavel_sender
+            if (sender := connection._gavel_sender) is None:
+                return getattr(base, name)(connection, *args, **kwargs)
             result = sender.call(getattr(base, name), connection, *args, **kwargs)
             if is_stream(result):
-                wrap_fetches(result, lambda fetch: functools.partial(_fetch_rows, sender, fetch))
+                _identify_fetches(result, result.context, sender)
             return result
 
         return method
@@ -87,7 +121,9 @@ def _derive_sending_class(base: Any) -> Any:
     def get_pooled(connection: Any) -> Any:
         caller = sys._getframe().f_back
         if not (caller and caller.f_globals is _ENGINE_GLOBALS) and is_called_by_program(caller):
-            connection._gavel_sender.lend_driver()
+            set_borrower(getattr(connection, "_gavel_helper", None))
+            if connection._gavel_sender:
+                connection._gavel_sender.lend_driver()
         return base.connection.fget(connection)
 
     methods = {name: identify_sender(name) for name in ("execute", "exec_driver_sql", "scalar")}
@@ -103,5 +139,5 @@ def _derive_view_class(base: Any) -> Any:
         )
 
     members = {"__eq__": is_equal, "__hash__": lambda view: hash(view._gavel_original)}
-    slots = "_gavel_sender", "_gavel_original"
+    slots = "_gavel_sender", "_gavel_original", "_gavel_helper", "_execution_options"
     return type(base.__name__, (base,), {"__module__": base.__module__, "__slots__": slots, **members})
