@@ -132,8 +132,8 @@ func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
 		more, languages.JavaLibraries(t, root, profile))...)
 }
 
-// junitPassed and junitFailed match the end of a test's line. A slow test has its duration there.
-const junitPassed, junitFailed = `\(\)(?: \d+ ms)? \[OK]`, `\(\)(?: \d+ ms)? \[X]`
+// junitFailed matches the end of a failed test's line. A slow test has its duration there.
+const junitFailed = `\(\)(?: \d+ ms)? \[X]`
 
 func logJUnitCount(t *testing.T, out string) {
 	t.Helper()

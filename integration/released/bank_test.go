@@ -17,6 +17,8 @@ import (
 type bank struct {
 	name     string
 	identity txn.Identity
+	// isAccepted means that an operator accepts this identity in place of the identity in the log.
+	isAccepted bool
 
 	mu sync.Mutex
 	// standing is where branches stand, and votes what the marker of a transaction holds.

@@ -280,7 +280,8 @@ func openCoordinator(
 ) (*coordinator.Coordinator, error) {
 	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
 	for _, b := range banks {
-		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: b.name, Manager: b})
+		cfg.Resources = append(cfg.Resources,
+			coordinator.Resource{Name: b.name, Manager: b, AcceptIdentity: b.isAccepted})
 	}
 	return coordinator.Open(t.Context(), cfg)
 }

@@ -135,12 +135,8 @@ func (p promise) check(t *testing.T) {
 	for _, file := range found {
 		release := filepath.Base(filepath.Dir(file))
 		t.Run(release, func(t *testing.T) {
-			breaks, unused := excuse(exceptions(), release, p.file, p.unplanted(t, load(t, file)))
-			for _, what := range breaks {
+			for _, what := range p.unplanted(t, load(t, file)) {
 				t.Errorf("%s: released by %s, and broken now: %s", kind, release, what)
-			}
-			if len(unused) > 0 && *write == "" && !t.Failed() {
-				t.Errorf("the exceptions %q excuse nothing: remove them", unused)
 			}
 			if isReplaced && release != *write && !t.Failed() {
 				must(t, os.Remove(file))

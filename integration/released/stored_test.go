@@ -80,6 +80,17 @@ func hexText(files map[string][]byte) string {
 	return b.String()
 }
 
+// files are the parts of a text, each of which follows a line with its name.
+func files(text string) map[string]string {
+	all := map[string]string{}
+	for part := range strings.SplitSeq("\n"+text, "\n-- ") {
+		if name, body, ok := strings.Cut(part, " --\n"); ok {
+			all[name] = body + "\n"
+		}
+	}
+	return all
+}
+
 // fromHex reads what hexText has written.
 func fromHex(t *testing.T, text string) map[string][]byte {
 	t.Helper()

@@ -12,19 +12,14 @@ import (
 // TestSurfaceStays: scripts, settings files and dashboards go on working. Each line of the text is
 // a thing and its nature.
 func TestSurfaceStays(t *testing.T) {
-	now := surface(t)
-	p := listing("surface.txt", now,
+	listing("surface.txt", surface(t),
 		plant("flag gavel log verify --gone = bool", "flag gavel log verify --gone is gone"),
 		plant("setting grace = int", "setting grace was int, is time.Duration"),
 		plant("json log fault.gone = string", "json log fault.gone is gone"),
 		plant("json health Topic.dead = bool", "Topic.dead was bool, is int"),
 		plant("metric gavel_messages_dead = counter", "was counter, is gauge {resource topic}"),
 		plant("metric gavel_log_room = gauge {resource}", "was gauge {resource}, is gauge {}"),
-	)
-	p.breaks = func(_ *testing.T, old string) []string {
-		return missing(applyRenames(old, renamedTypes()), now)
-	}
-	p.check(t)
+	).check(t)
 }
 
 // plant adds a line at the beginning.

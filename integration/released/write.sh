@@ -7,9 +7,10 @@
 #
 # The release's own code writes the record, in a temporary clone that gets this package and its
 # tools. So this package can use only test utilities that the release has. If the release is
-# compatible with the previous record of the APIs, the new record replaces it.
+# compatible with the previous record of commands, settings, routes and protos, the new record
+# replaces it. The stored data of all releases stays.
 #
-# Remove the exceptions for the replaced files, review testdata, and commit it.
+# Review testdata, and commit it.
 set -euo pipefail
 [[ $# -eq 1 ]] || { echo "usage: write.sh VERSION" >&2; exit 2; }
 version=$1
@@ -30,7 +31,8 @@ done
 mkdir "$clone/build"
 ln -s "$PWD"/build/{_tools,_clients} "$clone/build/"
 
+# The skipped tests record nothing, because they take their files from git.
 (cd "$clone" && go test -tags integration -vet=off -count=1 -timeout 30m ./integration/released \
-  -write "$version")
+  -skip '^(TestReleased|TestStoredDevData$)' -write "$version")
 rm -rf integration/released/testdata
 cp -r "$clone/integration/released/testdata" integration/released/

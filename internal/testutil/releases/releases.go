@@ -1,13 +1,12 @@
 // Package releases lists gavel's releases, and reads their source from git.
 //
 // A shallow clone lacks their commits, so tests of the quick tier must not call [Release.Extract],
-// [Release.List] or [Release.Build].
+// [Release.Build] or [Release.BuildTests].
 package releases
 
 import (
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -27,10 +26,12 @@ func All() []Release {
 		{"0.5.0", "ce5929a0"},
 		{"0.6.0", "67854468"},
 		{"0.7.0", "2c82ce5f"},
+		{"0.8.0", "e81e9818"},
 	}
 }
 
-// Previous returns the newest release, from which users upgrade to this tree.
+// Previous returns the newest release, from which users upgrade to this tree. Only its programs
+// must keep working. The stored data of all releases must open.
 func Previous() Release {
 	all := All()
 	return all[len(all)-1]
@@ -58,34 +59,33 @@ func (r Release) Extract(t testing.TB, paths ...string) string {
 	return tree
 }
 
-// List returns the content hash of each file at or below the paths, by the file's path. It ignores
-// paths that the release lacks.
-func (r Release) List(t testing.TB, paths ...string) map[string]string {
-	t.Helper()
-	hashes := map[string]string{}
-	listing := runGit(t, append([]string{"ls-tree", "-r", r.Commit}, paths...)...)
-	for line := range strings.Lines(listing) {
-		// A line reads "MODE TYPE HASH\tPATH".
-		object, path, _ := strings.Cut(strings.TrimSpace(line), "\t")
-		hashes[path] = strings.Fields(object)[2]
-	}
-	return hashes
-}
-
 // Build compiles a main package of the release, such as ./cmd/gavel, and returns the binary's path.
 func (r Release) Build(t testing.TB, pkg string) string {
 	t.Helper()
+	return r.compile(t, pkg, "build")
+}
+
+// BuildTests compiles the tests of all tiers in a package of the release, and returns the binary's
+// path.
+func (r Release) BuildTests(t testing.TB, pkg string) string {
+	t.Helper()
+	return r.compile(t, pkg, "test", "-c", "-vet=off", "-tags=soak")
+}
+
+func (r Release) compile(t testing.TB, pkg string, command ...string) string {
+	t.Helper()
 	binary := filepath.Join(t.TempDir(), filepath.Base(pkg))
 	// With -trimpath, the build cache does not depend on the temporary directory.
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-C", r.Extract(t), "-trimpath",
-		"-buildvcs=false", "-ldflags=-s -w", "-o", binary, pkg)
+	cmd := exec.CommandContext(t.Context(), "go",
+		append(command, "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, pkg)...)
+	cmd.Dir = r.Extract(t)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s of release %s: %v\n%s", pkg, r.Version, err, out)
 	}
 	return binary
 }
 
-func runGit(t testing.TB, args ...string) string {
+func runGit(t testing.TB, args ...string) {
 	t.Helper()
 	root, err := testmain.Root()
 	if err != nil {
@@ -93,9 +93,7 @@ func runGit(t testing.TB, args ...string) string {
 	}
 	cmd := exec.CommandContext(t.Context(), "git", args...)
 	cmd.Dir, cmd.Stderr = root, t.Output()
-	out, err := cmd.Output()
-	if err != nil {
+	if err := cmd.Run(); err != nil {
 		t.Fatalf("%s: %v; in a shallow clone, run git fetch --unshallow", cmd, err)
 	}
-	return string(out)
 }

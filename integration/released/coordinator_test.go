@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
@@ -48,43 +47,6 @@ func startCoordinator(t *testing.T, dir string, env []string, args ...string) st
 	}
 	t.Fatal("the coordinator has told no address")
 	return ""
-}
-
-// TestClientOfARelease: a program that was written for a release, and knows nothing of what came
-// later, moves money at a coordinator of today. It speaks JSON with it, and SQL with the databases.
-func TestClientOfARelease(t *testing.T) {
-	const program = "examples/curl/transfer.sh"
-	_, inst := sharedPostgres(t)
-	env := []string{"PATH=" + inst.BinDir + string(os.PathListSeparator) + os.Getenv("PATH")}
-	var resources []string
-	banks := map[string]string{}
-	for variable, bank := range map[string]string{"BANK_A": "bank_a", "BANK_B": "bank_b"} {
-		dsn := newDatabase(t, `CREATE TABLE acct (id text PRIMARY KEY,
-			bal bigint NOT NULL CHECK (bal >= 0)); GRANT ALL ON acct TO gavel`) + "&user=gavel"
-		banks[bank] = dsn
-		env = append(env, variable+"="+dsn, "FINISH_"+bank+"="+dsn+"&gavel_owner_role=gavel_owner")
-		resources = append(resources, "--resource", bank+"=env:FINISH_"+bank)
-	}
-	address := coordinate(t, env, resources...)
-	awaitReady(t, address)
-	// The variable has had both names.
-	env = append(env, "GAVEL="+address, "GAVEL_URL="+address)
-	for _, r := range releases.All() {
-		t.Run(r.Version, func(t *testing.T) {
-			for bank, owner := range map[string]string{"bank_a": "alice", "bank_b": "bob"} {
-				execute(t, dial(t, banks[bank]),
-					`TRUNCATE acct; INSERT INTO acct VALUES ('`+owner+`', 100)`)
-			}
-			file := filepath.Join(r.Extract(t, program), program)
-			cmd := exec.CommandContext(t.Context(), "sh", file, "alice", "bob", "30")
-			cmd.Env = append(os.Environ(), env...)
-			out, err := cmd.CombinedOutput()
-			if err != nil || !strings.Contains(string(out), "moved 30 from alice to bob") ||
-				!strings.Contains(string(out), "together they have 200, as before") {
-				t.Errorf("%v\n%s", err, out)
-			}
-		})
-	}
 }
 
 // awaitReady waits until the coordinator has met its resources.
