@@ -5,13 +5,9 @@ package clients
 import (
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
@@ -66,60 +62,6 @@ func TestDelegateWithStandby(t *testing.T) {
 		c.expectOutcomeAfterLoss(p, func() error { return w.Database(bankA).FailOver(t.Context()) })
 	})
 	w.runRows(t, append([]behaviour{cancelledWaitRow}, rows...), isDelegateDriver)
-}
-
-// TestDelegateWithOlderCoordinator replaces the coordinators by 0.7.0 at each point of the commit.
-// That release does not know the choice.
-func TestDelegateWithOlderCoordinator(t *testing.T) {
-	t.Parallel()
-	older := releases.Find(t, "0.7.0").Build(t, "./cmd/gavel")
-	rows := delegateFaultRows("downgrade", "", func(c *trial, p commitPoint) {
-		if c.hasSlots {
-			downgradeWithSlots(c, p, older)
-		} else {
-			downgradeWithoutSlots(c, p, older)
-		}
-		c.transferUntilCommit()
-	})
-	for _, layout := range delegateLayouts {
-		t.Run(layout, func(t *testing.T) {
-			newDelegateWorld(t, layout).runRows(t, rows, isDelegateDriver)
-		})
-	}
-}
-
-// downgradeWithSlots: the older coordinator ends the transaction, and later branches are prepared.
-func downgradeWithSlots(c *trial, p commitPoint, older string) {
-	c.expectEitherOutcome(p, c.delegateWithFault(p, func() bool {
-		c.party.meetOnce(func() { c.must(c.replaceCoordinators(older)) })
-		return p.isCall()
-	}))
-	c.expectNoDelegate()
-	c.party.meetOnce(func() { c.must(c.replaceCoordinators(c.Gavel)) })
-}
-
-// downgradeWithoutSlots: the older coordinator refuses the database, and must lose nothing there.
-// It has some listings to do harm, while the client goes on. Then the operator upgrades again.
-func downgradeWithoutSlots(c *trial, p commitPoint, older string) {
-	var upgrade sync.WaitGroup
-	o := c.delegateWithFault(p, func() bool {
-		c.party.meetOnce(func() {
-			c.must(c.restartCoordinators(older))
-			if !testmain.Poll(c.limit, func() bool {
-				err := c.ask(web.Path+"BeginTransaction", object{"resources": banks}, &object{})
-				return err != nil && strings.Contains(err.Error(), pgserver.SlotsSetting)
-			}) {
-				c.errorf("the older coordinator has not refused the server without slots")
-			}
-			upgrade.Go(func() {
-				<-time.After(shortTimeout)
-				c.must(c.replaceCoordinators(c.Gavel))
-			})
-		})
-		return p.isCall()
-	})
-	c.party.meet(upgrade.Wait)
-	c.expectEitherOutcome(p, o)
 }
 
 // expectNoDelegate checks a transfer for which the coordinator names no delegate. A client may

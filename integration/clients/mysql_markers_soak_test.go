@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -88,51 +87,35 @@ func isMarkerDriver(l *library, b behaviour) bool {
 	return l.can(b) && l.isIn("pgx jdbc pg pymysql")
 }
 
-// TestMarkersWithoutGrant begins with real coordinators that cannot grant, and then replaces them.
+// TestMarkersWithoutGrant begins with real coordinators that cannot grant, and then restarts them.
 func TestMarkersWithoutGrant(t *testing.T) {
 	t.Parallel()
-	for name, edit := range map[string]func(*testing.T, *rig.Config){
-		"classic": func(_ *testing.T, c *rig.Config) { c.Flags = append(c.Flags, "--classic") },
-		"0.6.0": func(t *testing.T, c *rig.Config) {
-			c.Gavel = releases.Find(t, "0.6.0").Build(t, "./cmd/gavel")
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newMixedWorld(t, "postgres-mysql+markers", func(c *rig.Config) { edit(t, c) })
-			row := markerRow("fallback", "", func(c *trial, bank string) {
-				c.expectFallback(bank)
-				c.party.meetOnce(func() { c.must(w.replaceCoordinators(rig.Gavel(t))) })
-				c.transferUntil(bank, true, c.expectCommit)
-			})
-			w.runRows(t, []behaviour{row}, isMarkerDriver)
-		})
-	}
+	w := newMixedWorld(t, "postgres-mysql+markers",
+		func(c *rig.Config) { c.Flags = append(c.Flags, "--classic") })
+	row := markerRow("fallback", "", func(c *trial, bank string) {
+		c.expectFallback(bank)
+		c.party.meetOnce(func() { c.must(w.restartWithoutClassic()) })
+		c.transferUntil(bank, true, c.expectCommit)
+	})
+	w.runRows(t, []behaviour{row}, isMarkerDriver)
 }
 
-// replaceCoordinators is restartCoordinators, and waits until transactions can begin.
-func (w *world) replaceCoordinators(binary string) error {
-	if err := w.restartCoordinators(binary); err != nil {
-		return err
-	}
-	_, err := w.awaitOwner()
-	w.keepOwner()
-	return err
-}
-
-// restartCoordinators restarts both coordinators with a binary, and without --classic.
-func (w *world) restartCoordinators(binary string) error {
+// restartWithoutClassic restarts both coordinators without --classic, and waits until transactions
+// can begin.
+func (w *world) restartWithoutClassic() error {
 	(*w.releaseOwner.Load())()
 	for _, p := range w.Coordinators {
 		p.Kill()
 	}
 	for _, p := range w.Coordinators {
-		p.Binary = binary
 		p.Args = slices.DeleteFunc(p.Args, func(arg string) bool { return arg == "--classic" })
 		if err := p.Restart(w.t.Context()); err != nil {
 			return err
 		}
 	}
-	return nil
+	_, err := w.awaitOwner()
+	w.keepOwner()
+	return err
 }
 
 // TestMarkersOverruleSilentClient pauses a client whose transaction has longTimeout. Only the

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
-	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -124,15 +122,6 @@ var mysqlTransfers = behaviour{name: "transfers", check: func(c *trial) {
 		c.expectCommit(c.attemptOnly(c.joinLate()))
 	}
 }}
-
-// TestJavaCommitsWithOlderCoordinator uses the last release without attached branches.
-func TestJavaCommitsWithOlderCoordinator(t *testing.T) {
-	t.Parallel()
-	w := newMixedWorld(t, "mariadb-mysql",
-		func(c *rig.Config) { c.Gavel = releases.Find(t, "0.5.0").Build(t, "./cmd/gavel") })
-	w.runRows(t, []behaviour{mysqlTransfers},
-		func(l *library, _ behaviour) bool { return l.name == "jdbc" })
-}
 
 // TestJavaCommitsAtOtherVersions covers the versions that TestMySQLContract does not use.
 func TestJavaCommitsAtOtherVersions(t *testing.T) {

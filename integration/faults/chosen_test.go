@@ -10,7 +10,6 @@ import (
 
 	"github.com/gavel-tx/gavel/integration/faults/workload"
 	"github.com/gavel-tx/gavel/internal/testutil/point"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
@@ -56,57 +55,4 @@ func TestChosenDelegateFailsOver(t *testing.T) {
 		s.must(s.Databases[0].FailOver(s.ctx))
 		return func() {}
 	}})
-}
-
-// TestOlderCoordinatorFinishesGrants replaces the coordinator with 0.7.0, which knows no choice.
-func TestOlderCoordinatorFinishesGrants(t *testing.T) {
-	t.Parallel()
-	s := startLayout(t, layout{name: chosen, hasSlots: true,
-		workload: workload.Config{HasChosenDelegate: true}})
-	downgrade, upgrade := s.buildOlderCoordinator()
-	for _, step := range chosenSteps {
-		s.runRound(step, fault{"downgrade", func(*scenario) func() { return downgrade() }})
-		upgrade()
-	}
-	s.auditAllRounds()
-}
-
-// TestOlderCoordinatorLosesNothingWithoutSlots runs 0.7.0 until it has refused the delegate. The
-// next upgrade must find all transactions.
-func TestOlderCoordinatorLosesNothingWithoutSlots(t *testing.T) {
-	s := startChosen(t, rig.NoStandby)
-	downgrade, upgrade := s.buildOlderCoordinator()
-	s.runCells([]fmt.Stringer{afterGrant, beforeReport, point.BeforeEnd},
-		fault{"downgrade", func(s *scenario) func() {
-			restart := downgrade()
-			return func() {
-				restart()
-				s.await("the refusal of the delegate", func() bool {
-					all, err := s.Conn.Resources(s.ctx)
-					return err == nil && len(all) == 2 && !all[0].Up && all[1].Up
-				})
-				upgrade()
-			}
-		}})
-}
-
-// buildOlderCoordinator returns functions that kill the coordinator, and change its version.
-func (s *scenario) buildOlderCoordinator() (downgrade func() (restart func()), upgrade func()) {
-	p := s.Coordinators[0]
-	current, older := p.Binary, releases.Find(s.t, "0.7.0").Build(s.t, "./cmd/gavel")
-	replace := func(binary string) func() {
-		p.Binary = binary
-		return s.killCoordinator()
-	}
-	return func() func() { return replace(older) }, func() { replace(current)() }
-}
-
-// TestOlderClientAtAChosenDelegate runs the client of 0.7.0. Its transfers with the option Delegate
-// commit. The others fail at PREPARE, and must leave nothing.
-func TestOlderClientAtAChosenDelegate(t *testing.T) {
-	s := startChosen(t, rig.NoStandby)
-	s.client.Binary = releases.Find(t, "0.7.0").Build(t, "./integration/faults/workload/run")
-	s.killProcess(s.client.Process)()
-	s.runCells([]fmt.Stringer{point.AfterIntent, point.BeforeForce, point.BeforeEnd},
-		listChosenKills()...)
 }

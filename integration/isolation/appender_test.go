@@ -1,7 +1,5 @@
 //go:build integration || soak
 
-// The long storm also compiles this file within version 0.4.0 of this package.
-
 package isolation_test
 
 import (

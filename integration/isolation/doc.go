@@ -38,5 +38,5 @@
 // TestHermitageMatchesTheGuide produces the isolation guide's table for all levels. The tests named
 // TestSerializable… are fixed schedules that lose a watcher, a vote or a server at each step of a
 // commit. The storms check random histories of several processes under kills, pauses and
-// failovers. The long storm has a process for each language, and one with the Go SDK 0.4.0.
+// failovers. The long storm has a process for each language.
 package isolation

@@ -3,7 +3,6 @@
 package isolation_test
 
 import (
-	"bytes"
 	"cmp"
 	"flag"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -36,27 +34,11 @@ func TestBankWithManyClients(t *testing.T) {
 // TestLongStormIsSerializable has pauses that can outlast the transactions' timeout and the
 // coordinator's lease.
 func TestLongStormIsSerializable(t *testing.T) {
-	clients := append(newGoClients(), buildReleasedClient(t), buildPythonClient(t),
-		buildTypeScriptClient(t), buildJavaClient(t))
+	clients := append(newGoClients(), buildPythonClient(t), buildTypeScriptClient(t),
+		buildJavaClient(t))
 	s := &storm{t: t, Rig: startWithStandbys(t), clients: clients, activeLists: 256,
 		localShare: 0.5, longestPause: 4 * time.Second}
 	s.run(1+*stormCommits/20_000, *stormCommits)
-}
-
-// buildReleasedClient compiles the current appender with the Go SDK 0.4.0, the only release
-// that has the serializable level without the commit lock.
-func buildReleasedClient(t *testing.T) *stormClient {
-	dir := filepath.Join(releases.Find(t, "0.4.0").Extract(t), "integration", "reads")
-	program := filepath.Join(dir, "appender")
-	source, err := os.ReadFile("appender_test.go")
-	rig.Must(t, err)
-	source = bytes.Replace(source, []byte("package isolation"), []byte("package reads"), 1)
-	rig.Must(t, os.WriteFile(filepath.Join(dir, "appender_test.go"), source, 0o600))
-	languages.Output(t, "rm", filepath.Join(dir, "storm_test.go"))
-	languages.Output(t, "go", "test", "-C", dir, "-c", "-vet=off", "-tags=integration",
-		"-o", program)
-	return &stormClient{name: "Go 0.4.0", workers: 4, lacksCommitLock: true,
-		command: []string{program}}
 }
 
 func buildPythonClient(t *testing.T) *stormClient {

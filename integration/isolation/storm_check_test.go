@@ -4,16 +4,12 @@ package isolation_test
 
 import (
 	"maps"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
-
-type period struct{ began, ended time.Time }
 
 // checkShare requires commits of each kind from a client.
 func (s *storm) checkShare(c *stormClient) {
@@ -45,34 +41,14 @@ func (s *storm) checkShare(c *stormClient) {
 	}
 }
 
-// checkHistory looks for anomalies, except for the open schedule of docs/internals/serializable.md.
-// A cycle of that schedule needs both a reader on exported snapshots, and a read of a transaction
-// from findExposed. So the history is checked once without the former, and once without the latter.
+// checkHistory looks for anomalies.
 func (s *storm) checkHistory() {
-	exposed := s.findExposed()
-	withoutReaders := s.readFinalLists()
-	withReaders := slices.Clone(withoutReaders)
+	history := s.readFinalLists()
 	for _, a := range s.attempts {
 		tx := a.Txn
 		tx.Began, tx.Ended = 1, 2
-		if !a.request.ReadOnly || len(a.request.Databases) == 0 {
-			withoutReaders = append(withoutReaders, tx)
-		}
-		if exposed[a] {
-			isRead := func(op cycles.Op) bool { return op.Read }
-			tx.Ops = slices.DeleteFunc(slices.Clone(tx.Ops), isRead)
-		}
-		withReaders = append(withReaders, tx)
+		history = append(history, tx)
 	}
-	s.t.Logf("%d commits in %d attempts; %d may have lost a watcher of version 0.4.0",
-		s.commits.Load(), len(s.attempts), len(exposed))
-	s.t.Log("with the readers:", s.expectSerializable(withReaders))
-	if len(exposed) > 0 {
-		s.t.Log("without the readers:", s.expectSerializable(withoutReaders))
-	}
-}
-
-func (s *storm) expectSerializable(history cycles.History) *cycles.Report {
 	report, err := cycles.Check(history, true)
 	if err != nil {
 		s.t.Fatal(err)
@@ -80,30 +56,7 @@ func (s *storm) expectSerializable(history cycles.History) *cycles.Report {
 	for _, a := range report.Shown {
 		s.t.Error("the history is not serializable: ", a)
 	}
-	return report
-}
-
-// findExposed returns the transactions that may have committed at one database with neither the
-// commit lock nor a watcher. A watcher is lost by a fault, by the last kill, or by its timeout. It
-// outlives at most two attempts in a row, so its timeout implies a slow attempt.
-func (s *storm) findExposed() map[*stormAttempt]bool {
-	risks, exposed := slices.Clone(s.strikes), map[*stormAttempt]bool{}
-	for _, a := range s.attempts {
-		isSlow := a.period.ended.Sub(a.period.began) > stormTimeout/4
-		if a.client.lacksCommitLock && (isSlow || a.Outcome == cycles.Unknown) {
-			risks = append(risks, a.period)
-		}
-	}
-	for _, a := range s.attempts {
-		isNear := func(risk period) bool {
-			return a.period.ended.After(risk.began) && a.period.began.Sub(risk.ended) < stormTimeout
-		}
-		if a.client.lacksCommitLock && a.Outcome != cycles.Aborted &&
-			len(a.listUsedDatabases()) == 1 && slices.ContainsFunc(risks, isNear) {
-			exposed[a] = true
-		}
-	}
-	return exposed
+	s.t.Logf("%d commits in %d attempts: %v", s.commits.Load(), len(s.attempts), report)
 }
 
 // readFinalLists returns a read of every list. These reads come after all transactions, so a lost

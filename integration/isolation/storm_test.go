@@ -18,7 +18,7 @@ import (
 )
 
 // TestShortStormIsSerializable is the gate's share of TestLongStormIsSerializable. It has no
-// failovers, and only the current Go SDK. All its lists are hot. With more lists, a missing
+// failovers, and only the Go SDK. All its lists are hot. With more lists, a missing
 // protection causes about one cycle, and often none.
 func TestShortStormIsSerializable(t *testing.T) {
 	t.Parallel()
@@ -44,7 +44,6 @@ type storm struct {
 	longestPause time.Duration
 
 	round           int
-	strikes         []period
 	goroutines      sync.WaitGroup
 	lastID, commits atomic.Int64
 
@@ -71,7 +70,6 @@ func (s *storm) run(rounds, commits int) {
 				s.t.Fatalf("%s: %v", f.name, err)
 			}
 			ended := time.Now()
-			s.strikes = append(s.strikes, period{began, ended})
 			gap := s.awaitCommits(share)
 			s.t.Logf("%s in %.1f s; %d commits after %.1f s more; longest gap %.1f s", f.name,
 				ended.Sub(began).Seconds(), s.commits.Load(), time.Since(ended).Seconds(),

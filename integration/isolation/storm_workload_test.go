@@ -68,8 +68,6 @@ type stormClient struct {
 	// namedShare is the share of the transactions that name their databases.
 	namedShare   float64
 	usesWatchers bool
-	// lacksCommitLock means that a commit at one database does not exclude the readers' snapshots.
-	lacksCommitLock bool
 
 	process *testproc.Process
 	starts  int
@@ -82,7 +80,6 @@ type stormAttempt struct {
 	client  *stormClient
 	request appenderRequest
 	report  appenderReport
-	period  period
 }
 
 func (s *storm) newAppenderConfig(c *stormClient) appenderConfig {
@@ -146,7 +143,6 @@ func (s *storm) routeReports(output io.ReadCloser, workers []chan appenderReport
 
 // runAttempt records an attempt, and reports whether the appender still runs.
 func (s *storm) runAttempt(a *stormAttempt, requests io.Writer, in <-chan appenderReport) bool {
-	a.period.began = time.Now()
 	if json.NewEncoder(requests).Encode(a.request) != nil {
 		return false // killAppender reports an unexpected end.
 	}
@@ -157,7 +153,6 @@ func (s *storm) runAttempt(a *stormAttempt, requests io.Writer, in <-chan append
 			}
 		}
 	}
-	a.period.ended = time.Now()
 	s.mu.Lock()
 	s.attempts = append(s.attempts, a)
 	s.mu.Unlock()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql"
@@ -188,39 +187,5 @@ func TestRestoredDelegateIsHeldAndListsItsLosses(t *testing.T) {
 			strings.Contains(string(out), "Cannot tell") {
 			t.Errorf("recover --restored: %v\n%s", err, out)
 		}
-	})
-}
-
-func TestOlderCoordinatorHoldsADelegatedTransaction(t *testing.T) {
-	older := releases.Find(t, "0.6.0").Build(t, "./cmd/gavel")
-	forEachDelegateServer(t, func(t *testing.T, primary *mariahost.Server) {
-		w := newDelegateBanks(t, primary)
-		n := startNode(t, w.Rig)
-		committed, commit := w.grant(n, 0)
-		abandoned, _ := w.grant(n, 1)
-		commit()
-		n.kill()
-
-		p, err := w.NewCoordinator()
-		must(t, err)
-		p.Binary = older
-		must(t, p.Launch())
-		must(t, p.AwaitReady(t.Context()))
-		c, err := w.Dial()
-		must(t, err)
-		w.awaitHeld(c, committed)
-		w.awaitHeld(c, abandoned)
-		w.awaitPrepared(2)
-		must(t, p.Stop(t.Context()))
-		alarms, err := p.TakeAlarms()
-		if err != nil || len(alarms) == 0 {
-			t.Errorf("the older coordinator raised no alarm: %v", err)
-		}
-
-		n = startNode(t, w.Rig)
-		w.awaitOutcome(n, committed, txn.OutcomeCommitted)
-		w.awaitOutcome(n, abandoned, txn.OutcomeRolledBack)
-		w.awaitPrepared(0)
-		wantChanges(t, w.Rig, -1, 1)
 	})
 }

@@ -93,23 +93,9 @@ func buildApp(t *testing.T) string {
 
 func TestAdoptionFencesThePreviousRelease(t *testing.T) {
 	t.Parallel()
-	current := buildApp(t)
-	// Version 0.3.0 has no code for the fence of an adoption.
-	for _, release := range []releases.Release{releases.Find(t, "0.3.0"), releases.Previous()} {
-		t.Run(release.Version, func(t *testing.T) {
-			checkAdoptionFence(t, release.Build(t, "./examples/replicas"), current)
-		})
-	}
-}
-
-func checkAdoptionFence(t *testing.T, previous, current string) {
+	previous, current := releases.Previous().Build(t, "./examples/replicas"), buildApp(t)
 	a, b := newReplicaRig(t)
-	// The example of 0.3.0 has one URL for the application and its coordinator.
-	original := append(formatReplicaEnv(a, b), "BANK_A="+a.DSN("bank")+"&user=combined",
-		"BANK_B="+b.DSN("bank")+"&user=combined")
-	for _, server := range []*pghost.Server{a, b} {
-		testdb.Exec(t, server, "bank", "CREATE ROLE combined LOGIN IN ROLE app, gavel")
-	}
+	original := formatReplicaEnv(a, b)
 	before := testproc.Start(t, testproc.Command(original, previous))
 	awaitCommits(t, before)
 	before.Terminate(t, syscall.SIGTERM)

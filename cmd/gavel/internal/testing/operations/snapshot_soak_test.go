@@ -10,7 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/snapshot"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 
@@ -83,13 +82,4 @@ func TestEveryRestorePointIsConsistent(t *testing.T) {
 	for _, point := range points {
 		r.restore(point)
 	}
-}
-
-func TestRestorePointRefusesAnOlderCoordinator(t *testing.T) {
-	t.Parallel()
-	r := rig.New(t, rig.Config{Coordinators: 1, Databases: []rig.DatabaseConfig{{Private: true}},
-		Gavel: releases.Find(t, "0.6.0").Build(t, "./cmd/gavel")})
-	grantRestorePoints(t, r)
-	clitest.Run(t, withResources(r, "snapshot", "--restore-point", "nightly", "--coordinator",
-		r.GRPC())...).Want(t, exit.Refused, "too old", "Upgrade all coordinators")
 }

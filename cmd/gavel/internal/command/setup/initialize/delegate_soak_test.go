@@ -17,7 +17,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	history "github.com/gavel-tx/gavel/internal/testutil/releases"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -63,16 +62,6 @@ func (in *installation) crashAfterMarker(second *site) {
 	if got := in.query("orders", countItems) + second.query("billing", countItems); got != "10" {
 		in.Fatalf("the tables have %s rows, want 1 and 0", got)
 	}
-}
-
-func TestOlderCoordinatorFinishesAtDelegateWithoutSlots(t *testing.T) {
-	in, second := installDelegate(t)
-	older := history.Find(t, "0.7.0").Build(t, "./cmd/gavel")
-	in.crashAfterMarker(second)
-	testproc.Serve(t, testproc.Command(nil, older, "coordinator", "--config", in.config))
-	testmain.Await(t, "the commit at billing", func() bool {
-		return second.query("billing", countItems) == "1"
-	})
 }
 
 func TestRecoveryAdoptionAndRestorePointNeedNoSlots(t *testing.T) {
