@@ -9,21 +9,27 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// TestJavaLocalSettings compares the transactions of Jdbi, jOOQ, Hibernate and Spring with the same
+// TestJavaHelpers compares the transactions of JDBC, Jdbi, jOOQ, Hibernate and Spring with the same
 // programs on a plain pool, under row security.
-func TestJavaLocalSettings(t *testing.T) {
+func TestJavaHelpers(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
-	path := s.mappers(t)
-	units := languages.Javac(t, root, path,
-		s.home+"/client/src/test/java/io/github/gaveltx/AssignmentTest.java")
-	s.mustRun(t, append(path, units), junit("-Dtestdata="+s.home+"/../testdata",
-		"LocalSettingChecks", "io.github.gaveltx.AssignmentTest")...)
+	t.Run("boot3", func(t *testing.T) {
+		path := s.mappers(t, "boot3")
+		const units = "/client/src/test/java/io/github/gaveltx/"
+		path = append(path, languages.Javac(t, root, path, s.home+units+"AssignmentTest.java",
+			s.home+units+"EffectsTest.java"))
+		s.mustRun(t, path, junit("-Dtestdata="+s.home+"/../testdata", "LocalSettingChecks",
+			"HelperChecks", "io.github.gaveltx.AssignmentTest", "io.github.gaveltx.EffectsTest")...)
+	})
+	t.Run("boot4", func(t *testing.T) {
+		s.mustRun(t, s.mappers(t, "boot4"), junit("LocalSettingChecks")...)
+	})
 }
 
 // mappers returns the class path of jtachecks/mappers.
-func (s jtaSuite) mappers(t *testing.T) []string {
+func (s jtaSuite) mappers(t *testing.T, boot string) []string {
 	t.Helper()
-	path := slices.Concat(s.shop(t, "boot3"), languages.JavaLibraries(t, root, "boot3,mappers"))
+	path := slices.Concat(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",mappers"))
 	return append(path, languages.Javac(t, root, path, s.home+"/jtachecks/mappers"))
 }

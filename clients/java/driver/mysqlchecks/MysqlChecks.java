@@ -1,14 +1,18 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Loan;
 import io.github.gaveltx.Options;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.Map;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
@@ -49,6 +53,36 @@ final class MysqlChecks {
     try (Connection next = pool.getConnection()) {
       assertEquals(2, run(next, "SELECT 1" + READ, 0));
     }
+  }
+
+  @Test
+  void stateOfAnotherLoanIsRefused() {
+    Map.of("SET time_zone = '+01:00'", "SELECT 1", "SELECT 1", "SELECT FOUND_ROWS()")
+        .forEach((other, own) -> {
+          var refusal = assertThrows(AbortedException.class, () -> inTest.transaction(BANK, tx -> {
+            Connection bank = tx.join("bank", pool);
+            Connection first = new Loan().attach(bank, bank);
+            run(first, "SELECT 2", 0);
+            run(first, own, 0);
+            run(new Loan().attach(bank, bank), other, 0);
+            return run(first, own, 0);
+          }));
+          assertTrue(refusal.getMessage().contains("helper"), refusal.getMessage());
+        });
+  }
+
+  @Test
+  void rollbackAfterAFailedWriteEndsOnlyTheHelper() throws SQLException {
+    boolean hasFailed = Gavel.configure().testMode(true).build().transaction(BANK, tx -> {
+      Connection bank = tx.join("bank", pool);
+      Loan loan = new Loan();
+      loan.setAutoCommit(false);
+      assertThrows(SQLException.class,
+          () -> run(loan.attach(bank, bank), "INSERT INTO ledger (missing) VALUES (1)", 0));
+      loan.rollback();
+      return tx.hasFailed();
+    });
+    assertFalse(hasFailed);
   }
 
   @Test

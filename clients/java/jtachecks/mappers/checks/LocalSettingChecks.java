@@ -2,21 +2,22 @@ package checks;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.springframework.test.util.ReflectionTestUtils.invokeMethod;
 import static org.springframework.transaction.TransactionDefinition.ISOLATION_REPEATABLE_READ;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NESTED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;
 
-import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.jta.GavelJta;
-import io.github.gaveltx.spring.GavelAutoConfiguration;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.Id;
+import jakarta.persistence.Table;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -26,23 +27,19 @@ import java.util.Map;
 import java.util.function.BiConsumer;
 import javax.sql.DataSource;
 import org.hibernate.SessionFactory;
+import org.hibernate.Version;
 import org.hibernate.action.spi.BeforeTransactionCompletionProcess;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.jdbi.v3.core.Handle;
 import org.jdbi.v3.core.Jdbi;
 import org.jdbi.v3.core.JdbiException;
 import org.jdbi.v3.sqlobject.SqlObject;
-import org.jdbi.v3.sqlobject.SqlObjectPlugin;
 import org.jdbi.v3.sqlobject.transaction.Transaction;
 import org.jooq.SQLDialect;
 import org.jooq.impl.DSL;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.function.Executable;
 import org.postgresql.jdbc.PgConnection;
 import org.springframework.beans.factory.annotation.Qualifier;
-import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -54,104 +51,10 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
-import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** A local setting ends with the work that would be a separate transaction without gavel. */
-final class LocalSettingChecks extends Checks {
-  private static final String DOCS = System.getenv("SCHEMA") + ".docs";
-  private static final String SET = "SELECT set_config('app.tenant', '2', true)";
-  private static final String COUNT = "SELECT count(*) FROM " + DOCS;
-
-  private final HikariDataSource plain = new HikariDataSource();
-
-  /** An application's pool, with the manager of its outer transactions. */
-  private record App(DataSource pool, PlatformTransactionManager manager) {
-    Jdbi jdbi() {
-      return Jdbi.create(pool).installPlugin(new SqlObjectPlugin());
-    }
-
-    JdbcTemplate jdbc() {
-      return new JdbcTemplate(pool);
-    }
-
-    int countDocs() {
-      return jdbc().queryForObject(COUNT, Integer.class);
-    }
-
-    void inTransaction(Executable work) {
-      run(new TransactionTemplate(manager), work);
-    }
-  }
-
-  private interface Program {
-    void run(App app) throws Throwable;
-  }
-
-  /** Tenant 1 has one row, and tenant 2 has two. The trigger must see the row of its insert. */
-  @BeforeAll
-  void createDocs() {
-    plain.setJdbcUrl(B);
-    plain.setMinimumIdle(0);
-    new JdbcTemplate(plain).execute("""
-        CREATE TABLE docs (tenant text); INSERT INTO docs VALUES (1), (2), (2);
-        ALTER TABLE docs ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
-        CREATE POLICY own ON docs USING (tenant = current_setting('app.tenant', true));
-        CREATE FUNCTION docs_check() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
-          IF NOT EXISTS (SELECT FROM docs WHERE tenant = NEW.tenant) THEN
-            RAISE 'the trigger has lost its tenant'; END IF; RETURN NULL; END$$;
-        CREATE CONSTRAINT TRIGGER checked AFTER INSERT ON docs INITIALLY DEFERRED
-          FOR EACH ROW EXECUTE FUNCTION docs_check()""".replace("docs", DOCS));
-  }
-
-  @AfterAll
-  void closePool() {
-    plain.close();
-  }
-
-  private static void run(TransactionTemplate template, Executable work) {
-    template.executeWithoutResult(status -> {
-      try {
-        work.execute();
-      } catch (RuntimeException | Error e) {
-        throw e;
-      } catch (Throwable e) {
-        throw new IllegalStateException(e);
-      }
-    });
-  }
-
-  /** The older prefix selects the older modes. */
-  private static ApplicationContextRunner newRunner(boolean isJta) {
-    return !isJta ? new BootChecks().runner : new ApplicationContextRunner()
-        .withUserConfiguration(GavelAutoConfiguration.class)
-        .withPropertyValues("gavel.databases.bank_a.url=" + A, "gavel.databases.bank_b.url=" + B,
-            "gavel.databases.bank_a.hikari.minimum-idle=0",
-            "gavel.databases.bank_b.hikari.minimum-idle=0");
-  }
-
-  private static App findApp(ApplicationContext context) {
-    return new App(context.getBean("bank_b", DataSource.class),
-        context.getBean(PlatformTransactionManager.class));
-  }
-
-  /** Runs a program within a transaction: without gavel, in both modes, and in test mode. */
-  private void compare(Program program) {
-    App without = new App(plain, new JdbcTransactionManager(plain));
-    without.inTransaction(() -> program.run(without));
-    for (var runner : List.of(newRunner(true), newRunner(false),
-        newRunner(true).withPropertyValues("gavel.test-mode=true"))) {
-      runner.run(context -> {
-        App app = findApp(context);
-        app.inTransaction(() -> program.run(app));
-        app.inTransaction(() -> {
-          BootChecks.writeBoth(context, entry + System.nanoTime());
-          program.run(app);
-        });
-      });
-    }
-  }
-
+final class LocalSettingChecks extends Comparisons {
   private static String query(Handle handle, String sql, Object... args) {
     return handle.select(sql, args).mapTo(String.class).one();
   }
@@ -272,8 +175,9 @@ final class LocalSettingChecks extends Checks {
         app.jdbi().useTransaction(handle -> {
           handle.execute("SET LOCAL app.tenant = 1");
           handle.execute("SET app.tenant = 2");
+          expectCount(2, handle);
         });
-        assertEquals(2, app.countDocs());
+        assertEquals(1, app.countDocs(), "the block keeps a value that it has set itself");
       });
     });
   }
@@ -378,31 +282,37 @@ final class LocalSettingChecks extends Checks {
     });
   }
 
-  /** These libraries call commit, so no statement can follow their settings. */
   @Test
-  void otherTransactionsAreRefused() {
-    for (boolean isJta : List.of(true, false)) {
-      newRunner(isJta).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context -> {
-        App app = findApp(context);
-        expectRefusal(app, "COMMIT", () -> {
-          try (Connection borrowed = app.pool().getConnection();
-              Statement statement = borrowed.createStatement()) {
-            borrowed.setAutoCommit(false);
-            statement.execute(SET);
-            borrowed.commit();
-          }
-        });
-        expectRefusal(app, "COMMIT", () -> DSL.using(app.pool(), SQLDialect.POSTGRES)
-            .transaction(inner -> inner.dsl().execute(SET)));
-        expectRefusal(app, "COMMIT", () -> app.jdbi().useHandle(handle -> {
-          query(handle.begin(), SET);
-          handle.commit();
-        }));
-        if (!isJta) {
-          expectRefusal(app, "COMMIT", () -> setInOwnSession(context));
-        }
+  void commitOfABorrowedConnectionEndsItsSettings() {
+    compare(app -> {
+      try (Connection borrowed = app.pool().getConnection();
+          Statement statement = borrowed.createStatement()) {
+        borrowed.setAutoCommit(false);
+        statement.execute(SET);
+        statement.getConnection().commit();
+        assertFalse(statement.executeQuery("TABLE " + DOCS).next());
+        statement.execute(SET);
+        borrowed.setAutoCommit(true);
+        assertFalse(statement.executeQuery("TABLE " + DOCS).next());
+      }
+      DSL.using(app.pool(), SQLDialect.POSTGRES).transaction(inner -> {
+        inner.dsl().execute(SET);
+        assertEquals(0, app.countDocs());
+        assertEquals(2L, inner.dsl().fetchValue(COUNT));
       });
-    }
+      app.jdbi().useHandle(handle -> {
+        query(handle.begin(), SET);
+        handle.commit();
+        expectCount(0, handle);
+      });
+      assertEquals(0, app.countDocs());
+    });
+  }
+
+  @Test
+  void resourceLocalSessionIsRefused() {
+    newRunner(false).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context ->
+        expectRefusal(findApp(context), "COMMIT", () -> setInOwnSession(context)));
   }
 
   @Entity(name = "docs")
@@ -416,11 +326,17 @@ final class LocalSettingChecks extends Checks {
     }
   }
 
+  @Entity
+  @Table(schema = "public", name = "ledger")
+  static class Entry {
+    @Id String transfer;
+  }
+
   private static LocalContainerEntityManagerFactoryBean newFactory(DataSource pool) {
     var factory = new LocalContainerEntityManagerFactoryBean();
     factory.setDataSource(pool);
     factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
-    factory.setManagedTypes(PersistenceManagedTypes.of(Doc.class.getName()));
+    factory.setManagedTypes(PersistenceManagedTypes.of(Doc.class.getName(), Entry.class.getName()));
     factory.setJpaPropertyMap(Map.of("hibernate.default_schema", System.getenv("SCHEMA"),
         "hibernate.cache.use_second_level_cache", "false"));
     return factory;
@@ -470,6 +386,7 @@ final class LocalSettingChecks extends Checks {
         session.doWork(connection -> connection.createStatement().execute(SET));
         assertEquals(2, countDocs(session));
       });
+      assertEquals(0, app.countDocs());
       hibernate.inStatelessTransaction(
           session -> session.createNativeQuery(SET, String.class).getSingleResult());
       assertEquals(0, app.countDocs());
@@ -493,6 +410,22 @@ final class LocalSettingChecks extends Checks {
     }));
   }
 
+  /** A session without local settings must flush too, or the next session misses its changes. */
+  @Test
+  void ownSessionFlushesAtItsCommit() {
+    compareJpa((app, factory) -> {
+      SessionFactory hibernate = factory.unwrap(SessionFactory.class);
+      hibernate.inTransaction(session -> session.persist(newEntry()));
+      assertEquals(1, app.jdbc().update("DELETE FROM public.ledger WHERE transfer = ?", entry));
+    });
+  }
+
+  private Entry newEntry() {
+    Entry row = new Entry();
+    row.transfer = entry;
+    return row;
+  }
+
   /** Envers writes its audit rows in such an action. */
   @Test
   void ownSessionCompletesWithItsSettings() {
@@ -504,7 +437,9 @@ final class LocalSettingChecks extends Checks {
         BeforeTransactionCompletionProcess audit = session -> counts.add(session.doReturningWork(
             connection -> new JdbcTemplate(new SingleConnectionDataSource(connection, true))
                 .queryForObject(COUNT, Integer.class)));
-        own.unwrap(SessionImplementor.class).getActionQueue().registerProcess(audit);
+        Object queue = invokeMethod(own.unwrap(SessionImplementor.class), "getActionQueue");
+        boolean isSix = Version.getVersionString().startsWith("6.");
+        invokeMethod(queue, isSix ? "registerProcess" : "registerCallback", audit);
         own.getTransaction().commit();
       }
     });
@@ -527,9 +462,5 @@ final class LocalSettingChecks extends Checks {
       own.createNativeQuery(SET).getSingleResult();
       own.getTransaction().commit();
     }
-  }
-
-  private static void expectRefusal(App app, String reason, Executable work) {
-    SpringChecks.expectAdvice(reason, () -> app.inTransaction(work));
   }
 }

@@ -10,6 +10,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 import javax.sql.DataSource;
 
 /**
@@ -42,6 +43,11 @@ abstract class Branch {
     T run() throws SQLException;
   }
 
+  /** Statements of the client that have no result. */
+  interface Step {
+    void run() throws SQLException;
+  }
+
   /** Sends the client's own statements around a call. */
   interface Wrapper {
     <T> T run(Call<T> call) throws SQLException;
@@ -55,6 +61,7 @@ abstract class Branch {
   final Connection guarded;
 
   final Transaction transaction;
+  final Helpers helpers = new Helpers(this);
   final Wrapped wrapped;
   /** The outermost wrapper. */
   final Connection connection;
@@ -100,7 +107,7 @@ abstract class Branch {
     this.connection = wrapped.outer();
     this.wasAutoCommit = connection.getAutoCommit();
     this.barrier = transaction.addBarrier();
-    this.guarded = Guard.wrap(transaction, this, connection);
+    this.guarded = Guard.wrap(this, connection);
   }
 
   /** Reports whether no transaction is open at the server. */
@@ -157,15 +164,32 @@ abstract class Branch {
   /** Runs a call of the program, and fails the transaction if its texts have ended the branch. */
   abstract <T> T runStatement(List<String> texts, Call<T> call) throws SQLException;
 
-  /** Reports whether the local settings of an inner transaction must be kept from the others. */
+  /** Reports whether the settings of a helper must be kept from the others. */
   boolean switchesSettings() {
     return false;
   }
 
-  /** Returns what gives a call its own local settings, or null if the call needs nothing. */
-  Wrapper planSettings(Sender.Texts call) {
+  /** Returns the effects of a call. It may ask the server. */
+  Effects findEffects(Sender.Texts call) throws SQLException {
+    return new Effects(call.join(), false);
+  }
+
+  /**
+   * Returns what gives a call the settings and objects of its helper, or null if the call needs
+   * nothing. The effects may be null.
+   */
+  Wrapper planCall(Sender.Texts call, Effects effects) {
     return null;
   }
+
+  /** Records a new loan of the connection. It sends nothing. */
+  void noteLoan(Helper loan) {}
+
+  /** Ends the settings and objects of a helper. */
+  void endHelper(Helper helper, Helper.End end) throws SQLException {}
+
+  /** Gives a loan, or the outer block, the settings of another connection. */
+  void copySettings(Helper loan, Connection sample) throws SQLException {}
 
   /** Reports whether a COMMIT that bypasses the client would succeed, until {@link #addGuard}. */
   boolean lacksGuard() {
@@ -272,10 +296,10 @@ abstract class Branch {
   }
 
   /** Must come before the program gets such an object, so its calls have the right settings. */
-  void ensureSettings(String inner) throws SQLException {
+  void ensureSettings(Helper helper) throws SQLException {
     if (switchesSettings() && transaction.isOpen()) {
-      Wrapper settings = planSettings(new Sender.Texts(inner, List.of(), List.of()));
-      runExclusively(true, () -> settings.run(() -> null));
+      Sender.Texts none = new Sender.Texts(helper, List.of(), List.of());
+      runExclusively(true, () -> planCall(none, null).run(() -> null));
     }
   }
 
@@ -329,7 +353,7 @@ abstract class Branch {
     }
   }
 
-  /** Runs a call of the program, which sends the texts. Takes the result of planSettings. */
+  /** Runs a call of the program, which sends the texts. Takes the result of planCall. */
   <T> T execute(List<String> texts, Wrapper settings, Call<T> call) throws SQLException {
     return runForProgram(() -> count(() -> openAndRun(texts, settings, call)));
   }
@@ -349,6 +373,37 @@ abstract class Branch {
     openIfDeferred();
     Call<T> statement = () -> runStatement(texts, call);
     return settings == null ? statement.run() : settings.run(statement);
+  }
+
+  /** Keeps other threads from changing the session between the plan of a call and its run. */
+  <T> T whileHolding(Call<T> call) throws SQLException {
+    inUse.lock();
+    try {
+      return call.run();
+    } finally {
+      inUse.unlock();
+    }
+  }
+
+  /** Holds the connection for the client's work before or after a helper's statements. */
+  void runForHelper(Step step) throws SQLException {
+    try {
+      runExclusively(true, () -> {
+        openIfDeferred();
+        step.run();
+        return null;
+      });
+    } catch (SQLException e) {
+      throw transaction.explain(e);
+    }
+  }
+
+  /** Fails the transaction, because a helper cannot get the result that it has without gavel. */
+  GavelException refuse(String cause) {
+    Supplier<GavelException> outcome = () -> Outcomes.aborted(
+        transaction.id(), slot.resource() + ": " + cause, "ROLLED_BACK_BY_CLIENT", "25000");
+    transaction.fail(outcome);
+    return outcome.get();
   }
 
   private <T> T runForProgram(Call<T> call) throws SQLException {

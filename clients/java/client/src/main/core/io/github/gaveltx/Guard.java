@@ -11,6 +11,7 @@ import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.ArrayList;
 import java.util.List;
@@ -31,7 +32,7 @@ final class Guard implements InvocationHandler {
 
   /** Methods that send a statement, in addition to those whose names begin with "execute". */
   private static final Set<String> SENDING = Set.of("setSavepoint", "releaseSavepoint", "rollback",
-      "setSchema", "insertRow", "updateRow", "deleteRow", "refreshRow");
+      "setSchema", "setCatalog", "insertRow", "updateRow", "deleteRow", "refreshRow");
 
   /** These send nothing that a barrier would change. A cursor has its snapshot already. */
   private static final Set<String> WITHOUT_BARRIER =
@@ -45,17 +46,15 @@ final class Guard implements InvocationHandler {
   private static final Pattern MAY_CHANGE_SESSION =
       Pattern.compile("execute|prepare|createStatement|set(?!Savepoint)");
 
+  private static final Pattern SET_CONFIG = Effects.compile("set_config");
+
   /** The JTA module sets this client info after a join. It never reaches the driver. */
   private static final String FRAMEWORK = "io.github.gaveltx.framework";
-  /**
-   * The JTA module sets this one around each call of an inner transaction on the connection. It
-   * reads null until an inner transaction has made a local setting.
-   */
-  private static final String INNER = "io.github.gaveltx.inner";
-  private static final ThreadLocal<String> CALLING_INNER = ThreadLocal.withInitial(() -> "");
 
   private final Transaction transaction;
   private final Branch branch;
+  /** It is null for the outer block. */
+  private final Loan loan;
   private final Object target;
   /** The guarded object that has made this one, or null. */
   private final Object parent;
@@ -67,20 +66,33 @@ final class Guard implements InvocationHandler {
   private FirstStatement first;
   /** The statement has not run yet, and {@link #first} has all its parameters and settings. */
   private boolean isRecording;
-  /** It is null if local settings did not matter when the object was made. */
+  /** It is null if parameters did not matter when the object was made. */
   private Sender sender;
 
-  private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
-    this.transaction = transaction;
+  private Guard(Branch branch, Loan loan, Object target, Object parent, String text) {
+    this.transaction = branch.transaction;
     this.branch = branch;
+    this.loan = loan;
     this.target = target;
     this.parent = parent;
     this.text = text;
   }
 
-  static Connection wrap(Transaction transaction, Branch branch, Connection connection) {
-    Guard guard = new Guard(transaction, branch, connection, null, null);
+  static Connection wrap(Branch branch, Connection connection) {
+    return (Connection) new Guard(branch, null, connection, null, null).newProxy(Connection.class);
+  }
+
+  static Connection wrap(Branch branch, Loan loan) {
+    Guard guard = new Guard(branch, loan, branch.connection, null, null);
     return (Connection) guard.newProxy(Connection.class);
+  }
+
+  static Branch findBranch(Connection joined) {
+    if (Proxy.isProxyClass(joined.getClass())
+        && Proxy.getInvocationHandler(joined) instanceof Guard guard) {
+      return guard.branch;
+    }
+    throw new IllegalArgumentException("the connection must be a result of join");
   }
 
   private Object newProxy(Class<?> type) {
@@ -101,7 +113,7 @@ final class Guard implements InvocationHandler {
           + "bypass it: use the interfaces of JDBC, or set the global isolation to none");
     }
     if (method.getReturnType() == Connection.class) {
-      return branch.guarded;
+      return loan == null ? branch.guarded : loan.front();
     }
     if (name.equals("getStatement") && parent instanceof Statement) {
       return parent;
@@ -125,20 +137,11 @@ final class Guard implements InvocationHandler {
         }
         return null;
       case "setClientInfo":
-        if (INNER.equals(args[0])) {
-          CALLING_INNER.set((String) args[1]);
-          return null;
-        }
         if (!FRAMEWORK.equals(args[0])) {
           break;
         }
         branch.noteFramework();
         return null;
-      case "getClientInfo":
-        if (args != null && INNER.equals(args[0])) {
-          return branch.switchesSettings() ? "switching" : null;
-        }
-        break;
       case "commit":
         transaction.refuseCommit(branch.slot.resource());
         return null;
@@ -189,13 +192,19 @@ final class Guard implements InvocationHandler {
       if (method.getName().equals("unwrap") || result instanceof ResultSet
           || result instanceof Array) {
         branch.ensureGuard();
-        branch.ensureSettings(findInner());
+        branch.ensureSettings(findHelper());
+      }
+      if (method.getName().equals("unwrap") && target instanceof Connection
+          && findHelper() != null) {
+        findHelper().uncommitted = "unwrap"; // The driver can write unseen, as with COPY.
       }
       return result;
     }
-    Guard guard = new Guard(transaction, branch, result, proxy, textOf(method, args));
-    String inner = findInner();
-    guard.sender = inner.isEmpty() && !branch.switchesSettings() ? null : new Sender(inner);
+    Guard guard = new Guard(branch, loan, result, proxy, textOf(method, args));
+    if (guard.text != null && result instanceof PreparedStatement && (loan != null
+        || branch.helpers.isActive() || SET_CONFIG.matcher(guard.text).find())) {
+      guard.sender = new Sender();
+    }
     if (type == PreparedStatement.class && branch.hasPrefix() && FirstStatement.canCombine(args)) {
       guard.first = new FirstStatement((PreparedStatement) result, guard.text);
       guard.isRecording = true;
@@ -203,9 +212,9 @@ final class Guard implements InvocationHandler {
     return guard.newProxy(type);
   }
 
-  /** Returns the inner transaction that a call belongs to, or "". */
-  private String findInner() {
-    return sender != null ? sender.inner : parent == null ? CALLING_INNER.get() : "";
+  /** Returns null for the outer block. */
+  private Helper findHelper() {
+    return loan == null ? null : loan.findSender();
   }
 
   private void checkOpen(Method method) throws GavelException {
@@ -229,21 +238,30 @@ final class Guard implements InvocationHandler {
       isSent.set(true);
       return callTarget(method, args);
     };
-    boolean canCombine = false;
+    AtomicBoolean isCombined = new AtomicBoolean();
     Object result;
     try {
       if (!WITHOUT_BARRIER.contains(method.getName())) {
         branch.passBarrier();
       }
       List<String> texts = takeTexts(method, args);
-      Branch.Wrapper settings = branch.planSettings(describeCall(method, texts));
-      canCombine = settings == null && isRecording && first.canRun(method, args);
-      isRecording = false;
-      result = canCombine
-          ? branch.executeFirst(first, method.getName(), texts, send)
-          : branch.execute(texts, settings, () -> branch.runCancellably(target, send));
+      Sender.Texts call = describeCall(method, args, texts);
+      if (args != null && args[0] instanceof Savepoint savepoint) {
+        branch.helpers.endSavepoint(call.helper(), savepoint, method.getName().equals("rollback"));
+      }
+      result = branch.helpers.run(call, effects -> {
+        Branch.Wrapper plan = branch.planCall(call, effects);
+        isCombined.set(plan == null && isRecording && first.canRun(method, args));
+        isRecording = false;
+        return isCombined.get()
+            ? branch.executeFirst(first, method.getName(), texts, send)
+            : branch.execute(texts, plan, () -> branch.runCancellably(target, send));
+      });
+      if (result instanceof Savepoint savepoint) {
+        branch.helpers.addSavepoint(call.helper(), savepoint);
+      }
     } catch (SQLException e) {
-      if (!isSent.get() && !(canCombine && first.hasRun())) {
+      if (!isSent.get() && !(isCombined.get() && first.hasRun())) {
         noteRefusal(method);
       }
       throw e;
@@ -254,9 +272,17 @@ final class Guard implements InvocationHandler {
     return result;
   }
 
-  private Sender.Texts describeCall(Method method, List<String> texts) {
-    return new Sender.Texts(findInner(),
-        method.getName().equals("setSchema") ? List.of("SET search_path") : texts,
+  private Sender.Texts describeCall(Method method, Object[] args, List<String> texts) {
+    List<String> equivalent = switch (method.getName()) {
+      case "next" -> List.of();
+      case "setSchema" -> List.of("SET search_path");
+      case "setCatalog" -> List.of("USE " + args[0]);
+      case "insertRow", "updateRow", "deleteRow" -> List.of("UPDATE SET");
+      case "setSavepoint", "releaseSavepoint" -> List.of("SAVEPOINT");
+      case "rollback" -> List.of("ROLLBACK TO");
+      default -> texts;
+    };
+    return new Sender.Texts(findHelper(), equivalent,
         sender == null ? List.of(Map.of()) : sender.takeRows(method));
   }
 

@@ -7,17 +7,10 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 
-/** The origin and the parameters of a statement, for a branch that switches local settings. */
+/** The parameters of a statement, which may name a setting. */
 final class Sender {
-  /** A library's transaction that has joined the branch, or "" for the outer transaction. */
-  final String inner;
-
   private final Map<Integer, Object> parameters = new HashMap<>();
   private final List<Map<Integer, Object>> batch = new ArrayList<>();
-
-  Sender(String inner) {
-    this.inner = inner;
-  }
 
   /** Follows a call that sends nothing. */
   void record(Method method, Object[] args) {
@@ -43,6 +36,15 @@ final class Sender {
     return rows;
   }
 
-  /** The texts of one call. */
-  record Texts(String inner, List<String> texts, List<Map<Integer, Object>> rows) {}
+  /** The texts of one call. The helper is null for the outer block. */
+  record Texts(Helper helper, List<String> texts, List<Map<Integer, Object>> rows) {
+    String first() {
+      return texts.isEmpty() ? "" : texts.get(0);
+    }
+
+    /** The line break ends a comment. */
+    String join() {
+      return texts.size() == 1 ? texts.get(0) : String.join("\n;", texts);
+    }
+  }
 }

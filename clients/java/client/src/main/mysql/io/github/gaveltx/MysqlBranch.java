@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -281,6 +282,22 @@ abstract class MysqlBranch extends Branch {
         throw e;
       }
       throw recordFailure(explainStatement(e));
+    }
+  }
+
+  @Override
+  Effects findEffects(Sender.Texts call) throws SQLException {
+    transaction.checkOpen();
+    MysqlText text = new MysqlText(call.join(), isMariaDb(), false);
+    return new Effects(String.join(";", text.statements), true);
+  }
+
+  @Override
+  void copySettings(Helper loan, Connection sample) throws SQLException {
+    String wanted = sample.getCatalog();
+    if (!Objects.equals(wanted, connection.getCatalog())) {
+      throw refuse("the DataSource has chosen the database " + wanted + " for another connection, "
+          + "but the transaction has one session: make each database a resource");
     }
   }
 

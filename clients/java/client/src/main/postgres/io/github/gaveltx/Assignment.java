@@ -52,7 +52,7 @@ record Assignment(Scope scope, String name) {
     for (Map<Integer, Object> parameters : rows) {
       for (SqlSplitter splitter = new SqlSplitter(numbered); splitter.next(); ) {
         for (Assignment assignment : scanStatement(splitter.statement(), parameters)) {
-          if (!IGNORED.matcher(assignment.name).lookingAt()) {
+          if (!isIgnored(assignment.name)) {
             found.add(assignment);
           }
           if (assignment.name.equals(USER)) { // The server resets the role with the user.
@@ -65,6 +65,11 @@ record Assignment(Scope scope, String name) {
       }
     }
     return found;
+  }
+
+  /** Reports whether all helpers share a setting. */
+  static boolean isIgnored(String name) {
+    return IGNORED.matcher(name).lookingAt();
   }
 
   /** The server folds only ASCII letters in names. */

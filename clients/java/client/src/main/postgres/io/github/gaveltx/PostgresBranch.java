@@ -50,7 +50,7 @@ final class PostgresBranch extends Branch {
 
   /** Identifies the server's transaction. It stays when the branch gets another slot. */
   private final String marker;
-  private final LocalSettings settings;
+  private final PostgresHelpers helperState;
 
   /** It is null if the branch has opened with its first statement, or on an imported snapshot. */
   private Opening opening;
@@ -70,11 +70,12 @@ final class PostgresBranch extends Branch {
     super(transaction, gavel.background, slot, source, session.wrapped);
     this.session = session;
     this.marker = slot.name();
-    this.settings = new LocalSettings(new SettingStatements(session, transaction.deadline, sent -> {
+    SettingStatements server = new SettingStatements(session, transaction.deadline, sent -> {
       if (opening != null) {
         opening.noteSettings(sent);
       }
-    }));
+    });
+    this.helperState = new PostgresHelpers(this, server);
     this.lacksGuard = gavel.plainCommit && !gavel.testMode && transaction.options.readOnly()
         && transaction.id().isEmpty();
     // A second guard would fail, and take the transaction of the first one along.
@@ -353,33 +354,36 @@ final class PostgresBranch extends Branch {
 
   @Override
   boolean switchesSettings() {
-    return settings.isTracking();
+    return helperState.switchesSettings();
   }
 
   @Override
-  Wrapper planSettings(Sender.Texts sent) {
-    if (sent.inner().isEmpty() && !settings.isTracking()) {
-      return null;
-    }
-    List<Assignment> found = new ArrayList<>();
-    sent.texts().forEach(text -> found.addAll(Assignment.findAll(text, sent.rows())));
-    return found.isEmpty() && !settings.isTracking() ? null : new Wrapper() {
-      @Override
-      public <T> T run(Call<T> call) throws SQLException {
-        switchSettings(() -> settings.enter(sent.inner(), found));
-        T result = call.run();
-        switchSettings(() -> settings.leave(sent.inner(), found));
-        return result;
-      }
-    };
+  Effects findEffects(Sender.Texts call) throws SQLException {
+    return helperState.findEffects(call);
   }
 
-  private interface Step {
-    void run() throws SQLException;
+  @Override
+  Wrapper planCall(Sender.Texts call, Effects effects) {
+    return helperState.plan(call, effects);
+  }
+
+  @Override
+  void noteLoan(Helper loan) {
+    helperState.noteLoan(loan);
+  }
+
+  @Override
+  void endHelper(Helper helper, Helper.End end) throws SQLException {
+    helperState.end(helper, end);
+  }
+
+  @Override
+  void copySettings(Helper loan, Connection sample) throws SQLException {
+    helperState.copySettings(loan, sample);
   }
 
   /** A failed transaction runs only ROLLBACK TO, and an ended one must not begin again. */
-  private void switchSettings(Step step) throws SQLException {
+  void sendIfUsable(Step step) throws SQLException {
     if (!session.hasFailed() && (isDeferred() || !session.isIdle()) && !session.isCopying()) {
       try {
         step.run();
@@ -447,7 +451,7 @@ final class PostgresBranch extends Branch {
 
   private void finishWork() throws SQLException {
     checkCanCommit();
-    settings.useLatest();
+    helperState.useLatestSettings();
     sendLateMarker();
   }
 
@@ -591,7 +595,7 @@ final class PostgresBranch extends Branch {
       return;
     }
     checkCanCommit();
-    settings.useLatest();
+    helperState.useLatestSettings();
     state = State.ENDED;
     try {
       String guarded = transaction.deadline.isStarted() ? Sql.TIMED_COMMIT : Sql.COMMIT;
@@ -621,7 +625,7 @@ final class PostgresBranch extends Branch {
     transaction.checkOpen();
     transaction.startTimeout();
     applyTimeout();
-    Connection driver = Guard.wrap(transaction, this, wrapped.findDriver());
+    Connection driver = Guard.wrap(this, wrapped.findDriver());
     try (PreparedStatement insert = driver.prepareStatement(Sql.PUBLISH)) {
       insert.setString(1, message.topic());
       insert.setString(2, message.key());

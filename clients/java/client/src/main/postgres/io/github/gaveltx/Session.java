@@ -4,6 +4,7 @@ import java.lang.reflect.Field;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
@@ -245,6 +246,50 @@ final class Session {
     List<String> values = new ArrayList<>(first.values());
     values.addAll(second.values());
     return query(new Bound(first.text() + ";" + second.text(), values));
+  }
+
+  /** Returns all rows of a query. */
+  List<List<String>> queryRows(String sql) throws SQLException {
+    List<List<String>> rows = new ArrayList<>();
+    try (Statement statement = newStatement(wrapped.findDriver())) {
+      boolean hasRows = statement.execute(sql);
+      for (; hasRows || statement.getUpdateCount() >= 0; hasRows = statement.getMoreResults()) {
+        ResultSet result = hasRows ? statement.getResultSet() : null;
+        for (List<String> row; hasRows && !(row = StandardSql.readRow(result)).isEmpty(); ) {
+          rows.add(row);
+        }
+      }
+    }
+    return rows;
+  }
+
+  /**
+   * Runs statements within a savepoint, and returns all their rows. They leave no locks or
+   * settings, and the transaction survives a lack of permissions.
+   */
+  List<List<String>> queryAndUndo(List<String> statements) throws SQLException {
+    List<String> undo = List.of(BranchSql.UNDO_READ, BranchSql.END_READ);
+    List<String> texts = new ArrayList<>(List.of(BranchSql.BEGIN_READ));
+    texts.addAll(statements);
+    texts.addAll(undo);
+    List<List<String>> rows = new ArrayList<>();
+    try {
+      for (String text : listMessages(texts)) {
+        rows.addAll(queryRows(text));
+      }
+    } catch (SQLException e) {
+      // With autosave, the driver has undone the statements.
+      if (isUnreadable(e) && hasFailed()) {
+        queryDurably(undo);
+      }
+      throw e;
+    }
+    return rows;
+  }
+
+  /** Reports whether an error is about an invalid, unknown or forbidden name. */
+  static boolean isUnreadable(SQLException error) {
+    return String.valueOf(error.getSQLState()).matches(BranchSql.UNREADABLE_STATE_PATTERN);
   }
 
   /** Runs a statement of the program, which a wrapper may rewrite or reject. */

@@ -12,7 +12,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
-/** Reads and writes the settings of a branch's session, without taking the snapshot. */
+/** Reads and writes the settings of a branch's session. */
 final class SettingStatements {
   private static final Pattern TIMEOUT = Assignment.compile(BranchSql.TIMEOUT_SETTING_PATTERN);
   private static final Pattern LIST = Assignment.compile(BranchSql.LIST_SETTING_PATTERN);
@@ -20,6 +20,9 @@ final class SettingStatements {
   private static final Pattern DURATION = Pattern.compile("(\\d+)(\\w+)");
   private static final Map<String, Long> MILLIS =
       Map.of("ms", 1L, "s", 1000L, "min", 60_000L, "h", 3_600_000L, "d", 86_400_000L);
+
+  /** A query of the program has taken the snapshot, or is about to. It may load extensions. */
+  boolean hasQueried;
 
   private final Session session;
   private final Deadline deadline;
@@ -33,7 +36,8 @@ final class SettingStatements {
   }
 
   /**
-   * Omits a name that cannot be read, so the program's own statement reports that error.
+   * Takes no snapshot. It omits a name that cannot be read, so the program's own statement reports
+   * that error.
    *
    * @param mayBeUndefined is true if the session may not know a custom setting yet
    */
@@ -54,7 +58,7 @@ final class SettingStatements {
       List<List<String>> rows = session.queryDurably(texts);
       names.forEach(name -> values.put(name, rows.get(values.size()).get(0)));
     } catch (SQLException e) {
-      if (!String.valueOf(e.getSQLState()).matches(BranchSql.UNREADABLE_STATE_PATTERN)) {
+      if (!Session.isUnreadable(e)) {
         throw e;
       }
       if (session.hasFailed()) { // With autosave, the driver has undone the statements.
@@ -67,12 +71,44 @@ final class SettingStatements {
     return values;
   }
 
+  /** Returns the value that RESET would give a setting. Takes no snapshot. */
+  String readDefault(String name) throws SQLException {
+    return session.queryAndUndo(List.of(format(BranchSql.DEFINE_SETTING, name, ""),
+        format(BranchSql.SHOW_SETTING, name, ""))).get(0).get(0);
+  }
+
+  /** Reads by a query, which defines no name. It omits a name that the role may not read. */
+  static Map<String, String> readWatched(Session session, Collection<String> names)
+      throws SQLException {
+    Map<String, String> values = new HashMap<>();
+    if (names.isEmpty()) {
+      return values;
+    }
+    try {
+      String query = Sql.inlineArgs(BranchSql.READ_SETTINGS, String.join(" ", names));
+      session.queryAndUndo(List.of(query)).forEach(row -> values.put(row.get(0), row.get(1)));
+    } catch (SQLException e) {
+      if (!Session.isUnreadable(e)) {
+        throw e;
+      }
+      for (String name : names.size() > 1 ? names : List.<String>of()) {
+        values.putAll(readWatched(session, List.of(name)));
+      }
+    }
+    return values;
+  }
+
   /** Sets values that {@link #read} has returned, in one message. */
   void write(List<Map.Entry<String, String>> values) throws SQLException {
     List<String> texts = new ArrayList<>();
-    values.forEach(entry -> texts.add(format(
-        BranchSql.WRITE_SETTING, entry.getKey(), formatValue(entry.getKey(), entry.getValue()))));
-    session.query(String.join(";", texts));
+    for (Map.Entry<String, String> entry : values) {
+      String name = entry.getKey();
+      // An extension may have defined the name since it was read, and would reject an empty value.
+      texts.add(hasQueried && entry.getValue().isEmpty() && name.contains(".")
+          ? Sql.inlineArgs(BranchSql.RESET_SETTING, name)
+          : format(BranchSql.WRITE_SETTING, name, formatValue(name, entry.getValue())));
+    }
+    session.queryDurably(texts);
     onWrite.accept(texts);
   }
 

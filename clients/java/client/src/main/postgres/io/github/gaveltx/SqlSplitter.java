@@ -39,6 +39,30 @@ final class SqlSplitter {
     return new String(code);
   }
 
+  /** Removes comments, and the contents of literals unless they count as code. */
+  static String extractCode(String text, boolean keepsLiterals) {
+    SqlSplitter scanner = new SqlSplitter(text);
+    StringBuilder code = new StringBuilder();
+    for (Matcher found = scanner.delimiter; found.find(scanner.at); ) {
+      String mark = found.group();
+      code.append(text, scanner.at, found.start());
+      scanner.at = found.end();
+      if (mark.equals("/*")) {
+        scanner.skipComment();
+      }
+      if (mark.equals("/*") || mark.startsWith("--")) {
+        code.append(' ');
+      } else if (mark.equals(";") || keepsLiterals && mark.startsWith("$")) {
+        code.append(mark); // The body has its own comments.
+      } else {
+        scanner.skipQuoted(mark);
+        boolean isKept = keepsLiterals || mark.equals("\"");
+        code.append(isKept ? text.substring(found.start(), scanner.at) : "''");
+      }
+    }
+    return code.append(text, scanner.at, text.length()).toString();
+  }
+
   /** Moves to the next statement that is not empty, and reports whether there is one. */
   boolean next() {
     start = at;

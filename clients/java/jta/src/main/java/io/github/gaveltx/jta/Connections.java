@@ -1,5 +1,6 @@
 package io.github.gaveltx.jta;
 
+import io.github.gaveltx.Loan;
 import io.github.gaveltx.Transaction;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -9,6 +10,7 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.ReentrantLock;
 import javax.sql.DataSource;
@@ -20,6 +22,7 @@ final class Connections {
     private final Map<Connection, Savepoint> savepoints = new LinkedHashMap<>();
   }
 
+  private final JtaTransaction owner;
   private final Transaction transaction;
   /** The key is not the name, so the client sees and refuses a second pool for one resource. */
   private final Map<EnlistingDataSource, Connection> joined = new ConcurrentHashMap<>();
@@ -30,12 +33,15 @@ final class Connections {
    * has one of its statements, which is a write if any write ran at another target.
    */
   private final Map<EnlistingDataSource, Map<DataSource, String>> choices = new HashMap<>();
+  /** A helper has caused the join of these pools, and the outer block has not used them yet. */
+  private final Set<EnlistingDataSource> joinedByHelper = ConcurrentHashMap.newKeySet();
   /** Held during a join. A connection may have been handed to another thread. */
   private final ReentrantLock joining = new ReentrantLock();
   /** The open savepoints, the outermost first. */
   private final List<Mark> marks = new ArrayList<>();
 
-  Connections(Transaction transaction) {
+  Connections(JtaTransaction owner, Transaction transaction) {
+    this.owner = owner;
     this.transaction = transaction;
   }
 
@@ -67,6 +73,43 @@ final class Connections {
       return connection;
     } finally {
       joining.unlock();
+    }
+  }
+
+  /**
+   * Prepares a joined connection for a helper's new loan, or for the outer block if the loan is
+   * null. The session has the settings that the pool has made for its first borrower.
+   */
+  void adoptSettings(EnlistingDataSource source, Loan loan, boolean isFirstBorrower)
+      throws SQLException {
+    if (isFirstBorrower && loan != null) {
+      joinedByHelper.add(source);
+    }
+    if (isFirstBorrower || loan == null && !joinedByHelper.remove(source)
+        || !PoolHooks.arePresent(source.pool)) {
+      return;
+    }
+    joining.lock(); // The pool may take its connections from a guarded pool.
+    try {
+      // Another target of a router may be a standby that is down.
+      if (source.routes.findTarget() == joinedTargets.get(source)) {
+        copySettings(source, loan);
+      }
+    } catch (SQLException | RuntimeException e) {
+      owner.markRollbackOnly(e); // The borrower would have the settings of another borrower.
+      throw e;
+    } finally {
+      joining.unlock();
+    }
+  }
+
+  private void copySettings(EnlistingDataSource source, Loan loan) throws SQLException {
+    try (Connection sample = source.pool.getConnection()) {
+      if (loan == null) {
+        Loan.copySettings(joined.get(source), sample);
+      } else {
+        loan.copySettings(sample);
+      }
     }
   }
 

@@ -60,7 +60,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
   JtaTransaction(GavelJta manager, Transaction transaction) {
     this.manager = manager;
     this.transaction = transaction;
-    this.connections = new Connections(transaction);
+    this.connections = new Connections(this, transaction);
   }
 
   static <E extends Exception> E wrap(Function<String, E> type, Throwable cause) {
@@ -96,7 +96,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
     markRollbackOnly(null);
   }
 
-  private void markRollbackOnly(Throwable cause) {
+  void markRollbackOnly(Throwable cause) {
     synchronized (lock) {
       if (status == STATUS_ROLLING_BACK || status == STATUS_ROLLEDBACK) {
         return;

@@ -1,28 +1,27 @@
 package io.github.gaveltx.jta;
 
+import io.github.gaveltx.Loan;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
-import java.util.concurrent.atomic.AtomicLong;
 import javax.sql.DataSource;
 
 /**
  * A connection of one transaction that joins when it is first needed. Hibernate takes one when its
  * transaction begins, and a database that is not used must cost nothing and may be down.
+ *
+ * <p>A helper that has borrowed the connection directly may commit on it. A framework's connection
+ * belongs to the outer block, so its commit fails the transaction.
  */
 final class LazyConnection implements InvocationHandler {
-  /** The client gives the JDBC calls of this thread to the inner transaction with this name. */
-  private static final String INNER = "io.github.gaveltx.inner";
-  private static final AtomicLong LAST_INNER = new AtomicLong();
-
   private final JtaTransaction transaction;
   private final EnlistingDataSource source;
   private final DataSource chosenTarget;
   /** This field and the next are null for other borrowers. */
-  private final JdbiHandle jdbi = JdbiHandle.findBorrower();
   private final SessionTransactions session = SessionTransactions.findBorrower();
+  private final Loan direct = session == null && Borrowers.isHelper() ? new Loan() : null;
   private volatile boolean closed;
 
   private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
@@ -31,39 +30,31 @@ final class LazyConnection implements InvocationHandler {
     this.chosenTarget = source.routes.findTarget();
   }
 
-  static Connection of(JtaTransaction transaction, EnlistingDataSource source) {
-    return Proxies.of(Connection.class, new LazyConnection(transaction, source));
-  }
-
-  static String newInnerName() {
-    return Long.toString(LAST_INNER.incrementAndGet());
-  }
-
-  /** Reports whether an inner transaction has made a local setting on a joined connection. */
-  static boolean switchesSettings(Connection joined) {
-    try {
-      return joined.getClientInfo(INNER) != null;
-    } catch (SQLException e) {
-      throw new IllegalStateException("gavel-client is older than gavel-jta", e);
+  static Connection of(JtaTransaction transaction, EnlistingDataSource source) throws SQLException {
+    LazyConnection handler = new LazyConnection(transaction, source);
+    Connection proxy = Proxies.of(Connection.class, handler);
+    if (handler.session != null) {
+      handler.session.noteBorrowing();
+    } else if (handler.direct != null && PoolHooks.arePresent(source.pool)) {
+      handler.connect(proxy, null); // The pool must see the thread's tenant of this moment.
     }
+    return proxy;
   }
 
   @Override
   public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
+    Connection self = (Connection) proxy;
     switch (method.getName()) {
       case "toString":
         return "connection of gavel to " + source.resource();
       case "close":
-        closed = true;
+        close();
         return null;
       case "isClosed":
         // Hibernate closes it after doWork, and applications keep it for the transaction.
         return closed && !transaction.isOpen();
       case "getAutoCommit":
-        if (jdbi != null) {
-          jdbi.noteAutoCommitCheck();
-        }
-        return false;
+        return direct != null && !closed && direct.getAutoCommit();
       case "getWarnings", "clearWarnings":
         return null;
       case "isWrapperFor", "unwrap":
@@ -72,36 +63,59 @@ final class LazyConnection implements InvocationHandler {
         }
         break;
       case "setAutoCommit", "commit", "rollback":
+        boolean isRollback = method.getName().equals("rollback");
+        if (direct != null && !closed && (!isRollback || args == null)) {
+          controlLoan(method.getName(), args);
+          return null;
+        }
         if (!transaction.connections.hasJoined(source)) {
           return null; // There is no work to end, and later work joins anyway.
         }
-        if (method.getName().equals("rollback") && args == null && transaction.deferRollback()) {
+        if (isRollback && args == null && transaction.deferRollback()) {
           return null;
         }
         break;
       case "prepareStatement", "prepareCall":
-        return forwardCall(joinFor((String) args[0]), method, args);
+        return Proxies.forward(connect(self, (String) args[0]), method, args);
       case "createStatement":
-        Object statement = forwardCall(joinFor("SELECT"), method, args);
+        Object statement = Proxies.forward(connect(self, "SELECT"), method, args);
         return source.routes.hasSkippedCheck() ? checkTexts(statement) : statement;
       default:
         break;
     }
-    return forwardCall(transaction.connections.join(source), method, args);
+    return Proxies.forward(connect(self, null), method, args);
   }
 
-  private Object forwardCall(Connection joined, Method method, Object[] args) throws Throwable {
-    String inner = jdbi != null ? jdbi.findTransaction()
-        : session != null ? session.noteCall(joined) : "";
-    if (inner.isEmpty()) {
-      return Proxies.forward(joined, method, args);
+  private void controlLoan(String method, Object[] args) throws SQLException {
+    switch (method) {
+      case "commit" -> direct.commit();
+      case "rollback" -> direct.rollback();
+      default -> direct.setAutoCommit((Boolean) args[0]);
     }
-    joined.setClientInfo(INNER, inner);
-    try {
-      return Proxies.forward(joined, method, args);
-    } finally {
-      joined.setClientInfo(INNER, "");
+  }
+
+  private void close() throws SQLException {
+    boolean wasClosed = closed;
+    closed = true;
+    if (direct != null) {
+      direct.close();
+    } else if (session != null && !wasClosed) {
+      session.noteRelease();
     }
+  }
+
+  /** Joins, and returns the connection for the current sender. The text may be null. */
+  private Connection connect(Connection self, String sql) throws SQLException {
+    Connections connections = transaction.connections;
+    boolean isFirstBorrower = !connections.hasJoined(source);
+    Connection joined = sql == null ? connections.join(source) : joinFor(sql);
+    Loan loan = session == null ? direct : session.findLoan(joined);
+    boolean isNew = loan == null || !loan.isAttached();
+    Connection target = loan == null ? joined : loan.attach(joined, loan == direct ? self : joined);
+    if (isNew) {
+      connections.adoptSettings(source, loan, isFirstBorrower);
+    }
+    return target;
   }
 
   private Connection joinFor(String sql) throws SQLException {

@@ -1,6 +1,7 @@
 package io.github.gaveltx.jta;
 
 import java.lang.StackWalker.StackFrame;
+import java.sql.SQLException;
 import org.hibernate.SessionEventListener;
 import org.hibernate.engine.spi.SharedSessionContractImplementor;
 import org.hibernate.resource.jdbc.spi.JdbcSessionContext;
@@ -16,11 +17,13 @@ import org.hibernate.resource.transaction.spi.TransactionStatus;
  *
  * <p>Within a JTA transaction, Hibernate ignores both calls, and fires no event for them. This
  * class therefore extends two classes that Hibernate calls internal. The only trace of a begin is
- * that TransactionImpl asks for the builder.
+ * that TransactionImpl asks for the builder. Hibernate 7's beginTransaction only asks for the
+ * status.
  */
 final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
   private static final String TRANSACTION =
       "org.hibernate.engine.transaction.internal.TransactionImpl";
+  private static final String SESSION = "org.hibernate.internal.AbstractSharedSessionContract";
   /** Bounds the search for a transaction manager above the begin. */
   private static final int MAX_FRAMES = 24;
 
@@ -77,15 +80,21 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
   @Override
   public TransactionCoordinatorBuilder getTransactionCoordinatorBuilder() {
     // Hibernate 7 also asks three times while a session closes. A stack walk is too slow for that.
-    if (!session.isClosed() && isInBegin() && !isInSpringManager()) {
-      transactions.begin();
+    if (!session.isClosed() && isCalledBy(TRANSACTION, "begin")) {
+      noteBegin();
     }
     return super.getTransactionCoordinatorBuilder();
   }
 
-  private static boolean isInBegin() {
-    return StackWalker.getInstance().walk(frames -> frames.limit(3).anyMatch(
-        frame -> frame.getClassName().equals(TRANSACTION) && isCall(frame, "begin")));
+  private void noteBegin() {
+    if (!isInSpringManager()) {
+      transactions.begin();
+    }
+  }
+
+  private static boolean isCalledBy(String type, String method) {
+    return StackWalker.getInstance().walk(frames -> frames.limit(6)
+        .anyMatch(frame -> frame.getClassName().equals(type) && isCall(frame, method)));
   }
 
   /** REQUIRED of a JpaTransactionManager joins, as it does without gavel. */
@@ -129,19 +138,38 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
 
     @Override
     public void commit() {
-      transactions.commit(getTransactionCoordinatorOwner()::flushBeforeTransactionCompletion);
+      try {
+        transactions.commit(getTransactionCoordinatorOwner()::flushBeforeTransactionCompletion);
+      } catch (SQLException e) {
+        throw convertError(e);
+      }
       target.commit();
     }
 
     @Override
     public void rollback() {
-      transactions.reset();
-      target.rollback();
+      try {
+        transactions.rollBack();
+      } catch (SQLException e) {
+        throw convertError(e);
+      } finally {
+        target.rollback();
+      }
+    }
+
+    private RuntimeException convertError(SQLException error) {
+      return session.getJdbcServices().getSqlExceptionHelper()
+          .convert(error, "could not end the session's transaction");
     }
 
     @Override
     public TransactionStatus getStatus() {
-      return target.getStatus();
+      TransactionStatus status = target.getStatus();
+      if (status == TransactionStatus.ACTIVE && !transactions.isOpen() && !session.isClosed()
+          && isCalledBy(SESSION, "beginTransaction")) {
+        noteBegin();
+      }
+      return status;
     }
 
     @Override

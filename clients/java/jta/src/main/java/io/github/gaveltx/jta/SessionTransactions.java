@@ -1,22 +1,24 @@
 package io.github.gaveltx.jta;
 
+import io.github.gaveltx.Loan;
 import java.sql.Connection;
-import java.util.HashSet;
-import java.util.Set;
+import java.sql.SQLException;
+import java.util.HashMap;
+import java.util.Map;
 
 /**
  * The transactions that the application begins on one session of an ORM, within a JTA transaction.
- * With a resource-local factory, each of them would have its own connection and local settings.
- * A session has one thread at a time.
+ * With a resource-local factory, the session would have its own connection. A session has one
+ * thread at a time.
  */
 final class SessionTransactions {
   private static final ThreadLocal<SessionTransactions> BORROWER = new ThreadLocal<>();
 
-  /** The name of the open transaction, or "". */
-  private String open = "";
-  private String last = "";
-  /** The joined connections that the open transaction has used. */
-  private final Set<Connection> used = new HashSet<>();
+  /** The loan on each joined connection that a transaction of the session has used. */
+  private final Map<Connection, Loan> loans = new HashMap<>();
+  private boolean isOpen;
+  /** The number of connections that the session holds. */
+  private int held;
 
   /** Names the session that borrows a connection on this thread. The value null means none. */
   static void setBorrower(SessionTransactions session) {
@@ -28,44 +30,71 @@ final class SessionTransactions {
     return BORROWER.get();
   }
 
+  boolean isOpen() {
+    return isOpen;
+  }
+
   void begin() {
-    if (open.isEmpty()) {
-      open = LazyConnection.newInnerName();
-      last = open;
-    }
+    isOpen = true;
   }
 
-  /** Returns the name of the open transaction, or "", for a call on a joined connection. */
-  String noteCall(Connection joined) {
-    if (!open.isEmpty()) {
-      used.add(joined);
+  /** Returns the loan for a call on a joined connection, or null for the outer transaction. */
+  Loan findLoan(Connection joined) throws SQLException {
+    if (isOpen) {
+      loans.compute(joined, (key, loan) -> loan == null || loan.isClosed() ? new Loan() : loan)
+          .setAutoCommit(false);
     }
-    return open;
+    return loans.get(joined);
   }
 
-  /**
-   * Ends the open transaction. Its pending changes need its local settings, so they are flushed
-   * now. Without such settings they wait for the outer commit, as under any JTA manager.
-   */
-  void commit(Runnable flush) {
-    try {
-      if (used.stream().anyMatch(LazyConnection::switchesSettings)) {
-        flush.run();
+  void noteBorrowing() {
+    held++;
+  }
+
+  /** Under JTA, Hibernate releases its connection after each statement. The loan outlasts that. */
+  void noteRelease() throws SQLException {
+    held--;
+    closeUnusedLoans();
+  }
+
+  private void closeUnusedLoans() throws SQLException {
+    if (held == 0 && !isOpen) {
+      for (Loan loan : loans.values()) {
+        loan.close();
       }
-    } finally {
-      open = "";
-      used.clear();
     }
+  }
+
+  /** Ends the open transaction. Later helpers must see its changes, so they are flushed now. */
+  void commit(Runnable flush) throws SQLException {
+    if (!isOpen) {
+      return;
+    }
+    flush.run();
+    isOpen = false;
+    for (Loan loan : loans.values()) {
+      loan.setAutoCommit(true);
+    }
+    closeUnusedLoans();
+  }
+
+  /** Ends the open transaction. Hibernate marks the outer transaction rollback-only. */
+  void rollBack() throws SQLException {
+    isOpen = false;
+    for (Loan loan : loans.values()) {
+      loan.abandon();
+      loan.setAutoCommit(true);
+    }
+    closeUnusedLoans();
   }
 
   /** Audit rows and version checks wait for the outer commit. They get the last settings. */
   void reopenLast() {
-    open = last;
+    loans.values().forEach(Loan::reopen);
   }
 
   void reset() {
-    open = "";
-    last = "";
-    used.clear();
+    isOpen = false;
+    loans.clear();
   }
 }

@@ -1,0 +1,37 @@
+package io.github.gaveltx;
+
+/**
+ * A loan of a connection, or an inner transaction on such a loan. Where a parameter of this type
+ * is null, the outer block is meant.
+ */
+final class Helper {
+  /** How a helper ends. After HAND_OVER, its settings and objects belong to the outer block. */
+  enum End { COMMIT, ROLLBACK, HAND_OVER }
+
+  private static final int MAX_QUOTE = 80;
+
+  /** The loan of an inner transaction. A loan refers to itself. */
+  final Helper loan;
+  /** A statement whose work a rollback would have to undo, or null. */
+  volatile String uncommitted;
+
+  /** Creates a loan. */
+  Helper() {
+    this.loan = this;
+  }
+
+  /** Creates an inner transaction. */
+  Helper(Helper loan) {
+    this.loan = loan;
+  }
+
+  static boolean isInner(Helper helper) {
+    return helper != null && helper.loan != helper;
+  }
+
+  /** Shortens a statement for an error message. */
+  static String quote(String text) {
+    String line = text.strip().replaceAll("\\s+", " ");
+    return '"' + (line.length() > MAX_QUOTE ? line.substring(0, MAX_QUOTE) + "..." : line) + '"';
+  }
+}
