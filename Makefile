@@ -86,7 +86,7 @@ RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./pr
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,kv mysql postgres remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
-SLOW    := $(addprefix ./integration/,clients faults system guides mutants) \
+SLOW    := $(addprefix ./integration/,clients released faults system guides mutants) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
 # The soak of this package must sustain a fixed rate, so test-release runs it alone.
 ALONE   := ./txlog/pglog
@@ -158,8 +158,8 @@ test-compose: ## the Compose files on a real Docker Engine; is skipped without r
 test-mutants: ## a sample of the wrong lines that tests must notice
 	@$(call test_area,etcd mariadb-11.8,./integration/mutants)
 
-released: ## compare the APIs, commands, routes and stored data with what was released
-	@$(call test_area,clients mariadb-11.8,./integration/released)
+released: ## run the last release's guides and examples, and open the stored data of every release
+	@$(call test_area,clients etcd mariadb-11.8 mysql-8.4 grpcurl,./integration/released,soak)
 
 # The seed of soak. Pass the printed one to repeat a run.
 SEED := $(shell date +%s)

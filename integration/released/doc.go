@@ -1,16 +1,27 @@
-// Package released compares this tree with released states, and names what would break for their
-// users: the Go API, the protos, commands, flags, settings, environment variables, metrics and
-// routes, the API of the clients in other languages, and everything that was stored.
+// Package released checks the promises to users of a release: a program that follows the manual of
+// the last release keeps working, and the stored data of every release opens.
 //
-// Package internal/testutil/releases lists the releases. Each has a folder in testdata, with the
-// data that it stored. Only the newest folder also has the record of the APIs, which contains the
-// APIs of all older releases. write.sh checks that when it records a release.
+// Package internal/testutil/releases lists the releases.
 //
-// Released programs come from git. TestReleasedPrograms in integration/clients runs most of them,
-// because names and types do not show a change of behaviour.
+// # Guides and examples
 //
-// A release has no file for a kind of thing that came after it.
+// TestReleasedGuides takes the last release's manual, examples and integration/guides from git, and
+// runs them with the current clients and binary. It changes only the version of gavel that the
+// examples depend on. The tests with the tag soak run the guides and examples that the gate omits.
 //
-// An addition is no break, except to a record or an enum of Java. A deliberate break has a line in
-// exceptions_test.go, with its reason and the one release that it applies to.
+// The release's tests run in a copy of this tree. They need its scripts that install libraries,
+// such as clients/python/environment.sh, and the folders of its clients.
+//
+// # Commands, settings, routes and protos
+//
+// The last release's folder in testdata lists them. An addition is no break. For a deliberate
+// break, edit the list, and add the upgrade step to the changelog. The list names JSON fields by
+// their Go types, so edit it also if you rename such a type.
+//
+// # Stored data
+//
+// Each release has a folder in testdata, which write.sh has filled with that release's code. The
+// file NAME.told.txt says what the release read in the store NAME, and what it did there. The
+// current code must report the same. A release has no file for a format that came after it. Never
+// edit these files.
 package released
