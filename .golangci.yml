@@ -207,7 +207,7 @@ linters:
           files:
             - '${config-path}/{client,coordinator,participant,proto,txlog}/**'
             - '!${config-path}/client/{pgxtx,sqltx}/**'
-            - '!${config-path}/client/internal/{lockwatch,postgres,serializable}/**'
+            - '!${config-path}/client/internal/{helpers,lockwatch,postgres,serializable}/**'
             - '!${config-path}/participant/{postgres,mysql,service/pgjournal}/**'
             - '!${config-path}/txlog/{pglog,etcdlog/etcdclient}/**'
           deny:

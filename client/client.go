@@ -84,7 +84,7 @@ func New(d Decider, defaults ...Option) *Client {
 // Within the function of another InTx of the same Client, InTx joins that transaction: it calls fn
 // at once, and an error also makes the outer transaction roll back. Options are ignored there,
 // except that a key, an isolation level or ReadOnly that the outer transaction does not have is
-// refused with [ErrNested].
+// refused with [ErrNested]. Concurrent inner calls take turns where their row locks would wait.
 func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts ...Option) error {
 	s := c.defaults.with(opts)
 	if err := s.validate(); err != nil {

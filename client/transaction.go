@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/internal/poolgate"
+	"github.com/gavel-tx/gavel/client/internal/turns"
 	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -92,7 +93,7 @@ func globalTxFrom(ctx context.Context) *transaction {
 // Detach returns a copy of ctx without its transaction. Use it for work, and for calls to other
 // processes, whose effects must survive a rollback.
 func Detach(ctx context.Context) context.Context {
-	return context.WithValue(ctx, contextKey{}, (*transaction)(nil))
+	return context.WithValue(turns.Detach(ctx), contextKey{}, (*transaction)(nil))
 }
 
 // IDFrom returns the id of the transaction of ctx, which the coordinator assigns now if there is
@@ -354,6 +355,8 @@ func (t *transaction) runNested(
 		t.fail(err)
 		return err
 	}
+	ctx, block := turns.Nest(ctx)
+	defer block.End()
 	returned := false
 	defer func() {
 		if !returned {

@@ -64,6 +64,9 @@ func (r *batchResults) Close() error {
 		}
 	})
 	r.ended = true
+	if r.b.pgConn().TxStatus() == 'T' {
+		r.b.finishStatement(nil) // An error of a callback has not stopped the statements.
+	}
 	r.b.releaseConn(pgconn.CommandTag{}, cause)
 	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -27,6 +28,11 @@ type branch struct {
 	server    postgres.Session
 	beginOpts pgbranch.BeginOptions
 	mode      connMode
+	helpers   helpers.Session
+	// statement has acquired the connection, and was not reported to helpers yet. It may be nil.
+	statement *helpers.Statement
+	// savepointCount counts the calls of Begin on a pgx.Tx.
+	savepointCount atomic.Uint64
 	// queue holds statements until the next immediate statement or the end of the branch.
 	// checksRowCount is true if a queued statement has an expected row count.
 	queue          []pgbranch.Work
@@ -69,6 +75,8 @@ func newBranch(ctx context.Context, db *DB, conn *pgxpool.Conn, mode connMode) *
 	b.server = postgres.Session{Ready: mode.usesPrepared, Lend: db.withPoolConn, Send: b.endTx,
 		Pgx: conn.Conn(), Use: func(f func(*pgconn.PgConn) error) error { return f(b.pgConn()) }}
 	b.Session = session{&b.server, b}
+	b.helpers.Init(helpers.Config{Branch: &b.Branch, Driver: helperDriver{b}, Catalog: &db.catalog,
+		Postgres: &b.server, Controls: pgbranch.Controls})
 	return b
 }
 
@@ -77,23 +85,19 @@ func (b *branch) pgConn() *pgconn.PgConn { return b.conn.Conn().PgConn() }
 // closeConn closes the connection, and the pool replaces it.
 func (b *branch) closeConn(ctx context.Context) { _ = b.conn.Conn().Close(ctx) }
 
-// acquireAfterBarrier is acquireConn for a statement that may read.
-func (b *branch) acquireAfterBarrier(ctx context.Context, texts ...string) error {
-	if err := b.AwaitBarrier(ctx, texts...); err != nil {
+// acquireConn takes the connection for this package's own work.
+func (b *branch) acquireConn() error { return b.Enter(pgbranch.Controls) }
+
+// acquireFor takes the connection for a statement of the application.
+func (b *branch) acquireFor(ctx context.Context, st *helpers.Statement) error {
+	if err := b.helpers.Enter(ctx, st); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(texts, isQueueable) {
+	b.statement = st
+	if !st.IsPrepare && slices.ContainsFunc(st.Texts, isQueueable) {
 		b.MarkWritten() // The statement counts as a write even while it waits for a lock.
 	}
-	return b.acquireConn(texts...)
-}
-
-// acquireConn takes the connection for a statement.
-func (b *branch) acquireConn(texts ...string) error {
-	if err := b.Enter(pgbranch.Controls, texts...); err != nil {
-		return err
-	}
-	if slices.ContainsFunc(texts, pgbranch.Several) {
+	if slices.ContainsFunc(st.Texts, pgbranch.Several) {
 		// Multi-statement SQL may end the transaction and begin another with a different XID.
 		b.MarkWritten()
 		b.server.Mark = pgbranch.Mark{}
@@ -101,15 +105,24 @@ func (b *branch) acquireConn(texts ...string) error {
 	return nil
 }
 
-// useConn runs f with the connection that acquireConn or Resume took.
+// useConn runs f with the connection that acquireConn, acquireFor or Resume took.
 func (b *branch) useConn(f func()) {
 	b.server.Watch.Begin()
 	defer b.server.Watch.End()
-	b.Use(f)
+	b.helpers.Use(f)
+}
+
+// finishStatement reports the result of the statement that has acquired the connection.
+func (b *branch) finishStatement(err error) {
+	if st := b.statement; st != nil {
+		b.statement = nil
+		b.helpers.Finish(st, err)
+	}
 }
 
 // releaseConn records a statement's result and releases the connection.
 func (b *branch) releaseConn(tag pgconn.CommandTag, err error) {
+	b.finishStatement(err)
 	b.recordResult(tag, err)
 	b.Leave()
 }

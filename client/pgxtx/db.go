@@ -12,8 +12,10 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -32,6 +34,7 @@ type DB struct {
 	extraConn      postgres.Extra
 	fences         *postgres.Fences
 	watchers       serializable.Watchers
+	catalog        pglocal.Catalog
 	// replicas serve reads in round-robin order.
 	replicas    []*DB
 	nextReplica atomic.Uint32
@@ -168,7 +171,7 @@ func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 		return nil, err
 	}
 	if b.pgxTx() == nil {
-		if err := b.acquireConn(); err != nil {
+		if err := b.acquireFor(ctx, &helpers.Statement{IsCommand: true}); err != nil {
 			return nil, err
 		}
 		b.useConn(func() {

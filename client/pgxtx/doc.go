@@ -36,11 +36,13 @@
 //	                     connection is closed at the end of the branch
 //	savepoints           tx, err := db.Tx(ctx), then tx.Begin(ctx): its Rollback undoes everything
 //	                     since, errors included, and its Commit keeps it
+//	pgx.BeginFunc        with a DB runs an inner transaction: see [DB.Begin]
 //	InTx within InTx     the inner function works on the outer one's branches
 //	rows are open        the connection is busy: another statement is not sent, neither here nor
 //	                     on another connection; it fails with ErrBusy, and so does the transaction
 //	two goroutines at    the second statement fails with ErrBusy in the same way. Different
-//	one database         databases may be used at the same time
+//	one database         databases may be used at the same time. After Begin, or a statement of an
+//	                     inner InTx, the second statement waits instead
 //	COMMIT, ROLLBACK,    refused with ErrControl, and not sent: only InTx ends the transaction.
 //	PREPARE … as SQL     SAVEPOINT, ROLLBACK TO and RELEASE are allowed
 //	temporary tables,    PostgreSQL cannot prepare a transaction that used them, so it rolls back.

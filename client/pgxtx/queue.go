@@ -35,8 +35,8 @@ const (
 //
 // INSERT, UPDATE, DELETE and MERGE without RETURNING are queued; any other statement runs
 // immediately. So does a statement beyond 64 statements or 32 KiB of arguments at a branch, and one
-// on a connection that cannot keep another prepared statement. The first use of a statement on a
-// connection costs a round trip, in which the server checks it.
+// on a connection that cannot keep another prepared statement, or after [DB.Begin]. The first use
+// of a statement on a connection costs a round trip, in which the server checks it.
 //
 // The statements of a branch run in the order in which they were given: every other method runs the
 // queued ones first, except LargeObjects and Conn of a pgx.Tx. The arguments are encoded when Queue
@@ -73,7 +73,7 @@ func (db *DB) queueOrExec(ctx context.Context, rows int64, sql string, args []an
 	if err != nil {
 		return err
 	}
-	if err := b.acquireAfterBarrier(ctx, sql); err != nil {
+	if err := (&tx{b: b}).acquire(ctx, newStatement(sql, args)); err != nil {
 		return err
 	}
 	isQueued := false
@@ -88,6 +88,7 @@ func (db *DB) queueOrExec(ctx context.Context, rows int64, sql string, args []an
 		}
 	})
 	if isQueued {
+		b.finishStatement(nil)
 		b.Leave()
 	} else {
 		b.releaseConn(tag, err)
@@ -98,7 +99,7 @@ func (db *DB) queueOrExec(ctx context.Context, rows int64, sql string, args []an
 // tryQueue queues a statement if possible. The caller holds the connection.
 func (b *branch) tryQueue(ctx context.Context, rows int64, sql string, args []any) (bool, error) {
 	if !b.mode.usesPrepared || !b.canPipeline(sql, args) || !isQueueable(sql) ||
-		len(b.queue) == maxQueued {
+		len(b.queue) == maxQueued || b.helpers.HasLent() {
 		return false, nil
 	}
 	if err := b.server.Before(ctx, sql); err != nil {

@@ -2,100 +2,122 @@ package pgxtx
 
 import (
 	"context"
-	"errors"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 )
 
-// tx implements pgx.Tx for a branch or a savepoint. The embedded Tx is pgx's corresponding object.
-// It may be nil in handles that stay within this package, because the branch may not have begun.
+// tx implements pgx.Tx for a branch, an inner transaction, or a savepoint of either. The embedded
+// Tx is pgx's branch or savepoint. It may be nil in handles that stay within this package, because
+// the branch may not have begun.
 type tx struct {
 	pgx.Tx
 	b *branch
-	// depth is 0 for the branch, or the savepoint's position in the session's single savepoint
-	// stack, regardless of which handle created the savepoint.
-	depth int
+	// inner is nil outside the results of [DB.Begin].
+	inner *helpers.Tx
+	// savepoint names a savepoint for package helpers. pgx has its own name.
+	savepoint string
+	isClosed  bool
+}
+
+func newStatement(sql string, args []any) *helpers.Statement {
+	return &helpers.Statement{Texts: []string{sql}, Args: [][]any{args}}
+}
+
+func (t *tx) hasEnded() bool { return t.isClosed || t.inner != nil && t.inner.HasEnded() }
+
+// acquire takes the connection for a statement of t.
+func (t *tx) acquire(ctx context.Context, st *helpers.Statement) error {
+	if t.inner != nil {
+		if t.hasEnded() {
+			return pgx.ErrTxClosed
+		}
+		st.Sender = t.inner.Sender()
+	}
+	return t.b.acquireFor(ctx, st)
 }
 
 // Begin creates a savepoint.
 func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
-	if err := t.b.acquireConn(); err != nil {
+	nested := &tx{b: t.b, inner: t.inner,
+		savepoint: helpers.GeneratedPrefix + strconv.FormatUint(t.b.savepointCount.Add(1), 10)}
+	err := t.acquire(ctx, &helpers.Statement{IsCommand: true,
+		Texts: []string{"SAVEPOINT " + nested.savepoint}})
+	if err != nil {
 		return nil, err
 	}
-	var inner pgx.Tx
-	var err error
 	t.b.useConn(func() {
 		if err = t.b.flushQueue(ctx); err == nil {
 			err = t.b.server.Before(ctx, pgopening.Savepoint)
 		}
 		if err == nil {
-			inner, err = t.Tx.Begin(ctx)
+			nested.Tx, err = t.Tx.Begin(ctx)
 		}
 	})
-	depth := 0
-	if err == nil {
-		depth = t.b.PushSavepoint()
-	}
 	t.b.releaseConn(readOnlyTag(), err)
 	if err != nil {
 		return nil, err
 	}
-	return &tx{Tx: inner, b: t.b, depth: depth}, nil
+	return nested, nil
 }
 
 // readOnlyTag returns a command tag that does not mark the branch as a writer.
 func readOnlyTag() pgconn.CommandTag { return pgconn.NewCommandTag("SELECT") }
 
-// Commit releases a savepoint. For the branch it returns ErrOwned.
+// Commit ends a savepoint or an inner transaction. For the branch it returns ErrOwned.
 func (t *tx) Commit(ctx context.Context) error {
-	if t.depth == 0 {
-		return ErrOwned
+	switch {
+	case t.hasEnded():
+		return pgx.ErrTxClosed
+	case t.savepoint != "":
+		return t.endSavepoint(ctx, "RELEASE", t.Tx.Commit)
+	case t.inner != nil:
+		return t.inner.Commit(ctx)
 	}
-	return t.endSavepoint(ctx, func() error { return t.Tx.Commit(ctx) }, false)
+	return ErrOwned
 }
 
-// Rollback undoes what happened since the savepoint was made. For the branch it returns ErrOwned,
-// and the transaction rolls back in the end.
+// Rollback undoes a savepoint or an inner transaction. For the branch it returns ErrOwned, and the
+// transaction rolls back in the end.
 func (t *tx) Rollback(ctx context.Context) error {
-	if t.depth > 0 {
-		return t.endSavepoint(ctx, func() error { return t.Tx.Rollback(ctx) }, true)
+	switch {
+	case t.hasEnded():
+		return pgx.ErrTxClosed // A deferred Rollback after a Commit is usual, and is no failure.
+	case t.savepoint != "":
+		return t.endSavepoint(ctx, pgopening.Rollback, t.Tx.Rollback)
+	case t.inner != nil:
+		return t.inner.Rollback(ctx)
 	}
 	t.b.Abandon(errRollbackCalled, false)
 	return ErrOwned
 }
 
 func (t *tx) endSavepoint(
-	ctx context.Context, end func() error, undo bool,
-) error {
-	if err := t.b.acquireConn(); err != nil {
+	ctx context.Context, command string, end func(context.Context) error,
+) (err error) {
+	st := &helpers.Statement{IsCommand: true, Texts: []string{command + " " + t.savepoint}}
+	if err := t.acquire(ctx, st); err != nil {
 		return err
 	}
-	var err error
+	undo := command == pgopening.Rollback
 	t.b.useConn(func() {
 		if undo {
 			err = t.b.server.Before(ctx, pgopening.Rollback)
 		} else {
 			err = t.b.flushQueue(ctx)
 		}
-		if err == nil {
-			err = end()
+		if t.isClosed = err == nil; t.isClosed && !st.IsRedundant {
+			err = end(ctx)
 		}
 		if undo && err == nil {
 			// Begin flushed the queue, so all queued statements came after the savepoint.
 			t.b.clearQueue()
 		}
 	})
-	if errors.Is(err, pgx.ErrTxClosed) {
-		// A deferred Rollback after a Commit is usual, sends nothing, and is not a failure.
-		t.b.Leave()
-		return err
-	}
-	if err == nil {
-		t.b.PopSavepoint(t.depth, undo)
-	}
 	t.b.releaseConn(readOnlyTag(), err)
 	return err
 }
@@ -104,10 +126,15 @@ func (t *tx) endSavepoint(
 func (t *tx) Exec(
 	ctx context.Context, sql string, args ...any,
 ) (tag pgconn.CommandTag, err error) {
-	if err = t.b.acquireAfterBarrier(ctx, sql); err != nil {
+	st := newStatement(sql, args)
+	if err = t.acquire(ctx, st); err != nil {
 		return tag, err
 	}
-	t.b.useConn(func() { tag, err = t.flushAndExec(ctx, sql, args) })
+	if st.IsRedundant {
+		tag = pgconn.NewCommandTag("RELEASE")
+	} else {
+		t.b.useConn(func() { tag, err = t.flushAndExec(ctx, sql, args) })
+	}
 	t.b.releaseConn(tag, err)
 	return tag, err
 }
@@ -128,7 +155,9 @@ func (t *tx) flushAndExec(ctx context.Context, sql string, args []any) (pgconn.C
 
 // Query implements pgx.Tx.
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	if err := t.b.acquireAfterBarrier(ctx, sql); err != nil {
+	st := newStatement(sql, args)
+	st.HasRows = true
+	if err := t.acquire(ctx, st); err != nil {
 		return errRows{err}, err
 	}
 	var inner pgx.Rows
@@ -171,11 +200,12 @@ func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 
 // SendBatch implements pgx.Tx.
 func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	texts := make([]string, len(b.QueuedQueries))
+	texts, args := make([]string, len(b.QueuedQueries)), make([][]any, len(b.QueuedQueries))
 	for i, q := range b.QueuedQueries {
-		texts[i] = q.SQL
+		texts[i], args[i] = q.SQL, q.Arguments
 	}
-	if err := t.b.acquireAfterBarrier(ctx, texts...); err != nil {
+	st := &helpers.Statement{Texts: texts, Args: args, HasRows: true}
+	if err := t.acquire(ctx, st); err != nil {
 		return pgx.FailedBatchResults(b, err)
 	}
 	var inner pgx.BatchResults
@@ -202,7 +232,8 @@ func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 func (t *tx) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, src pgx.CopyFromSource,
 ) (n int64, err error) {
-	if err = t.b.acquireAfterBarrier(ctx); err != nil {
+	st := &helpers.Statement{Texts: []string{"COPY " + table.Sanitize()}, HasRows: true}
+	if err = t.acquire(ctx, st); err != nil {
 		return 0, err
 	}
 	t.b.useConn(func() {
@@ -221,7 +252,7 @@ func (t *tx) CopyFrom(
 func (t *tx) Prepare(
 	ctx context.Context, name, sql string,
 ) (d *pgconn.StatementDescription, err error) {
-	if err = t.b.acquireConn(sql); err != nil {
+	if err = t.acquire(ctx, &helpers.Statement{Texts: []string{sql}, IsPrepare: true}); err != nil {
 		return nil, err
 	}
 	t.b.useConn(func() {
@@ -237,13 +268,27 @@ func (t *tx) Prepare(
 // LargeObjects implements pgx.Tx. It counts as a write.
 func (t *tx) LargeObjects() pgx.LargeObjects {
 	t.b.MarkWritten()
-	t.b.exposeConn()
+	t.exposeConn()
 	t.b.hasLargeObjects.Store(true)
 	return t.Tx.LargeObjects()
 }
 
 // Conn implements pgx.Tx.
 func (t *tx) Conn() *pgx.Conn {
-	t.b.exposeConn()
+	t.exposeConn()
 	return t.Tx.Conn()
+}
+
+// exposeConn also gives the session the settings of t, if the branch has helpers. Statements on the
+// raw connection may write, so they count as a write of t.
+func (t *tx) exposeConn() {
+	if released, _ := t.b.WatchUse(); released == nil && t.b.helpers.IsShared() {
+		ctx, cancel := context.WithTimeout(context.Background(), t.b.beginOpts.IdleTimeout)
+		defer cancel()
+		// After an error, the Tx has ended or the branch has recorded the error.
+		if t.acquire(ctx, &helpers.Statement{IsCommand: true, Texts: []string{"CALL"}}) == nil {
+			t.b.releaseConn(readOnlyTag(), nil)
+		}
+	}
+	t.b.exposeConn()
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/xa"
@@ -25,10 +26,7 @@ type branch struct {
 	db      *DB
 	conn    *sql.Conn
 	session session
-	// turn holds a value while a statement runs. It also guards savepoints.
-	turn chan struct{}
-	// isShared is true once calls or Txs have overlapped. A Tx may then contain unrelated work.
-	isShared atomic.Bool
+	helpers helpers.Session
 	// lastRows belong to the latest query through [Open].
 	lastRows atomic.Pointer[rows]
 	// queryCancels cancel the query contexts, which closes their rows. queryContexts caches those
@@ -38,8 +36,7 @@ type branch struct {
 	// querying: a query for rows is running, or a panic interrupted it.
 	querying bool
 	// beginOpts are the options with which the branch began.
-	beginOpts  beginOptions
-	savepoints []*savepoint
+	beginOpts beginOptions
 	// reading is nil unless the branch was opened with a snapshot, as by ReadTx.
 	reading *postgres.Reading
 }
@@ -66,7 +63,7 @@ func (db *DB) openBranch(
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)
 	}
-	b := &branch{db: db, beginOpts: opts, turn: make(chan struct{}, 1)}
+	b := &branch{db: db, beginOpts: opts}
 	b.conn, err = branches.Take(ctx, branches.Pool[*sql.Conn]{Key: db.pool, Resource: db.resource,
 		Get: db.pool.Conn, Load: db.poolUsage, Setting: "SetMaxOpenConns"})
 	if err != nil {
@@ -77,6 +74,7 @@ func (db *DB) openBranch(
 		return nil, fmt.Errorf("sqltx: %s: %w", db.resource, err)
 	}
 	b.Session, b.Barrier = releasingSession{b.session, b}, o.Barrier
+	b.initHelpers()
 	if s, ok := b.session.(*postgresSession); ok && s.Serializable != nil {
 		b.SetWatcher(s.Serializable, s.Protect, s.CheckReads)
 	}
@@ -107,47 +105,13 @@ func (b *branch) rowsContext(ctx context.Context) context.Context {
 // rowsReadTimeout limits the wait for a leaked goroutine that is still reading rows.
 const rowsReadTimeout = time.Second
 
-// runStatement calls send while it holds the connection. send may run application code, such as a
-// driver.Valuer.
-func (b *branch) runStatement(
-	ctx context.Context, text string, rows bool, send func() error,
-) error {
-	return b.runInTurn(ctx, text, func() error { return b.sendStatement(ctx, text, rows, send) })
-}
-
-func (b *branch) sendStatement(
-	ctx context.Context, text string, rows bool, send func() error,
-) (err error) {
-	if err := b.AwaitBarrier(ctx, text); err != nil {
-		return err
-	}
-	if err := b.Enter(b.db.dialect.controlKeyword, text); err != nil {
-		return err
-	}
-	if !isReadStatement(text) {
-		b.MarkWritten() // The statement counts as a write even while it waits for a lock.
-	}
-	b.querying = rows
-	err = b.sendIfAdmitted(ctx, text, send)
-	b.querying = false
-	b.syncSavepoints(text, err)
-	b.RecordStatement(err, false)
-	if rows {
-		b.MarkUnwatched(branches.UntilNextStatement)
-	}
-	b.Leave()
-	return err
-}
-
 // sendIfAdmitted calls send unless the session refuses. The caller holds the connection.
 func (b *branch) sendIfAdmitted(ctx context.Context, text string, send func() error) (err error) {
-	b.Use(func() {
-		if err = b.session.admitStatement(ctx, text); err != nil {
-			b.MarkRefused(text)
-		} else if err = b.session.watchStatement(send); isRefusedByXA(err) {
-			b.MarkRefused(text)
-		}
-	})
+	if err = b.session.admitStatement(ctx, text); err != nil {
+		b.MarkRefused(text)
+	} else if err = b.session.watchStatement(send); isRefusedByXA(err) {
+		b.MarkRefused(text)
+	}
 	return err
 }
 

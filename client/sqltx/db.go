@@ -12,6 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
 	"github.com/gavel-tx/gavel/client/internal/xa"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -47,6 +48,7 @@ type DB struct {
 	watchers     *serializable.Watchers
 	isNative     bool
 	places       *xabranch.Cache
+	catalog      *pglocal.Catalog
 	// needsXA is true if the last branch could not be a delegate. The next branch is then enlisted
 	// before it begins, and so learns whether the coordinator can grant the commit.
 	needsXA *atomic.Bool
@@ -116,7 +118,10 @@ func NewMySQL(resource string, pool *sql.DB, opts ...Option) *DB {
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
-		places: &xabranch.Cache{}, needsXA: &atomic.Bool{}}
+		places: &xabranch.Cache{}, needsXA: &atomic.Bool{}, catalog: &pglocal.Catalog{}}
+	if d == MySQL {
+		db.catalog.Dialect = pglocal.MySQL
+	}
 	for _, o := range opts {
 		o(db)
 	}

@@ -3,6 +3,7 @@ package sqltx
 import (
 	"context"
 
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
@@ -23,6 +24,6 @@ func ScanText(text string) {
 	isReadStatement(text)
 	readsDiagnostics(text)
 	mayCallProcedure(text)
-	parseSavepointName(text)
+	pglocal.MayConcernHelpers(text)
 	xabranch.Classify(text)
 }

@@ -241,6 +241,12 @@ func (s *mariaSession) watch(isEnding bool, f func() error) (err error) {
 	return err
 }
 
+func (s *mariaSession) hasOpenRows() bool {
+	s.proxy.mu.Lock()
+	defer s.proxy.mu.Unlock()
+	return s.proxy.mu.hasOpenRows
+}
+
 func (s *mariaSession) clearFailure() { s.xa.Restored() }
 
 // Advise implements branches.Reporter.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
@@ -22,20 +22,19 @@ import (
 //
 // Within InTx, the methods behave as follows:
 //
-//	BeginTx, Commit, Rollback  create, release and roll back to a savepoint. Until a Tx ends, each
-//	                           statement of the transaction at this database is within it. If its
-//	                           context ends before, or the function returns, the whole
-//	                           transaction rolls back. An isolation level and ReadOnly are
-//	                           refused, unless InTx has the same options
-//	local settings             at PostgreSQL, SET LOCAL and set_config(…, true) in a Tx apply only
-//	                           to that Tx. docs/reference/clients.md lists the limits
+//	BeginTx, Commit, Rollback  create, release and roll back to a savepoint. The whole transaction
+//	                           rolls back if a Tx outlives its context or the function, or if its
+//	                           Rollback also undoes the writes of other code. An isolation level
+//	                           and ReadOnly are refused, unless InTx has the same options
+//	a Tx or a Conn             is a helper, with its own settings and temporary tables. See
+//	                           docs/reference/helpers.md
 //	PrepareContext             sends nothing. The statement can be used in all transactions
 //	errors                     have the same effect as with a [DB], unless they happen
 //	                           within a Tx that is rolled back
 //	open rows                  block other statements, as with a DB. If the function returns nil,
 //	                           their statement runs to its end before the commit
-//	goroutines                 share all savepoints. Once their calls have overlapped, the
-//	                           Rollback of a Tx makes the whole transaction roll back
+//	goroutines                 take turns where their locks would wait. Once a helper has run, a
+//	                           statement also waits for the open rows of another goroutine
 //
 // If the context has no transaction, a call returns client.ErrNoTransaction, or autocommits if db
 // has the option [AllowAutocommit]. This includes methods that take no context, such as Exec. Their
@@ -83,6 +82,9 @@ type conn struct {
 	tx runner
 	// autocommit is a connection of the pool, for a use without a transaction.
 	autocommit *sql.Conn
+	// isHeld is true for the connection of a sql.Conn. loan then has its last branch.
+	isHeld bool
+	loan   sender
 }
 
 var (
@@ -100,6 +102,7 @@ func (c *conn) IsValid() bool { return false }
 
 // Close implements driver.Conn.
 func (c *conn) Close() error {
+	c.endLoan()
 	if c.autocommit == nil {
 		return nil
 	}
@@ -119,7 +122,7 @@ func (c *conn) runnerFor(ctx context.Context, method, query string) (runner, err
 	switch {
 	case err == nil:
 		b.MarkIndirect()
-		return sender{branch: b}, nil
+		return c.senderAt(b), nil
 	case !errors.Is(err, client.ErrNoTransaction):
 		return nil, err
 	case c.db.autocommit || isVersionQuery(query):
@@ -130,6 +133,27 @@ func (c *conn) runnerFor(ctx context.Context, method, query string) (runner, err
 			c.db.resource, method, err)
 	}
 	return nil, fmt.Errorf("sqltx: %s: the statement was not sent: %w", c.db.resource, err)
+}
+
+// noteHolder is called first by each method that database/sql can call for a sql.Conn.
+func (c *conn) noteHolder() { c.isHeld = c.isHeld || c.tx == nil && isCalledByConn() }
+
+// senderAt returns the sender of the statements outside a Tx.
+func (c *conn) senderAt(b *branch) sender {
+	if !c.isHeld {
+		return sender{branch: b}
+	}
+	if c.loan.branch != b {
+		c.endLoan()
+		c.loan = sender{b, helpers.Sender{Loan: helpers.NewLoan()}}
+	}
+	return c.loan
+}
+
+func (c *conn) endLoan() {
+	if c.loan.branch != nil {
+		c.loan.from.Loan.End()
+	}
 }
 
 // isVersionQuery reports whether a query reads the server's version and nothing else. Libraries
@@ -154,6 +178,7 @@ func (c *conn) autocommitConn(ctx context.Context) (runner, error) {
 func (c *conn) ExecContext(
 	ctx context.Context, query string, args []driver.NamedValue,
 ) (driver.Result, error) {
+	c.noteHolder()
 	target, err := c.runnerFor(ctx, "ExecContext", query)
 	if err != nil {
 		return nil, err
@@ -166,6 +191,7 @@ func (c *conn) ExecContext(
 func (c *conn) QueryContext(
 	ctx context.Context, query string, args []driver.NamedValue,
 ) (driver.Rows, error) {
+	c.noteHolder()
 	target, err := c.runnerFor(ctx, "QueryContext", query)
 	if err != nil {
 		return nil, err
@@ -210,6 +236,7 @@ func translateError(target runner, err error) error {
 
 // BeginTx implements driver.ConnBeginTx.
 func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
+	c.noteHolder()
 	on, err := c.runnerFor(ctx, "BeginTx", pgopening.Savepoint)
 	if err != nil {
 		return nil, err
@@ -217,11 +244,7 @@ func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, erro
 	t := &tx{c: c, previous: c.tx}
 	switch on := on.(type) {
 	case sender:
-		if on.tx == nil { // Without gavel, a second Tx of one sql.Conn is the same transaction.
-			on.tx = &pglocal.Tx{}
-		}
-		t.Tx, err = on.beginSavepointTx(ctx, o)
-		t.target = on
+		t.Tx, t.target, err = on.beginTx(ctx, o)
 	case *sql.Conn:
 		var inner *sql.Tx
 		inner, err = on.BeginTx(ctx, &sql.TxOptions{
@@ -271,7 +294,10 @@ func (c *conn) Ping(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	target := sender{branch: b}
+	target := c.senderAt(b)
+	if inner, ok := c.tx.(sender); ok && inner.branch == b {
+		target = inner
+	}
 	_, err = target.ExecContext(ctx, text)
 	return translateError(target, err)
 }
@@ -284,6 +310,7 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 // PrepareContext implements driver.ConnPrepareContext. It sends nothing: the underlying drivers
 // prepare frequent statements automatically.
 func (c *conn) PrepareContext(_ context.Context, query string) (driver.Stmt, error) {
+	c.noteHolder()
 	return &stmt{c, query}, nil
 }
 

@@ -224,8 +224,47 @@ func txCases() []txCase {
 			outer, inner := o.begin(ctx), o.begin(ctx)
 			o.plus(ctx, inner, 1)
 			o.ok(outer.Commit())
-			_ = inner.Rollback()
-		}, -1, "one Tx at a time"},
+			o.ok(inner.Rollback())
+		}, 0, ""},
+		{"an idle one rolled back first", func(ctx context.Context, o *opened) {
+			outer, inner := o.begin(ctx), o.begin(ctx)
+			o.plus(ctx, inner, 1)
+			o.plus(ctx, o, 10)
+			o.ok(outer.Rollback())
+			o.ok(inner.Commit())
+		}, 11, ""},
+		{"rolled back after earlier work of others", func(ctx context.Context, o *opened) {
+			tx := o.begin(ctx)
+			o.plus(ctx, o, 1)
+			o.plus(ctx, tx, 10)
+			o.ok(o.QueryRowContext(ctx, o.get).Scan(new(int)))
+			o.ok(tx.Rollback())
+		}, 1, ""},
+		{"rolled back around work of others", func(ctx context.Context, o *opened) {
+			tx := o.begin(ctx)
+			o.plus(ctx, tx, 10)
+			o.plus(ctx, o, 1)
+			o.ok(tx.Rollback())
+		}, -1, "also undone the statements"},
+		{"rolled back by SQL around another Tx", func(ctx context.Context, o *opened) {
+			outer := o.begin(ctx)
+			o.run(ctx, outer, `SAVEPOINT mine`)
+			inner := o.begin(ctx)
+			o.plus(ctx, inner, 1)
+			o.ok(inner.Commit())
+			_, _ = outer.ExecContext(ctx, `ROLLBACK TO mine`)
+			_ = outer.Commit()
+		}, -1, "also undone the statements"},
+		{"a savepoint released around another Tx", func(ctx context.Context, o *opened) {
+			outer := o.begin(ctx)
+			o.run(ctx, outer, `SAVEPOINT mine`)
+			o.plus(ctx, outer, 1)
+			inner := o.begin(ctx)
+			o.plus(ctx, inner, 10)
+			o.run(ctx, outer, `RELEASE SAVEPOINT mine`)
+			o.ok(inner.Rollback())
+			o.ok(outer.Commit())
+		}, 1, ""},
 		{"the outer one rolled back first", func(ctx context.Context, o *opened) {
 			outer, inner := o.begin(ctx), o.begin(ctx)
 			o.plus(ctx, inner, 10)
@@ -235,6 +274,7 @@ func txCases() []txCase {
 		}, 1, ""},
 		{"committed after it was undone", func(ctx context.Context, o *opened) {
 			outer, inner := o.begin(ctx), o.begin(ctx)
+			o.plus(ctx, outer, 1)
 			o.plus(ctx, inner, 10)
 			o.ok(outer.Rollback())
 			if err := inner.Commit(); err == nil {
@@ -246,6 +286,7 @@ func txCases() []txCase {
 		}, -1, "neither committed nor rolled back"},
 		{"forgotten within one that is undone", func(ctx context.Context, o *opened) {
 			outer := o.begin(ctx)
+			o.plus(ctx, outer, 100)
 			o.plus(ctx, o.begin(ctx), 10)
 			o.ok(outer.Rollback())
 			o.plus(ctx, o, 1)

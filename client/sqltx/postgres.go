@@ -172,6 +172,8 @@ func (s *postgresSession) watchStatement(f func() error) error {
 // clearFailure does nothing: the server itself knows whether its transaction has failed.
 func (s *postgresSession) clearFailure() {}
 
+func (s *postgresSession) hasOpenRows() bool { return s.Session.State().Busy }
+
 func (s *postgresSession) cleanUp() { s.Watch.Stop() }
 
 func (s *postgresSession) identityError() error { return pgbranch.ErrIdentity }

@@ -3,29 +3,31 @@ package sqltx
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/client/internal/helpers"
 )
 
-// sender runs the statements of one Tx, or of the outer transaction, on their common branch.
+// sender runs the statements of one helper, or of the outer transaction, on their common branch.
 type sender struct {
 	*branch
-	// tx is nil for the outer transaction.
-	tx *pglocal.Tx
+	from helpers.Sender
 }
 
 // ExecContext runs a statement.
 func (s sender) ExecContext(
 	ctx context.Context, query string, args ...any,
 ) (result sql.Result, err error) {
+	result = driver.RowsAffected(0) // for a statement that need not be sent
 	err = s.run(ctx, query, args, false, func() (err error) {
 		result, err = s.session.ExecContext(ctx, query, args...)
 		return err
 	})
-	return result, err
+	if err != nil {
+		return nil, err
+	}
+	return result, nil
 }
 
 // QueryContext runs a statement with rows.
@@ -54,72 +56,29 @@ func (s sender) QueryRowContext(ctx context.Context, query string, args ...any) 
 	return row
 }
 
+// run calls send while it holds the connection. send may run application code, such as a
+// driver.Valuer.
 func (s sender) run(
 	ctx context.Context, query string, args []any, hasRows bool, send func() error,
-) error {
-	return s.runStatement(ctx, query, hasRows, func() error {
-		return s.sendWithSettings(ctx, query, args, send)
-	})
-}
-
-// sendWithSettings calls send while the session has the sender's local settings. The caller holds
-// the connection.
-func (s sender) sendWithSettings(
-	ctx context.Context, query string, args []any, send func() error,
-) error {
-	pg, ok := s.session.(*postgresSession)
-	if !ok || s.tx == nil && !pg.Settings.IsTracking() {
-		return send()
-	}
-	var assignments []pglocal.Assignment
-	if text := pg.ResolveNames(query)[0]; pglocal.MaySet(text) {
-		text, parameters, err := bindParameters(ctx, pg.Pgx, text, args)
-		if err != nil {
-			return err
-		}
-		assignments = pglocal.FindAssignments(text, parameters)
-	}
-	if len(assignments) == 0 && !pg.Settings.IsTracking() {
-		return send()
-	}
-	err := pg.Use(func(conn *pgconn.PgConn) error {
-		return pg.Settings.Before(ctx, conn, s.tx, assignments)
-	})
-	if err != nil {
+) (err error) {
+	st := &helpers.Statement{Sender: s.from, Texts: []string{query}, Args: [][]any{args},
+		HasRows: hasRows}
+	if err := s.helpers.Enter(ctx, st); err != nil {
 		return err
 	}
-	if err := send(); err != nil {
-		return err
+	if !isReadStatement(query) {
+		s.MarkWritten() // The statement counts as a write even while it waits for a lock.
 	}
-	pg.Settings.After(s.tx, assignments)
-	return nil
-}
-
-// bindParameters returns the text and the parameters that pgx sends. pgx takes its options, such as
-// pgx.NamedArgs, from the first arguments.
-func bindParameters(
-	ctx context.Context, conn *pgx.Conn, text string, args []any,
-) (string, []any, error) {
-	var rewriter pgx.QueryRewriter
-	for ; len(args) > 0; args = args[1:] {
-		switch option := args[0].(type) {
-		case pgx.QueryRewriter:
-			rewriter = option
-			continue
-		case pgx.QueryExecMode, pgx.QueryResultFormats, pgx.QueryResultFormatsByOID:
-			continue
-		}
-		break
+	s.querying = hasRows
+	if !st.IsRedundant {
+		s.helpers.Use(func() { err = s.sendIfAdmitted(ctx, query, send) })
 	}
-	parameters := make([]any, len(args))
-	for i, arg := range args {
-		parameters[i] = arg
-		if named, ok := arg.(sql.NamedArg); ok {
-			parameters[i] = named.Value // pgx ignores the name.
-		}
+	s.querying = false
+	s.helpers.Finish(st, err)
+	s.RecordStatement(err, false)
+	if hasRows {
+		s.MarkUnwatched(branches.UntilNextStatement)
 	}
-	if rewriter == nil {
-		return text, parameters, nil
-	}
-	return rewriter.RewriteQuery(ctx, conn, text, parameters)
+	s.Leave()
+	return err
 }

@@ -39,6 +39,8 @@ type preparer interface {
 	identityError() error
 	// clearFailure is called after a rollback to a savepoint that precedes all failures.
 	clearFailure()
+	// hasOpenRows may be called without holding the connection.
+	hasOpenRows() bool
 	// cleanUp releases the session's resources, except for its connection.
 	cleanUp()
 }
@@ -78,16 +80,6 @@ func (d Dialect) controlKeyword(text string) string {
 
 // needsNameAtBegin reports whether a branch needs its prepared name before its first statement.
 func (d Dialect) needsNameAtBegin() bool { return d == MariaDB }
-
-// rollBackTo returns SQL that rolls back to a savepoint whose name will be reused. MariaDB replaces
-// a savepoint of the same name. PostgreSQL would keep both, so it needs a RELEASE.
-func (d Dialect) rollBackTo(savepoint string) string {
-	text := "ROLLBACK TO SAVEPOINT " + savepoint
-	if d == PostgreSQL {
-		text += "; RELEASE SAVEPOINT " + savepoint
-	}
-	return text
-}
 
 // pingSQL is a statement that takes no snapshot, and does not change FOUND_ROWS().
 func (d Dialect) pingSQL() string {

@@ -3,12 +3,10 @@
 package sqltx_test
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -35,10 +33,13 @@ func createTenants(t *testing.T) {
 			IF NOT EXISTS (SELECT FROM docs WHERE tenant = NEW.tenant) OR current_user <> 'tenant'
 			THEN RAISE 'the trigger has lost its settings'; END IF; RETURN NULL; END$$;
 		CREATE CONSTRAINT TRIGGER checked AFTER INSERT ON docs INITIALLY DEFERRED
-			FOR EACH ROW EXECUTE FUNCTION check_docs()`)
+			FOR EACH ROW EXECUTE FUNCTION check_docs();
+		CREATE FUNCTION set_tenant(id text) RETURNS text LANGUAGE sql
+			AS $$SELECT set_config('app.x', id, true)$$`)
 	t.Cleanup(func() {
 		banktest.Exec(t, banktest.A,
-			`DROP TABLE docs; DROP FUNCTION check_docs; DROP SCHEMA "Shop, 1"; DROP ROLE tenant`)
+			`DROP TABLE docs; DROP FUNCTION check_docs, set_tenant; DROP SCHEMA "Shop, 1";
+			DROP ROLE tenant`)
 	})
 }
 
@@ -49,34 +50,38 @@ type rowQuerier interface {
 }
 
 // runScript runs lines of the form "SENDER: SQL" or "SENDER: QUERY => RESULT". The sender db is the
-// *sql.DB. Any other sender is a Tx, which begins with its first line.
+// *sql.DB, and one that starts with conn is a *sql.Conn. Any other sender is a Tx. A Conn or Tx
+// begins with its first line.
 func runScript(ctx context.Context, db *sql.DB, script string) error {
-	txs := map[string]*sql.Tx{}
+	senders := map[string]rowQuerier{"db": db}
+	ends := map[string]map[string]func() error{}
 	defer func() {
-		for _, tx := range txs {
-			_ = tx.Rollback()
+		for _, end := range ends {
+			_ = end["rollback"]()
 		}
 	}()
 	for line := range strings.Lines(strings.TrimSpace(script)) {
 		name, text, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		var err error
-		if name != "db" && txs[name] == nil {
-			if txs[name], err = db.BeginTx(ctx, nil); err != nil {
-				delete(txs, name)
+		if senders[name] == nil && strings.HasPrefix(name, "conn") {
+			conn, err := db.Conn(ctx)
+			if err != nil {
 				return err
 			}
+			senders[name] = conn
+			ends[name] = map[string]func() error{"close": conn.Close, "rollback": conn.Close}
+		} else if senders[name] == nil {
+			tx, err := db.BeginTx(ctx, nil)
+			if err != nil {
+				return err
+			}
+			senders[name] = tx
+			ends[name] = map[string]func() error{"commit": tx.Commit, "rollback": tx.Rollback}
 		}
-		switch {
-		case name == "db":
-			err = runLine(ctx, db, text)
-		case text == "commit":
-			err = txs[name].Commit()
-		case text == "rollback":
-			err = txs[name].Rollback()
-		default:
-			err = runLine(ctx, txs[name], text)
+		run := ends[name][text]
+		if run == nil {
+			run = func() error { return runLine(ctx, senders[name], text) }
 		}
-		if err != nil {
+		if err := run(); err != nil {
 			return fmt.Errorf("%s: %s: %w", name, text, err)
 		}
 	}
@@ -118,6 +123,45 @@ var plainScripts = map[string]string{
 		c: SELECT count(*) FROM docs => 0
 		c: commit
 		db: SELECT current_user => postgres`,
+	"function": `
+		a: SET LOCAL ROLE tenant
+		a: SELECT set_tenant('2') => 2
+		db: x =>
+		a: SELECT count(*) FROM docs => 2
+		a: commit
+		b: SET LOCAL ROLE tenant
+		b: SELECT count(*) FROM docs => 0
+		b: commit`,
+	"computed name and DO": `
+		a: SELECT set_config(name, '1', true) FROM unnest('{app.x,app.y}'::text[]) name => 1
+		a: DO $$BEGIN SET LOCAL ROLE tenant; END$$
+		a: SELECT current_user || current_setting('app.y') => tenant1
+		a: commit
+		db: SELECT current_user || coalesce(current_setting('app.y', true), '') => postgres
+		db: x =>`,
+	"extension": `
+		a: SET LOCAL auto_explain.log_min_duration = 1000
+		a: LOAD 'auto_explain'
+		a: commit
+		b: LOAD 'auto_explain'
+		b: SHOW auto_explain.log_min_duration => -1
+		b: commit`,
+	"held connections differ": `
+		conn1: SET app.x = 1
+		conn2: x =>
+		conn2: SET app.x = 2
+		conn3: SELECT 1
+		db: x =>
+		conn1: x => 1
+		conn1: close
+		conn2: x => 2
+		conn3: x =>`,
+	"session value is private to its Tx": `
+		a: SET app.x = 1
+		db: x =>
+		a: x => 1
+		a: rollback
+		db: x =>`,
 	"session value returns": `
 		db: SET app.x = 'it''s \ $1'
 		a: x => it's \ $1
@@ -237,6 +281,18 @@ var outerScripts = map[string]string{
 		db: x => 0
 		db: SET LOCAL app.x = 2
 		b: x => 2
+		b: commit
+		db: x => 2`,
+	"released connection passes its value on": `
+		conn: SET app.x = 1
+		db: x =>
+		conn: close
+		db: x => 1`,
+	"outer function": `
+		a: SET LOCAL app.x = 1
+		a: commit
+		db: SELECT set_tenant('2') => 2
+		b: SET LOCAL app.x = 3
 		b: commit
 		db: x => 2`,
 	"outer role cannot restore": `
@@ -380,23 +436,6 @@ func TestNestedInTxKeepsSettings(t *testing.T) {
 	}
 }
 
-func TestComputedSettingNameWarnsOnce(t *testing.T) {
-	var log bytes.Buffer
-	b := newBank(t)
-	db := openDoor(t, b.SQLA)
-	defer slog.SetDefault(slog.Default())
-	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
-	err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
-		return runScript(ctx, db, `
-			a: SELECT set_config('app.' || 'x', '1', true)
-			a: SELECT set_config('app.' || 'y', '1', true)
-			a: commit`)
-	})
-	if n := strings.Count(log.String(), "local setting of a Tx"); err != nil || n != 1 {
-		t.Errorf("%d warnings, error %v", n, err)
-	}
-}
-
 // countedConn counts the messages to the server.
 type countedConn struct {
 	net.Conn
@@ -408,7 +447,7 @@ func (c countedConn) Write(packet []byte) (int, error) {
 	return c.Conn.Write(packet)
 }
 
-func TestTxWithoutLocalSettingsSendsNothingMore(t *testing.T) {
+func TestOnlyHelpersCostMessages(t *testing.T) {
 	var writes atomic.Int32
 	b := newBank(t, func(config *pgxpool.Config) {
 		config.ConnConfig.DialFunc = func(
@@ -426,12 +465,19 @@ func TestTxWithoutLocalSettingsSendsNothingMore(t *testing.T) {
 		writes.Store(0)
 		err := runScript(ctx, db, `
 			db: SET LOCAL app.x = 1
-			a: SET app.y = 1
+			db: SET app.y = 1
+			db: SELECT set_config('app.' || 'z', '1', true) FROM acct FOR UPDATE
+			db: DO $$BEGIN END$$`)
+		if n := writes.Swap(0); n != 4 || err != nil {
+			t.Errorf("%d messages without helpers, want 4: %v", n, err)
+		}
+		err = runScript(ctx, db, `
 			a: UPDATE acct SET bal = 1; SELECT 'set_config'
 			a: commit
 			b: rollback`)
-		if n := writes.Load(); n != 7 { // Each Tx also sends a SAVEPOINT.
-			t.Errorf("%d messages, want 7", n)
+		// Each Tx also sends a SAVEPOINT, and the first query reads the catalog.
+		if n := writes.Load(); n != 6 {
+			t.Errorf("%d messages with helpers, want 6", n)
 		}
 		return err
 	})

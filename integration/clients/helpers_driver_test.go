@@ -18,6 +18,9 @@ const (
 	hasAcquireEvents trait = "events when a connection is taken and released"
 	hasConcurrency   trait = "concurrent helpers"
 	hasMySQL         trait = "helpers at MySQL"
+	// A library with lacksTaskContext cannot tell that a task was started inside a helper. Such a
+	// task waits for the helper's turns, so gavel may refuse the program.
+	lacksTaskContext trait = "no context that shows the helper around a task"
 )
 
 // helperLanguage is a client with its driver for programs of helpers.

@@ -208,6 +208,9 @@ func (h *helperBuilder) nest() {
 		h.steps = append(h.steps, h.newBuilder(at, h, false).build(""))
 		return
 	}
+	if h.library.can(lacksTaskContext) {
+		h.program.mayBeRefused = true
+	}
 	h.steps = append(h.steps, step{Do: "parallel", Steps: []step{
 		h.newBuilder(at, h, true).build("row-lock"), h.newBuilder(at, h, true).build("row-lock")}})
 }

@@ -55,7 +55,7 @@ func allMutants() []mutant {
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants, serializableMutants, markMutants,
 		failoverMutants, adoptionMutants, sessionMutants, restorePointMutants, moveMutants,
-		ordinaryMutants)
+		ordinaryMutants, helperMutants)
 }
 
 // allEdits puts every mutant into the source.

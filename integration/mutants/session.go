@@ -56,32 +56,6 @@ var sessionMutants = []mutant{{
 		{"S4", "TestCloseRestoresThePoolsLimit/one result", "the pool has the limit 1"},
 	},
 }, {
-	name: "GO_LEAKS_LOCAL_SETTING", fault: "lets a local setting outlive its Tx",
-	edits: []edit{{"client/sqltx/open.go", `if on.tx == nil {`,
-		`if on.tx == nil && !mutant.On() {`}},
-	tests: []test{
-		{"S4", "TestLocalSettingsEndWithTheirTx/row security", `u => 1: got "3"`},
-	},
-}, {
-	name: "GO_KEEPS_UNDONE_SETTING", fault: "keeps a session-wide value after ROLLBACK TO",
-	edits: []edit{{"internal/adapter/pglocal/settings.go", `past.undo(name, value)`,
-		`if !mutant.On() {
-		past.undo(name, value)
-	}`}},
-	tests: []test{
-		{"S4", "TestLocalSettingsEndWithTheirTx/savepoint undoes a session value", `got "2"`}},
-}, {
-	name: "GO_TRIGGERS_LOSE_SETTINGS", fault: "runs deferred triggers with the outer settings",
-	edits: []edit{{"internal/adapter/pglocal/settings.go", `return s.switchTo(ctx, conn, s.latest)`,
-		`if mutant.On() {
-		return nil
-	}
-	return s.switchTo(ctx, conn, s.latest)`}},
-	tests: []test{
-		{"S4", "TestLocalSettingsEndWithTheirTx/deferred trigger", "trigger has lost its settings"},
-		{"S4", "TestLocalSettingsEndWithTheirTx/watched trigger", "trigger has lost its settings"},
-	},
-}, {
 	name: "GO_BLAMES_HANDLED_ERROR", fault: "reports a lost connection as an earlier duplicate key",
 	edits: []edit{{"participant/mysql/xabranch/branch.go", `if Broken(probeErr) &&`,
 		`if !mutant.On() && Broken(probeErr) &&`}},

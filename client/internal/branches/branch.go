@@ -43,6 +43,8 @@ type Branch struct {
 	mu struct {
 		sync.Mutex
 		inUse, open bool
+		// released is closed when inUse ends, if a goroutine waits for that.
+		released chan struct{}
 		// closed: the application can no longer use the branch. orphaned: a statement was running
 		// when the branch was closed. hasUnreadRows: rows were open at that moment. panicked: a
 		// panic interrupted a statement.
@@ -173,6 +175,20 @@ func (b *Branch) RunIfIdle(f func()) {
 	}
 }
 
+// WatchUse returns a channel that the next Leave or Pause closes, or nil if Enter would not find
+// the connection in use or open. isRunning is false between two calls on open rows.
+func (b *Branch) WatchUse() (released <-chan struct{}, isRunning bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.closed || !b.mu.inUse && !b.mu.open {
+		return nil, false
+	}
+	if b.mu.released == nil {
+		b.mu.released = make(chan struct{})
+	}
+	return b.mu.released, b.mu.inUse
+}
+
 // Leave releases the connection after a statement.
 func (b *Branch) Leave() { b.releaseConn(false) }
 
@@ -183,6 +199,10 @@ func (b *Branch) releaseConn(open bool) {
 	b.mu.Lock()
 	b.mu.inUse, b.mu.open = false, open
 	orphaned := b.mu.orphaned
+	if b.mu.released != nil {
+		close(b.mu.released)
+		b.mu.released = nil
+	}
 	b.mu.Unlock()
 	if orphaned {
 		b.Session.Release(false)

@@ -25,7 +25,7 @@ import (
 // belongs to the pool.
 type Session struct {
 	Watch lockwatch.Watch
-	// Pgx is the branch's connection. Only ResolveNames reads it.
+	// Pgx is the branch's connection. Only ResolveNames and BindParameters read it.
 	Pgx *pgx.Conn
 	// Use calls f with the branch's connection.
 	Use func(f func(*pgconn.PgConn) error) error
@@ -40,7 +40,7 @@ type Session struct {
 	// Opening postpones the tag and the check of the fence. openingErr is its first error.
 	Opening    pgopening.Opening
 	openingErr error
-	// Settings has the local settings of inner transactions. Only sqltx has such transactions.
+	// Settings has the settings of helpers.
 	Settings pglocal.Settings
 	// Serializable is set by SetUpWatcher. Its BeginSQL then replaces Opening.
 	Serializable *serializable.Branch

@@ -3,6 +3,7 @@ package pglocal
 import (
 	"cmp"
 	"database/sql/driver"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -54,12 +55,14 @@ func compileAtStart(pattern string) *regexp.Regexp {
 // uses no regular expression.
 func MaySet(text string) bool {
 	first, _ := pgbranch.FirstWord(text)
-	if startsAssignment(first) || pgbranch.Several(text) {
-		return true
-	}
+	return startsAssignment(first) || pgbranch.Several(text) || hasCompound(text, "set", "config")
+}
+
+// hasCompound reports whether a text has two words with an underscore between them, in any case.
+func hasCompound(text, first, second string) bool {
 	for before, after, found := strings.Cut(text, "_"); found; {
-		if strings.EqualFold(before[max(len(before)-3, 0):], "set") &&
-			strings.EqualFold(after[:min(len(after), 6)], "config") {
+		if strings.EqualFold(before[max(len(before)-len(first), 0):], first) &&
+			strings.EqualFold(after[:min(len(after), len(second))], second) {
 			return true
 		}
 		before, after, found = strings.Cut(after, "_")
@@ -160,6 +163,27 @@ func evaluateArgument(tokens []string, parameters []any) string {
 		return string(value)
 	}
 	return fmt.Sprint(value)
+}
+
+// listSources returns the texts that may quote the name of a setting.
+func listSources(text string, parameters []any) []string {
+	sources := []string{text}
+	for _, parameter := range parameters {
+		if value, err := driver.DefaultParameterConverter.ConvertValue(parameter); err == nil {
+			parameter = value
+		}
+		switch value := parameter.(type) {
+		case string:
+			sources = append(sources, value)
+		case []byte:
+			sources = append(sources, string(value))
+		default: // pgx sends slices, maps and structs as arrays or JSON.
+			if encoded, err := json.Marshal(value); err == nil {
+				sources = append(sources, string(encoded))
+			}
+		}
+	}
+	return sources
 }
 
 // foldCase changes only ASCII letters, as the server does in names.

@@ -1,9 +1,10 @@
-// Package pglocal ends a local setting at PostgreSQL with the inner transaction that has set it.
+// Package pglocal keeps the state of a PostgreSQL session local to the helper that has made it.
 //
-// An inner transaction would be a separate transaction without gavel, but is only a savepoint of
-// its branch. The server would keep its SET LOCAL until the end of the branch. So this package
-// finds such assignments in the texts, and gives each statement the values of its own transaction.
-// "Local settings" in docs/internals/clients.md has the algorithm.
+// A helper would have a separate transaction or connection without gavel, but shares the session of
+// its branch. The server would keep its SET LOCAL and its temporary tables until the end of the
+// branch. So this package finds the effects of the texts, gives each statement the settings of its
+// own helper, and cleans up after an inner transaction. docs/internals/helpers.md has the
+// algorithms.
 //
 // A branch of the Go SDK sets its idle timeout with BEGIN. The values that this package restores
 // therefore include that limit.
@@ -11,7 +12,6 @@ package pglocal
 
 import (
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -24,28 +24,24 @@ import (
 // values has the values of settings by their names.
 type values map[string]string
 
-// Tx is an inner transaction. A nil *Tx stands for the outer transaction.
-type Tx struct {
-	own     values
-	history history
-}
-
 // Settings follows the settings of one branch. It belongs to the goroutine that holds the
-// connection. It sends nothing until an inner transaction makes a local assignment.
+// connection. It sends nothing until a helper may make an assignment.
 type Settings struct {
 	// Opening is that of the same branch.
 	Opening *pgopening.Opening
 
-	// base has the values outside of inner transactions. Only these names are tracked. current has
-	// the values at the server, if they are known. latest has the last value that was set.
+	// base has the values outside of helpers. Only these names are tracked. current has the values
+	// at the server, if they are known. latest has the last value that was set.
 	base, current, latest values
+	// isStale is true if a rollback has changed the values at the server.
+	isStale bool
 	// outerHistory has the assignments of the outer transaction.
 	outerHistory history
 	// setters has the identity that has last set each name, and so may set it again.
 	setters map[string]identity
+	loans   []*Loan
 	// unread is the last text, if its values were not read yet. Its rows may still be open.
-	unread    sentText
-	hasWarned bool
+	unread *Change
 }
 
 // identity has the values of session_authorization and role.
@@ -55,65 +51,113 @@ func (v values) identity() identity { return identity{v[userName], v[roleName]} 
 
 func isIdentity(name string) bool { return name == userName || name == roleName }
 
-// sentText describes a text that has succeeded.
-type sentText struct {
-	tx          *Tx
+// Change describes what the texts of one message may do to the settings.
+type Change struct {
+	Sender Sender
+	// CanQuery is false if no query may be sent before the texts.
+	CanQuery bool
+
 	assignments []Assignment
-	// undoneTo is set if the text has rolled an inner transaction back.
-	undoneTo *Savepoint
+	// watched has the names that the texts may assign without showing it, and hiddenScope the scope
+	// of such an assignment. before has the earlier values of the names that are not tracked.
+	watched     []string
+	hiddenScope scope
+	before      values
 }
 
-// Savepoint has the latest values at the start of an inner transaction.
-type Savepoint struct{ latest values }
+// Add adds a text. sets is true if the text has the effect Sets.
+func (c *Change) Add(catalog *Catalog, text string, parameters []any, sets bool) {
+	var assignments []Assignment
+	if MaySet(text) {
+		assignments = FindAssignments(text, parameters)
+	}
+	c.assignments = append(c.assignments, assignments...)
+	isHidden := func(a Assignment) bool { return a.name == "" }
+	isResetAll := slices.Contains(assignments, Assignment{session, allNames}) && c.CanQuery
+	if !sets && !isResetAll && !slices.ContainsFunc(assignments, isHidden) {
+		return
+	}
+	if c.hiddenScope != local {
+		c.hiddenScope = session
+	}
+	if sets || slices.Contains(assignments, Assignment{local, ""}) {
+		c.hiddenScope = local
+	}
+	if c.Sender.Loan != nil {
+		c.watched = append(c.watched, catalog.listWatched(listSources(text, parameters))...)
+	}
+}
 
-// IsTracking reports whether an inner transaction has made a local assignment.
-func (s *Settings) IsTracking() bool { return len(s.base) > 0 }
+// HasLastingAssignment reports whether the texts have a session-wide assignment.
+func (c *Change) HasLastingAssignment() bool {
+	return slices.ContainsFunc(c.assignments, func(a Assignment) bool { return a.scope == session })
+}
 
-// Before gives the session the values of tx, whose next text has the assignments. After an error,
-// that text must not be sent.
-func (s *Settings) Before(
-	ctx context.Context, conn *pgconn.PgConn, tx *Tx, assignments []Assignment,
-) error {
+// HasAssignment reports whether the texts show an assignment other than a rollback.
+func (c *Change) HasAssignment() bool {
+	return slices.ContainsFunc(c.assignments, func(a Assignment) bool {
+		return a.scope != rollback
+	})
+}
+
+// IsTracking reports whether a helper has made an assignment, or may have made one.
+func (s *Settings) IsTracking() bool { return len(s.base) > 0 || s.unread != nil }
+
+// Before gives the session the values of the sender. It must follow [Settings.Read]. After an
+// error, the texts must not be sent.
+func (s *Settings) Before(ctx context.Context, conn *pgconn.PgConn, c *Change) error {
 	if conn.TxStatus() != 'T' {
-		s.unread = sentText{} // Only ROLLBACK TO can follow, and then all values are read.
 		return nil
 	}
-	if err := s.readAssigned(ctx, conn); err != nil {
+	err := s.switchTo(ctx, conn, s.listExpected(c.Sender), c.CanQuery)
+	if err != nil || c.Sender.Loan == nil {
 		return err
 	}
-	if err := s.switchTo(ctx, conn, s.listExpected(tx)); err != nil || tx == nil {
+	if c.Sender.Tx != nil {
+		c.Sender.Tx.identity = s.current.identity()
+	}
+	if err := s.trackAssigned(ctx, conn, c); err != nil {
 		return err
 	}
-	return s.trackNames(ctx, conn, tx, assignments)
+	c.before, err = s.readWatched(ctx, conn, slices.DeleteFunc(c.watched, s.isTracked), c.CanQuery)
+	return err
 }
 
-// After records that the text of [Settings.Before] has succeeded.
-func (s *Settings) After(tx *Tx, assignments []Assignment) {
-	s.unread = sentText{tx: tx, assignments: assignments}
-	isHidden := func(a Assignment) bool { return a.scope == local && !s.isTracked(a.name) }
-	if tx != nil && !s.hasWarned && slices.ContainsFunc(assignments, isHidden) {
-		s.hasWarned = true
-		slog.Warn("gavel: cannot read a local setting of a Tx, so it lasts until InTx ends; " +
-			"pass its name as a constant or a parameter, and let the role read the setting")
+// After records that the texts of [Settings.Before] have succeeded.
+func (s *Settings) After(c *Change) {
+	if (len(c.assignments) > 0 || c.hiddenScope != "") && len(s.base)+len(c.before) > 0 {
+		s.unread = c
 	}
 }
 
-// Save is called after the savepoint of an inner transaction was set.
-func (s *Settings) Save() Savepoint { return Savepoint{maps.Clone(s.latest)} }
-
-// NoteRollback is called after [Settings.After] for a rollback to that savepoint.
-func (s *Settings) NoteRollback(to Savepoint) { s.unread.undoneTo = &to }
+// Read reads the values that the last text or rollback has changed.
+func (s *Settings) Read(ctx context.Context, conn *pgconn.PgConn) error {
+	if conn.TxStatus() != 'T' {
+		s.unread = nil // Only ROLLBACK TO can follow, and then all values are read.
+		return nil
+	}
+	if s.isStale {
+		read, err := s.readValues(ctx, conn, slices.Sorted(maps.Keys(s.base)))
+		if err != nil {
+			return err
+		}
+		s.isStale = false
+		clear(s.current)
+		maps.Copy(s.current, read)
+	}
+	if s.unread == nil {
+		return nil
+	}
+	return s.readAssigned(ctx, conn, s.unread)
+}
 
 // UseLatest gives the session the last value that was set for each name. Deferred triggers need
 // them: a check under row security would otherwise pass on no rows.
 func (s *Settings) UseLatest(ctx context.Context, conn *pgconn.PgConn) error {
-	if conn.TxStatus() != 'T' {
-		return nil
-	}
-	if err := s.readAssigned(ctx, conn); err != nil {
+	if err := s.Read(ctx, conn); err != nil || conn.TxStatus() != 'T' {
 		return err
 	}
-	return s.switchTo(ctx, conn, s.latest)
+	return s.switchTo(ctx, conn, s.latest, s.Opening.HasSnapshot())
 }
 
 func (s *Settings) isTracked(name string) bool {
@@ -121,29 +165,32 @@ func (s *Settings) isTracked(name string) bool {
 	return ok
 }
 
-func (s *Settings) listExpected(tx *Tx) values {
-	if tx == nil || len(tx.own) == 0 {
-		return s.base
-	}
-	expected := maps.Clone(s.base)
-	maps.Copy(expected, tx.own)
-	return expected
-}
-
 // switchTo writes the values that differ, in one message.
-func (s *Settings) switchTo(ctx context.Context, conn *pgconn.PgConn, wanted values) error {
+func (s *Settings) switchTo(
+	ctx context.Context, conn *pgconn.PgConn, wanted values, canQuery bool,
+) error {
 	if maps.Equal(s.current, wanted) {
 		return nil
 	}
-	next := maps.Clone(s.current)
+	next := values{}
+	maps.Copy(next, s.current)
 	var statements []string
 	write := func(name, value string) {
-		if known, ok := next[name]; !ok || known != value {
+		if known, ok := next[name]; ok && known == value {
+			return
+		}
+		next[name] = value
+		switch {
+		case value != "" || !strings.Contains(name, "."):
 			statements = append(statements, formatWrite(name, value))
-			next[name] = value
-			if name == userName {
-				delete(next, roleName)
-			}
+		case canQuery: // An extension may have defined the name, and may refuse an empty value.
+			statements = append(statements, bindLiteral(resetSetting, name))
+		default:
+			statements = append(statements, formatStatement(defineSetting, name, ""))
+			delete(next, name) // The default may not be empty, so the next query repeats the write.
+		}
+		if name == userName {
+			delete(next, roleName)
 		}
 	}
 	assume := func(id identity) {
@@ -164,14 +211,15 @@ func (s *Settings) switchTo(ctx context.Context, conn *pgconn.PgConn, wanted val
 	return nil
 }
 
-// trackNames reads the names that an inner transaction is the first to set locally.
-func (s *Settings) trackNames(
-	ctx context.Context, conn *pgconn.PgConn, tx *Tx, assignments []Assignment,
-) error {
+// hasEmptyPart reports whether a name would be a syntax error, which no savepoint of the same
+// message can undo.
+func hasEmptyPart(name string) bool { return slices.Contains(strings.Split(name, "."), "") }
+
+// trackAssigned reads the names that a helper is the first to set.
+func (s *Settings) trackAssigned(ctx context.Context, conn *pgconn.PgConn, c *Change) error {
 	var names []string
-	for _, a := range assignments {
-		// An empty part would be a syntax error, which no savepoint of the same message can undo.
-		if a.scope == local && !slices.Contains(strings.Split(a.name, "."), "") {
+	for _, a := range c.assignments {
+		if a.name != allNames && !hasEmptyPart(a.name) {
 			names = append(names, a.name)
 		}
 	}
@@ -183,6 +231,19 @@ func (s *Settings) trackNames(
 	if err != nil {
 		return err
 	}
+	s.track(read)
+	// With an entry in own, no rollback can move a local value into the loan.
+	expected := s.listExpected(c.Sender)
+	for _, a := range c.assignments {
+		if a.scope == local && c.Sender.Tx != nil && s.isTracked(a.name) {
+			c.Sender.Tx.own[a.name] = expected[a.name]
+		}
+	}
+	return nil
+}
+
+// track starts to follow names that no helper has set so far.
+func (s *Settings) track(read values) {
 	if s.base == nil {
 		s.base, s.current, s.latest, s.setters = values{}, values{}, values{}, map[string]identity{}
 	}
@@ -190,22 +251,16 @@ func (s *Settings) trackNames(
 	for name, value := range read {
 		s.base[name], s.latest[name], s.setters[name] = value, value, s.current.identity()
 	}
-	if tx.own == nil {
-		tx.own = values{}
-	}
-	// With an entry in own, no rollback can move a local value into base.
-	for _, name := range names {
-		if s.isTracked(name) {
-			tx.own[name] = s.current[name]
-		}
-	}
-	return nil
 }
 
-// readAssigned reads the values that the last text has changed, and records them for its sender.
-func (s *Settings) readAssigned(ctx context.Context, conn *pgconn.PgConn) error {
-	text, scopes := s.unread, map[string]scope{}
-	for _, a := range text.assignments {
+// readAssigned reads the values that texts have changed, and records them for their sender.
+func (s *Settings) readAssigned(ctx context.Context, conn *pgconn.PgConn, c *Change) error {
+	hidden, err := s.readHidden(ctx, conn, c)
+	if err != nil {
+		return err
+	}
+	scopes := map[string]scope{}
+	for _, a := range c.assignments {
 		for _, name := range s.listNames(a) {
 			scopes[name] = a.scope
 		}
@@ -214,26 +269,51 @@ func (s *Settings) readAssigned(ctx context.Context, conn *pgconn.PgConn) error 
 	if err != nil {
 		return err
 	}
-	s.unread = sentText{}
-	for _, a := range text.assignments {
+	s.unread = nil
+	for name, value := range hidden {
+		if _, isShown := scopes[name]; !isShown {
+			s.setters[name] = s.current.identity()
+			s.record(c.Sender, c.hiddenScope, name, value)
+		}
+	}
+	for _, a := range c.assignments {
 		for _, name := range s.listNames(a) {
 			if a.scope != rollback {
 				s.setters[name] = s.current.identity()
 			}
 			delete(s.current, name)
+			delete(hidden, name)
 			if value, ok := read[name]; ok {
 				s.current[name] = value
 			}
 		}
 	}
+	maps.Copy(s.current, hidden)
 	for name, value := range read {
-		s.record(text.tx, scopes[name], name, value)
-	}
-	if text.undoneTo != nil {
-		maps.Copy(s.latest, read)
-		maps.Copy(s.latest, text.undoneTo.latest)
+		s.record(c.Sender, scopes[name], name, value)
 	}
 	return nil
+}
+
+// readHidden returns the watched and tracked values that texts have changed, and tracks them.
+func (s *Settings) readHidden(ctx context.Context, conn *pgconn.PgConn, c *Change) (values, error) {
+	if c.hiddenScope == "" {
+		return nil, nil
+	}
+	before := values{}
+	maps.Copy(before, c.before)
+	maps.Copy(before, s.current)
+	// A text that hides an assignment has taken the snapshot.
+	changed, err := s.readWatched(ctx, conn, slices.Sorted(maps.Keys(before)), true)
+	maps.DeleteFunc(changed, func(name, value string) bool { return value == before[name] })
+	if len(changed) > 0 {
+		maps.DeleteFunc(before, func(name, _ string) bool {
+			_, isChanged := changed[name]
+			return s.isTracked(name) || !isChanged && !isIdentity(name)
+		})
+		s.track(before)
+	}
+	return changed, err
 }
 
 // listNames returns the tracked names that an assignment changes.
@@ -247,25 +327,4 @@ func (s *Settings) listNames(a Assignment) []string {
 		return slices.Collect(maps.Keys(s.base))
 	}
 	return slices.DeleteFunc(slices.Collect(maps.Keys(s.base)), isIdentity) // RESET ALL keeps them.
-}
-
-func (s *Settings) record(tx *Tx, scope scope, name, value string) {
-	previous, owners, past := s.listExpected(tx)[name], []values{s.base}, &s.outerHistory
-	if tx != nil {
-		past = &tx.history
-		if _, isOwn := tx.own[name]; isOwn {
-			owners = []values{tx.own, s.base}
-		}
-	}
-	switch {
-	case scope == session:
-		// The value stays in the Tx's own map too. A rollback may make it local again.
-		past.assign(name, previous, value, append(owners, s.latest))
-	case scope == local:
-		past.assign(name, previous, value, []values{owners[0], s.latest})
-	case value != previous:
-		s.latest[name] = value
-		past.undo(name, value)
-		owners[0][name] = value
-	}
 }

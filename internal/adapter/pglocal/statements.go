@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -73,12 +74,50 @@ func (s *Settings) readSeparately(
 	return read, nil
 }
 
+// readWatched returns the values at the server, and an empty value for an unknown name. It defines
+// no name, unless it must avoid the snapshot or a name is forbidden.
+func (s *Settings) readWatched(
+	ctx context.Context, conn *pgconn.PgConn, names []string, canQuery bool,
+) (values, error) {
+	if len(names) == 0 || !canQuery {
+		return s.readValues(ctx, conn, names)
+	}
+	rows, err := queryGuarded(ctx, conn, bindLiteral(readSettings, strings.Join(names, " ")))
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && unreadable.MatchString(pg.Code) {
+		return s.readSeparately(ctx, conn, names)
+	}
+	read := values{}
+	for _, row := range rows {
+		read[string(row[0])] = s.Opening.HideTag(string(row[0]), string(row[1]))
+	}
+	return read, err
+}
+
+// queryGuarded returns the rows of the last statement, and undoes the others. After an error, the
+// transaction can continue with undoRead and endRead.
+func queryGuarded(
+	ctx context.Context, conn *pgconn.PgConn, statements ...string,
+) ([][][]byte, error) {
+	results, err := send(ctx, conn,
+		slices.Concat([]string{beginRead}, statements, []string{undoRead, endRead})...)
+	if err != nil {
+		return nil, err
+	}
+	if len(results) <= len(statements) {
+		return nil, pgbranch.ErrProtocol
+	}
+	return results[len(statements)].Rows, nil
+}
+
 func send(
 	ctx context.Context, conn *pgconn.PgConn, statements ...string,
 ) ([]*pgconn.Result, error) {
+	if len(statements) == 0 {
+		return nil, nil
+	}
 	results, err := conn.Exec(ctx, strings.Join(statements, "; ")).ReadAll()
 	if err != nil {
-		return nil, fmt.Errorf("switch the local settings of a Tx: %w", err)
+		return nil, fmt.Errorf("keep the session state of helpers apart: %w", err)
 	}
 	return results, nil
 }
@@ -107,6 +146,10 @@ func formatStatement(template, name, literals string) string {
 		parts[i] = pgbranch.QuoteIdentifier(part)
 	}
 	return strings.NewReplacer("$1", strings.Join(parts, "."), "$2", literals).Replace(template)
+}
+
+func bindLiteral(template, text string) string {
+	return strings.ReplaceAll(template, "$1", quoteLiteral(text))
 }
 
 func quoteLiteral(text string) string { return "E'" + literalEscaper.Replace(text) + "'" }

@@ -75,6 +75,9 @@ func (o *Opening) AvoidEarlyNumber() { o.avoidsEarlyNumber = true }
 // IsOver reports whether [Opening.Before] has nothing left to do.
 func (o *Opening) IsOver() bool { return !o.isOpen && !o.isDue && !o.isNested }
 
+// HasSnapshot reports whether a query has run, or need not wait for the application's.
+func (o *Opening) HasSnapshot() bool { return !o.isOpen }
+
 // LacksOnlyGuard reports whether the guard is due directly after BEGIN. The caller may then send
 // the rest of pgbranch.BeginSteps itself, and reset the Opening.
 func (o *Opening) LacksOnlyGuard() bool { return o.isFresh && o.isDue }

@@ -1,0 +1,86 @@
+package helpers
+
+import (
+	"slices"
+
+	"github.com/gavel-tx/gavel/client/internal/turns"
+	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+)
+
+// rowKinds are the effects that take the turn for rows.
+var rowKinds = []pglocal.Kind{pglocal.Locks, pglocal.Constraints, pglocal.Drops, pglocal.Empties,
+	pglocal.Keeps, pglocal.Fills}
+
+// listChain returns the helpers to which the statement belongs, the innermost first.
+func (st *Statement) listChain() []*turns.Holder {
+	switch from := st.Sender; {
+	case from.Tx != nil:
+		return slices.Concat([]*turns.Holder{from.Tx.holder, from.Loan.holder}, from.Tx.blocks,
+			st.blocks)
+	case from.Loan != nil:
+		return append([]*turns.Holder{from.Loan.holder}, st.blocks...)
+	}
+	return st.blocks
+}
+
+// needs reports whether the statement must wait while another helper holds the turn.
+func (s *Session) needs(st *Statement, turn turns.Turn) bool {
+	switch turn.Kind {
+	case turns.Rows:
+		return st.has(rowKinds...) || st.has(pglocal.Changes)
+	case turns.Advisory:
+		return st.has(pglocal.Advises)
+	case turns.Session:
+		return !st.isTxCommand
+	case turns.Recovery:
+		return s.failure != nil
+	case turns.Claim:
+	}
+	return st.has(pglocal.Changes, pglocal.Cursor, pglocal.Locks) && st.mentions(turn.Name)
+}
+
+func (s *Session) takeTurns(st *Statement) {
+	// A nested InTx joins the blocks around it, so they keep its turns.
+	transactions := st.blocks
+	if st.Sender.Tx != nil {
+		transactions = []*turns.Holder{st.Sender.Tx.holder}
+	}
+	var loans []*turns.Holder
+	if st.Sender.Loan != nil {
+		loans = []*turns.Holder{st.Sender.Loan.holder}
+	}
+	for _, e := range st.effects {
+		turn, holders := turns.Turn{Kind: turns.Rows}, transactions
+		switch e.Kind {
+		case pglocal.Locks, pglocal.Constraints:
+		case pglocal.Drops, pglocal.Empties, pglocal.Keeps, pglocal.Fills:
+			if st.Sender.Tx == nil && loans != nil {
+				holders = loans
+			}
+		case pglocal.Advises:
+			if turn.Kind = turns.Advisory; e.Name != "" && loans != nil {
+				holders = loans
+			}
+		case pglocal.Configures:
+			turn.Kind, holders = turns.Session, loans
+		case pglocal.Changes, pglocal.Cursor:
+			if turn = (turns.Turn{Kind: turns.Claim, Name: e.Name}); e.Name == "" {
+				continue
+			}
+		case pglocal.Sets, pglocal.Recalls:
+			continue
+		}
+		for _, holder := range holders {
+			s.turns.Take(&st.request, holder, turn)
+		}
+	}
+}
+
+func (s *Session) checkClaims(st *Statement) error {
+	return s.turns.CheckClaims(&st.request, func(table string) (hasName, reads bool) {
+		return st.mentions(table), slices.ContainsFunc(st.parts, func(p part) bool {
+			return p.Mentions(table) && p.Mentions("select") && !p.Writes(table) &&
+				!pglocal.HasKind(p.effects, pglocal.Cursor)
+		})
+	})
+}

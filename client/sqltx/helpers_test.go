@@ -1,0 +1,264 @@
+//go:build integration || soak
+
+package sqltx_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
+)
+
+// withdraw reads the number under a lock, and writes the new value.
+func (o *opened) withdraw(ctx context.Context, on rowQuerier) error {
+	var n int
+	if err := on.QueryRowContext(ctx, o.get+" FOR UPDATE").Scan(&n); err != nil {
+		return err
+	}
+	time.Sleep(20 * time.Millisecond) // The others would now read the same value.
+	update, _, _ := strings.Cut(o.add, "=")
+	_, err := on.ExecContext(ctx, fmt.Sprint(update, "= ", n-10))
+	return err
+}
+
+// TestConcurrentHelpersKeepTheirLocks has three helpers that withdraw, and one that then fails.
+func TestConcurrentHelpersKeepTheirLocks(t *testing.T) {
+	eachOpened(t, func(t *testing.T, o *opened) {
+		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+			var all sync.WaitGroup
+			for i := range 4 {
+				tx := o.begin(ctx)
+				all.Go(func() {
+					if o.ok(o.withdraw(ctx, tx)); i == 1 {
+						o.fails(ctx, tx)
+						o.ok(tx.Rollback())
+					} else {
+						o.ok(tx.Commit())
+					}
+				})
+			}
+			all.Wait()
+			return nil
+		}))
+		o.want(70)
+	})
+}
+
+func TestConcurrentNestedBlocksKeepTheirLocks(t *testing.T) {
+	eachOpened(t, func(t *testing.T, o *opened) {
+		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+			var all sync.WaitGroup
+			for range 3 {
+				all.Go(func() {
+					o.ok(o.client.InTx(ctx, func(ctx context.Context) error {
+						return o.withdraw(ctx, o.resource)
+					}))
+				})
+			}
+			all.Wait()
+			return nil
+		}))
+		o.want(70)
+	})
+}
+
+// TestGoroutineWithALockCanUseThePool: the goroutine would otherwise wait for itself.
+func TestGoroutineWithALockCanUseThePool(t *testing.T) {
+	eachOpened(t, func(t *testing.T, o *opened) {
+		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+			tx := o.begin(ctx)
+			o.ok(o.withdraw(ctx, tx))
+			o.plus(ctx, o, 1)
+			second := o.begin(ctx)
+			o.plus(ctx, second, 2)
+			return errors.Join(tx.Commit(), second.Commit())
+		}))
+		o.want(93)
+	})
+}
+
+// TestWaitForAnIdleHelperFailsTheTransaction, even if the function ignores the error.
+func TestWaitForAnIdleHelperFailsTheTransaction(t *testing.T) {
+	o := openedPostgres(t)
+	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
+		tx := o.begin(ctx)
+		o.ok(o.withdraw(ctx, tx))
+		var other sync.WaitGroup
+		other.Go(func() { _, _ = o.ExecContext(ctx, o.add, 1) })
+		other.Wait()
+		return tx.Commit()
+	})
+	if wantAborted(t, err); !strings.Contains(err.Error(), "FOR UPDATE") {
+		t.Errorf("the error does not name the holder: %v", err)
+	}
+	o.want(100)
+}
+
+// helperScripts commit without gavel. A script with a refusal must fail with that text.
+var helperScripts = map[string]struct{ script, refusal string }{
+	"ON COMMIT DROP": {script: `
+		a: CREATE TEMP TABLE IF NOT EXISTS staged (n int) ON COMMIT DROP
+		a: INSERT INTO staged VALUES (20)
+		a: commit
+		b: CREATE TEMP TABLE IF NOT EXISTS staged (n int) ON COMMIT DROP
+		b: INSERT INTO staged VALUES (10)
+		b: SELECT sum(n) FROM staged => 10
+		b: commit`},
+	"later role": {script: `
+		a: CREATE TEMP TABLE staged (n int) ON COMMIT DROP
+		a: SET LOCAL ROLE tenant
+		a: commit
+		db: SELECT to_regclass('staged') IS NULL => true`},
+	"ON COMMIT DELETE ROWS": {script: `
+		db: CREATE TEMP TABLE staged (n int) ON COMMIT DELETE ROWS
+		a: INSERT INTO staged VALUES (20)
+		a: commit
+		db: SELECT count(*) FROM staged => 0`},
+	"table without a clause": {script: `
+		a: CREATE TEMP TABLE staged (n int)
+		a: INSERT INTO staged VALUES (20)
+		a: commit
+		db: SELECT count(*) FROM staged => 1`},
+	"cursor": {script: `
+		a: DECLARE c CURSOR FOR SELECT 1
+		a: commit
+		b: DECLARE c CURSOR FOR SELECT 2
+		b: FETCH c => 2
+		b: commit`},
+	"constraints": {script: `
+		a: SET CONSTRAINTS ALL DEFERRED
+		a: commit
+		b: INSERT INTO seat VALUES (1), (1) RETURNING n => 23505
+		b: rollback`},
+	"table of an open Tx": {refusal: "belongs to another open transaction", script: `
+		a: CREATE TEMP TABLE IF NOT EXISTS staged (n int) ON COMMIT DROP
+		b: CREATE TEMP TABLE IF NOT EXISTS staged (n int) ON COMMIT DROP
+		b: commit
+		a: commit`},
+	"cursor of an open Tx": {refusal: "different names", script: `
+		a: DECLARE c CURSOR FOR SELECT 1
+		b: DECLARE c CURSOR FOR SELECT 2
+		b: commit
+		a: commit`},
+	"undone RESET": {refusal: "also undone", script: `
+		conn: SET app.x = 1
+		a: INSERT INTO seat VALUES (DEFAULT)
+		conn: RESET app.x
+		a: rollback`},
+	"value of another write": {refusal: "another helper's write", script: `
+		a: INSERT INTO seat VALUES (DEFAULT)
+		db: INSERT INTO seat VALUES (DEFAULT)
+		a: SELECT lastval()
+		a: commit`},
+}
+
+func TestObjectsEndWithTheirTx(t *testing.T) {
+	banktest.Exec(t, banktest.A, `CREATE TABLE seat (n serial UNIQUE DEFERRABLE)`)
+	t.Cleanup(func() { banktest.Exec(t, banktest.A, `DROP TABLE seat`) })
+	b := newSuperuserBank(t)
+	pool, db := b.SQLPools[0], openDoor(t, b.SQLA)
+	reset := func() {
+		pool.SetMaxIdleConns(0)
+		pool.SetMaxIdleConns(2)
+	}
+	for name, c := range helperScripts {
+		t.Run(name, func(t *testing.T) {
+			defer reset()
+			if err := runScript(t.Context(), pool, c.script); err != nil {
+				t.Errorf("without gavel: %v", err)
+			}
+			reset()
+			err := b.Client.InTx(t.Context(), func(ctx context.Context) error {
+				if err := runScript(ctx, db, c.script); c.refusal == "" {
+					return err
+				}
+				return nil // A refusal must prevent the commit even if it is ignored.
+			})
+			if (err != nil) != (c.refusal != "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+				t.Errorf("error %v, want %q", err, c.refusal)
+			}
+		})
+	}
+}
+
+// TestConsequentErrorPreventsCommit: without gavel, the second statement would have succeeded.
+func TestConsequentErrorPreventsCommit(t *testing.T) {
+	o := openedPostgres(t)
+	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
+		tx := o.begin(ctx)
+		o.fails(ctx, tx)
+		_, _ = o.ExecContext(ctx, o.add, 1)
+		return tx.Rollback()
+	})
+	if wantAborted(t, err); !strings.Contains(err.Error(), "failed only because") {
+		t.Error(err)
+	}
+}
+
+// TestHeldConnectionKeepsItsMySQLVariables, which the server cannot switch for each statement.
+func TestHeldConnectionKeepsItsMySQLVariables(t *testing.T) {
+	o := openedMaria(t)
+	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
+		var all sync.WaitGroup
+		for _, zone := range []string{"+01:00", "+02:00", "+03:00"} {
+			all.Go(func() {
+				o.ok(runScript(ctx, o.DB, fmt.Sprintf(`
+					conn: SET time_zone = '%[1]s'
+					conn: DO SLEEP(0.02)
+					conn: SELECT @@time_zone => %[1]s
+					conn: SET time_zone = DEFAULT`, zone)))
+			})
+		}
+		all.Wait()
+		return nil
+	})
+	o.ok(err)
+}
+
+// TestEachMethodOfAConnStartsAHelper depends on the call stacks of database/sql.
+func TestEachMethodOfAConnStartsAHelper(t *testing.T) {
+	const set = `SELECT set_config('app.x', '1', false)`
+	o := openedPostgres(t)
+	o.below.SetMaxIdleConns(0)
+	for name, start := range map[string]func(context.Context, *sql.Conn) error{
+		"Exec": func(ctx context.Context, conn *sql.Conn) error { return runLine(ctx, conn, set) },
+		"QueryRow": func(ctx context.Context, conn *sql.Conn) error {
+			return runLine(ctx, conn, set+" => 1")
+		},
+		"Prepare": func(ctx context.Context, conn *sql.Conn) error {
+			stmt, err := conn.PrepareContext(ctx, set)
+			if err != nil {
+				return err
+			}
+			defer stmt.Close()
+			_, err = stmt.ExecContext(ctx)
+			return err
+		},
+		"BeginTx": func(ctx context.Context, conn *sql.Conn) error {
+			tx, err := conn.BeginTx(ctx, nil)
+			if err != nil {
+				return err
+			}
+			return errors.Join(runLine(ctx, tx, set), tx.Commit())
+		},
+	} {
+		err := o.client.InTx(t.Context(), func(ctx context.Context) error {
+			conn, err := o.Conn(ctx)
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			return errors.Join(start(ctx, conn), runLine(ctx, o, "x =>"),
+				runLine(ctx, conn, "x => 1"))
+		})
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
