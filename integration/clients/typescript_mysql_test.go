@@ -27,7 +27,7 @@ func (w *world) mysqlNodeCommand(t *testing.T, dir string, flags ...string) []st
 	return slices.Concat([]string{"env"}, w.listMySQLEnv(), []string{"node"}, flags,
 		[]string{"--test", "--test-reporter=spec", dir + "/driver/mysql.test.js",
 			dir + "/driver/borrowers.test.js", dir + "/driver/cleanup.test.js",
-			dir + "/driver/counts.test.js"})
+			dir + "/driver/counts.test.js", dir + "/driver/turns.test.js"})
 }
 
 func nodeMutant(behaviour, file, old, new, says string) mutant {
@@ -105,13 +105,18 @@ func nodeMySQLProgramMutants() []mutant {
 	return []mutant{
 		m("pg: each inner", variables, "await this.#switchTo(borrowers);", "",
 			"would return the result of another statement"),
-		m("typeorm: each inner", borrowers, "loan.run(async () => await callback())", "callback()",
+		m("typeorm: each inner", borrowers, "{ borrowers: this.borrowers, blocks", "{ blocks",
 			differs),
 		m("each way to assign", variables, "isTarget ||= ", "void ", "INTO @zero"),
 		m("across the queries", borrowers, "[borrower, ...", "[...", differs),
-		m("pg: single queries", pool, "loan.end()", "undefined", differs),
-		m("only a procedure assigns", variables, "if (unassigned && ", "if (false && ",
-			"no warning about the variable"),
+		m("pg: single queries", borrowers, "this.holds--", "void 0", differs),
+		m("only a procedure assigns", variables, "if (unassigned && ", "if (false && ", commits),
+		m("warnings and prepared", variables, "!readsWarnings.test(statement)", "true", commits),
+		m("warnings and prepared", variables, "if (prepared)", "if (false)", commits),
+		m("to itself", "core/turns", `kind === "configures"`, "false", differs),
+		m("without autocommit takes", pool, "this.loan.beginTransaction()", "void 0",
+			"strictly equal"),
+		m("run for each loan", pool, `pool.emit("acquire", connection)`, "0", differs),
 		m("LASTVAL", variables, "if (sequence)", "if (false)", commits),
 		m("ROWS.. at bank_b", variables, "this.#current.set(foundRows, expected);", "",
 			"would return the result of another statement"),
@@ -141,7 +146,7 @@ func nodeMySQLProgramMutants() []mutant {
 			"validation function"),
 		m("level to SERIALIZABLE", "mysql/text", "/isolation/i", "/other/i", commits),
 		m("pg: REPEATABLE", branch, "this.#isolation = level;", "", commits),
-		m("uncommitted", pool, "if (!this.#isAutocommit", "if (false", commits),
+		m("uncommitted", pool, "if (!this.#isAutocommit &&", "if (false &&", commits),
 		m("uncommitted", pool, "this.#isCommitted = false;", "", commits),
 		m("uncommitted", branch, "this.#state.recordSkipped();", "", "deep-equal"),
 		m("concurrent work", branch, "!this.#state.policy.ignoresSavepoints", "false", commits),

@@ -10,33 +10,82 @@ import (
 // nodeSettingsMutants name a test of TestTypeScriptSettings in place of a behaviour.
 func nodeSettingsMutants() []mutant {
 	const settings, branch, differs = "postgres/settings", "postgres/branch", "deep-equal"
-	const prisma, typeorm, denied = "libraries/prisma", "libraries/typeorm", "permission denied"
+	const prisma, typeorm, denied = "libraries/prisma", "libraries/typeorm-runner", "permission denied"
 	// The search path of another transaction applies.
 	const lacksTable = `"acct" does not exist`
 	m := nodeMutant
 	return []mutant{
 		m("^pg: each transaction", settings, "await this.#switchTo(owns);", "", lacksTable),
-		m("several transactions", "libraries/route", "this.id = this.inner =", "this.id =",
-			differs),
+		m("several transactions", "libraries/route", "this.loan.endTransaction();", "", differs),
 		m("several transactions", "postgres/pg", "? found : []", "? [] : []", differs),
 		m("^pg: a rollback", "postgres/assignments", "rollbackTo.test(statement)", "false",
 			differs),
 		m("^pg: a test's", "testing", "isInFixture = true", "isInFixture = false", "has seen"),
 		m("each kind", settings, "listSetting.test(name)", "false", differs),
-		m("starts with the values", settings, `scope === "session"`, "false", differs),
+		m("starts with the values", settings, `scope === "session" ? wide`, "false ? wide", differs),
 		m("undoes a session-wide", settings, "undoChanges(list, name, value);", "", differs),
 		m("the role that may", settings, "setter ? [setter] : []", "[]", denied),
 		m("session's user", settings, `this.#current.delete("role")`, "void 0", differs),
-		m("a failed setting", settings, "own.set(name, value);", ";", differs),
+		m("a failed setting", settings, "local?.set(name, value);", ";", differs),
 		m("before a lock", branch, "this.#restart?.push(...statements);", "", lacksTable),
 		m("restored timeout", settings, "timeoutSetting.test(name)", "false", "the timeout is 0"),
 		m("deferred triggers", branch, "await this.#settings.enterTriggers();", "", differs),
-		m("deferred triggers", branch, "{ inner: this.#settings.triggers }", "{}",
+		m("deferred triggers", branch, "{ helper: this.#settings.triggers }", "{}",
 			"Missing expected"),
 		m("each batch", prisma, "query.requestTransaction?.(transaction) ?? ", "", differs),
-		m("^prisma: a rollback", prisma, "{ inner }, () => proceed", "{}, () => proceed", differs),
-		m("query runner's", typeorm, "?.queryRunner === runner", " === runner", differs),
-		m("useCLS", "libraries/sequelize", "{ inner }", "{}", differs),
+		m("^prisma: a rollback", prisma, "{ helper }, () => proceed", "{}, () => proceed", differs),
+		m("query runner's", typeorm, "this.#loan.beginTransaction();", "", differs),
+		m("useCLS", "libraries/sequelize", "{ helper: inner }", "{}", differs),
+		m("does not show", settings, "await this.#recordHidden(usage);", "", differs),
+		m("does not show", "postgres/helpers", "this.#catalog.addEffects(scanned);", "", differs),
+		m("function of the block", "postgres/helpers", "this.settings.isTracking", "false", differs),
+		m("extension's", settings, `value === "" &&`, "false &&", "requires a Boolean"),
+		m("is private until", settings, "kept.set(name, previous);", ";", differs),
+		m("is dropped by", "postgres/leftovers", "await this.host.enterRole(role);", "",
+			"must be owner"),
+		m("^pg: the pool's", "libraries/pg", `pool.emit?.("acquire", client)`, "0", differs),
+		m("^pg: the pool's", "libraries/pool-events", "resetsSession()", "false", "DISCARD ALL"),
+		m("^prisma: the pool's", "core/ambient", "this.#origin.runInAsyncScope(", "((f) => f())(",
+			differs),
+		m("^kysely: the pool's", "libraries/kysely", "await repeatCheckout(", "void (", differs),
+		m("each save", typeorm, "save.runner ??= runner", "void 0", differs),
+		m("each save", typeorm, "this.#deferEvents(transaction);", "", differs),
+		m("caught error", typeorm, "if (!transaction.isSave)\n                transaction.block",
+			"transaction.block", "has rolled back"),
+		m("a copy of", "core/helpers", `line.kind = "loan"`, "void 0", differs),
+	}
+}
+
+// nodeTurnMutants are nodeSettingsMutants for the tests of turns.
+func nodeTurnMutants() []mutant {
+	const turns, helpers, differs = "core/turns", "core/helpers", "strictly equal"
+	const waits, commits = "has sent nothing for", "Missing expected rejection"
+	m := nodeMutant
+	return []mutant{
+		m("^pg: concurrent", turns, `take("rows", transactions)`, "void 0", differs),
+		m("^knex: nested", helpers, "opening.loan ??= helper", "void 0", waits),
+		m("^pg: nested", "libraries/route", "!transaction.hasBegun", "false", waits),
+		m("side by side", helpers, "outer !== transaction", "true", differs),
+		m("side by side", helpers, "hasBegun && ", "", differs),
+		m("nested blocks", helpers, `member.kind === "block"`, "false", differs),
+		m("a later read", turns, `take("claim", transactions, name)`, "void 0", differs),
+		m("a later read", turns, `kind === "advises"`, "false", differs),
+		m("keep their order", turns, "isFirst && ", "", differs),
+		m("one flow|different rows", turns, "!hold.hasRead ||", "true ||", commits),
+	}
+}
+
+// nodeLeftoverMutants are nodeSettingsMutants for the tests of an inner transaction's end.
+func nodeLeftoverMutants() []mutant {
+	const leftovers, commits = "postgres/leftovers", "Missing expected rejection"
+	m := nodeMutant
+	return []mutant{
+		m("applies at the end", leftovers, "effects.filter(isAtTable)", "[]", "deep-equal"),
+		m("cannot share", leftovers, "if (owner && ", "if (false && ", commits),
+		m("a write empties", leftovers, ", ...emptied", "", "strictly equal"),
+		m("older temporary", leftovers, "this.#filled.add(table)", "void 0", commits),
+		m("dropped table back", "postgres/helpers", "this.host.recordWork()", "0", commits),
+		m("a cursor", leftovers, "!isAtTable(effect)", `effect.kind === "cursor"`, "duplicate key"),
 	}
 }
 
@@ -58,6 +107,7 @@ func TestTypeScriptSettingsMutants(t *testing.T) {
 	w := newWorld(t)
 	for file, mutants := range map[string][]mutant{
 		"settings": nodeSettingsMutants(), "sequences": nodeSequenceMutants(),
+		"turns": nodeTurnMutants(), "leftovers": nodeLeftoverMutants(),
 	} {
 		for _, m := range mutants {
 			t.Run(m.behaviour, func(t *testing.T) {

@@ -8,14 +8,16 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// TestTypeScriptSettings compares the local settings and sequences of inner transactions with
-// those of the same programs without gavel.
+// TestTypeScriptSettings compares the settings, sequences, turns and temporary tables of helpers
+// with those of the same programs without gavel.
 func TestTypeScriptSettings(t *testing.T) {
 	t.Parallel()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
 	command := w.superuserNodeCommand(t, dir)
-	for _, file := range []string{"settings", "sequences"} {
-		t.Log(languages.Output(t, append(command, dir+"/driver/"+file+".test.js")...))
+	for _, file := range []string{"settings", "sequences", "turns", "leftovers"} {
+		t.Run(file, func(t *testing.T) {
+			t.Log(languages.Output(t, append(command, dir+"/driver/"+file+".test.js")...))
+		})
 	}
 }
 

@@ -83,8 +83,9 @@ if (atMysql) {
         [(buyer) => `DO LAST_INSERT_ID(${find(buyer)})`, "@@identity"],
       ];
       for (const [assign, read] of /** @type {[(buyer: string) => string, string][]} */ (ways)) {
-        const meet = createMeeting();
-        await transaction(() => Promise.all(buyers.map((buyer) => runLocal(assign(buyer), meet, addItem(read, buyer)))));
+        // A CALL takes a turn, so only nested transactions can come between the two statements.
+        const buy = (buyer, ...others) => runLocal(assign(buyer), () => others.length > 0 && buy(others[0], ...others.slice(1)), addItem(read, buyer));
+        await transaction(() => buy("x", "y", "z"));
         assert.deepEqual(await listItems(), ["xx", "yy", "zz"], assign("x"));
         await run(`DELETE FROM ${item}`);
       }
@@ -151,22 +152,23 @@ if (atMysql) {
     }
   });
 
-  test("a variable that only a procedure assigns is right, or causes a warning", async (t) => {
+  test("a variable that only a procedure assigns is right, or its statement fails", async (t) => {
     for (const bank of [0, 1]) {
       const { run, transaction, runLocal, purchase, addItem, listItems } = await openShop(t, "pg", bank);
       await run(`CREATE PROCEDURE ${purchase}(name text) BEGIN INSERT INTO ${purchase} (buyer) VALUES (name); SET @id = LAST_INSERT_ID(); END`);
       const buy = (buyer, wait, first = "DO 0") => runLocal(first, `CALL ${purchase}('${buyer}')`, wait, addItem("@id", buyer));
-      const [first, second] = [createMeeting(), createMeeting()];
-      const emitWarning = t.mock.method(process, "emitWarning", () => {});
-      const countWarnings = () => emitWarning.mock.calls.filter((call) => /value of another task/.test(String(call.arguments[0]))).length;
-      const undo = new Error("undo");
-      await assert.rejects(transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, first))).then(() => Promise.reject(undo))), undo);
-      assert.equal(countWarnings(), 1, "no warning about the variable");
-      await transaction(() => buy("a", "DO 0").then(() => buy("b", "DO 0")));
-      await transaction(() => Promise.all(buyers.map((buyer) => buy(buyer, second, "SET @id = NULL"))));
-      assert.equal(countWarnings(), 1);
-      emitWarning.mock.restore();
+      await assert.rejects(transaction(() => buy("x", () => buy("y", "DO 0"))), replaced);
+      await transaction(() => Promise.all(["a", "b"].map((buyer) => buy(buyer, "DO 0"))));
+      await transaction(() => buy("x", () => buy("y", () => buy("z", "DO 0")), "SET @id = NULL"));
       assert.deepEqual(await listItems(), ["aa", "bb", "xx", "yy", "zz"]);
+    }
+  });
+
+  test("warnings and prepared statements are right, or their statement fails", async (t) => {
+    const { transaction, runLocal } = await openShop(t, "pg");
+    for (const [first, second] of [["DO 1 / 0", "SHOW WARNINGS"], ["PREPARE s FROM 'DO 1'", "EXECUTE s"]]) {
+      await assert.rejects(transaction(() => runLocal(first, () => runLocal(first), second)), replaced);
+      await transaction(() => runLocal(first).then(() => runLocal(first, second, second)));
     }
   });
 

@@ -6,7 +6,9 @@ import { randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
 import { connect } from "@gavel-tx/client";
-import { Kysely, PostgresDialect, sql } from "kysely";
+import { PrismaPg } from "@prisma/adapter-pg";
+import { PrismaClient } from "@prisma/client";
+import { CompiledQuery, Kysely, PostgresDialect, sql } from "kysely";
 import Cursor from "pg-cursor";
 
 import { fail, openLibrary, urls } from "./bank.js";
@@ -211,26 +213,106 @@ test("pg: deferred triggers get the last settings", async (t) => {
   }
 });
 
-test("pg: a computed name causes a warning", async (t) => {
-  const { transaction, local } = await open(t, "pg");
-  const emitWarning = t.mock.method(process, "emitWarning", () => {});
-  await transaction(() => local(setTenant("ann")));
-  assert.equal(emitWarning.mock.callCount(), 0);
-  await transaction(() => local("SELECT set_config('app.' || 'tenant', 'ann', true)"));
-  assert.match(String(emitWarning.mock.calls[0]?.arguments[0]), /will outlive its inner transaction/);
+test("pg: settings that a text does not show end with their transaction", async (t) => {
+  const { compare, local, run, see } = await open(t, "pg");
+  const state = "concat_ws(' ', current_user, current_setting('search_path'), current_setting('claims.id', true) || '.')";
+  const fromJson = (client) => client.query("SELECT set_config(e ->> 0, e ->> 1, true) FROM json_array_elements($1) AS e", ['[["app.tenant", "ann"]]']);
+  for (const setting of [`SELECT ${schema}.set_tenant('ann')`, "SELECT set_config('app.' || 'tenant', 'ann', true)", fromJson,
+    "DO $$ BEGIN SET LOCAL app.tenant = ann; END $$"]) {
+    await compare(() => local(setting, () => run(see("pool")), see("own")).then(() => local(see("after"))), { pool: "", own: "ann", after: "" });
+  }
+  await compare(async () => {
+    await local(`DO $$ BEGIN SET LOCAL ROLE ${reader}; SET LOCAL search_path = pg_catalog; PERFORM set_config('claims.id', '7', true); END $$`, see("own", state));
+    await run(see("after", `rtrim(${state}, ' .')`));
+  }, { own: `${reader} pg_catalog 7.`, after: 'app "$user", public' });
 });
 
-test("pg: without local settings in inner transactions, nothing more is sent", async (t) => {
+test("pg: a function of the block changes a setting that a helper has set before", async (t) => {
+  const { transaction, local, run, see, takeSeen } = await open(t, "pg");
+  await transaction(async () => {
+    await local(setTenant("ann"));
+    await run(`SELECT ${schema}.set_tenant('bob')`);
+    await local(see("inherited"), setTenant("cat"));
+    await run(see("block"));
+  });
+  assert.deepEqual(await takeSeen(), { inherited: "bob", block: "bob" });
+});
+
+test("pg: a temporary table is dropped by the role that has created it", async (t) => {
+  const { compare, local, see } = await open(t, "pg");
+  const [create, count] = [(name) => `CREATE TEMP TABLE ${name} () ON COMMIT DROP`, "(SELECT count(*) FROM pg_class WHERE relnamespace = pg_my_temp_schema())"];
+  await compare(() => local(create("first"), `SET LOCAL ROLE ${loader}`, create("second"), `SET LOCAL ROLE ${reader}`)
+    .then(() => local(see("tables", count))), { tables: "0" });
+});
+
+test("pg: an extension's setting returns to its default", async (t) => {
+  const { transaction, local, run, see, takeSeen } = await open(t, "pg");
+  // The DO block loads the library that defines the setting.
+  await transaction(() => local("SET LOCAL plpgsql.print_strict_params = on", "DO $$ BEGIN END $$")
+    .then(() => run(see("after", "current_setting('plpgsql.print_strict_params')"))));
+  assert.deepEqual(await takeSeen(), { after: "off" });
+});
+
+test("pg: a session-wide setting is private until its connection is released", async (t) => {
+  const { transaction, db, run, see, takeSeen } = await open(t, "pg");
+  await transaction(async () => {
+    const [first, second, third] = [await db.connect(), await db.connect(), await db.connect()];
+    await first.query("SET app.tenant = ann");
+    await second.query("SET app.tenant = bob");
+    for (const [label, client] of Object.entries({ first, second, third, pool: db })) await client.query(see(label));
+    first.release();
+    await run(see("passed"));
+    await third.query(see("kept"));
+  });
+  assert.deepEqual(await takeSeen(), { first: "ann", second: "bob", third: "", pool: "", passed: "ann", kept: "" });
+});
+
+for (const name of ["pg", "knex", "kysely", "typeorm", "sequelize", "prisma"]) {
+  test(`${name}: the pool's listeners set the tenant of each loan`, async (t) => {
+    const [tenant, { library }] = [new AsyncLocalStorage(), await import(`./libraries/${name}.js`)];
+    const assign = () => `SET app.tenant = '${tenant.getStore() ?? ""}'`;
+    const pool = openPool(urls[0]).on("acquire", (client) => void (tenant.getStore() && client.query(assign())));
+    const resets = /** @type {Promise<unknown>[]} */ ([]);
+    pool.on("release", (_, client) => resets.push(client.query("DISCARD ALL")));
+    const db = await {
+      pg: () => pool,
+      knex: () => ((db) => (db.client.pool.on("acquireSuccess", (_, client) => client.query(assign())), db))(library.open(urls[0])),
+      kysely: () => new Kysely({ dialect: new PostgresDialect({ pool: openPool(urls[0]), onReserveConnection: async (connection) => {
+        await connection.executeQuery(CompiledQuery.raw(assign()));
+      } }) }),
+      typeorm: () => library.open(urls[0]).then((source) => (source.driver.master.on("acquire", (client) => client.query(assign())), source)),
+      sequelize: () => library.open(urls[0]).addHook("afterPoolAcquire", (client) => client.query(assign())),
+      prisma: () => new PrismaClient({ adapter: new PrismaPg(pool) }),
+    }[name]();
+    const [gavel, { see, takeSeen }] = [connect({ bank_a: db }), createLog(admin, tenants)];
+    t.after(() => Promise.all([gavel.close(), closers[name](db), name === "pg" || pool.end()]));
+    const run = async (label) => await library.sql(library.direct?.(db) ?? db, see(label));
+    await gavel.transaction(["bank_a"], async () => {
+      await tenant.run("ann", () => library.local(db, async (own) => {
+        await tenant.run(undefined, () => run("guest"));
+        await library.sql(own, see("ann"));
+      }));
+      await Promise.all(["bob", "cat"].map((key) => tenant.run(key, () => run(key))));
+      await run("after");
+    });
+    await Promise.all(resets);
+    assert.deepEqual(await takeSeen(), { guest: "", ann: "ann", bob: "bob", cat: "cat", after: "" });
+  });
+}
+
+test("pg: without helpers, nothing more is sent", async (t) => {
   const { transaction, db, local, run } = await open(t, "pg");
   let sent = "";
   db.on("connect", ({ connection: { stream } }) => {
     const write = stream.write.bind(stream);
     t.mock.method(stream, "write", (data, ...rest) => ((sent += String(data)), write(data, ...rest)));
   });
-  await transaction(() => run(setTenant("ann")).then(() => local("SELECT 'SET LOCAL a.b = 1'", "SET work_mem = 4096", "SET CONSTRAINTS ALL DEFERRED")));
-  assert.doesNotMatch(sent, /SHOW|SET LOCAL "/);
+  await transaction(() => Promise.all([setTenant("ann"), "SET work_mem = 4096", `SELECT ${schema}.set_tenant('bob')`].map(run)));
+  assert.doesNotMatch(sent, /SHOW|SET LOCAL "|gavel_setting/);
+  await transaction(() => local("SELECT 'SET LOCAL a.b = 1'"));
+  assert.doesNotMatch(sent, /SHOW "|SET LOCAL "/);
   await transaction(() => local(setTenant("ann")));
-  assert.match(sent, /SHOW/);
+  assert.match(sent, /SHOW "/);
 });
 
 test("prisma: each batch of an extension has its own tenant", async (t) => {
@@ -265,6 +347,39 @@ test("typeorm: a query runner's repositories, builders and subscribers belong to
     await manager.query(see("ended")).finally(() => runner.release());
     await db.transaction((own) => own.query(setTenant("bob")).then(() => save(db.manager, "root")).then(() => save(own, "callback")));
   }, { builder: "ann", repository: "ann", runner: "ann", saved: "ann", ended: "", root: "", callback: "bob" });
+});
+
+test("typeorm: each transaction and each save has its own events, runner and settings", async (t) => {
+  const [{ compare, db, see }, tenant, reported] = [await open(t, "typeorm"), new AsyncLocalStorage(), /** @type {string[]} */ ([])];
+  db.subscribers.push({
+    afterTransactionStart: ({ queryRunner }) => queryRunner.query(setTenant((queryRunner.data.tenant = tenant.getStore() ?? ""))),
+    beforeInsert: ({ manager }) => manager.query(see("save")),
+    afterTransactionCommit: ({ queryRunner }) => queryRunner.data.tenant && reported.push(queryRunner.data.tenant),
+  });
+  await compare(async () => {
+    for (const key of ["ann", "bob"]) await tenant.run(key, () => db.transaction((manager) => manager.query(see(key))));
+    await tenant.run("cat", () => db.getRepository("acct").save({ id: randomUUID(), bal: 0 }));
+    await db.query(see("after"));
+  }, { ann: "ann", bob: "bob", save: "cat", after: "" });
+  assert.deepEqual(reported, ["ann", "bob", "cat", "ann", "bob", "cat"]);
+});
+
+test("typeorm: the block continues after a caught error of save", async (t) => {
+  const { compare, db, see } = await open(t, "typeorm");
+  db.subscribers.push({ beforeInsert: ({ manager }) => manager.query(setTenant("ann")).then(fail) });
+  await compare(() => assert.rejects(db.manager.save("acct", { id: randomUUID(), bal: 0 }), RangeError).then(() => db.query(see("after"))), { after: "" });
+});
+
+test("typeorm: a copy of the data source creates its own runners", async (t) => {
+  const { compare, db, see } = await open(t, "typeorm");
+  const copyFor = (tenant) => Object.assign(Object.create(Object.getPrototypeOf(db)), db, { driver: Object.assign(Object.create(db.driver), {
+    createQueryRunner(mode) {
+      const runner = db.driver.createQueryRunner(mode);
+      const query = runner.query.bind(runner);
+      return Object.assign(runner, { query: (text) => query(`SET app.tenant = ${tenant}`).then(() => query(text)).finally(() => query("RESET app.tenant")) });
+    },
+  }) });
+  await compare(() => Promise.all(["ann", "bob"].map((tenant) => copyFor(tenant).query(see(tenant)))), { ann: "ann", bob: "bob" });
 });
 
 test("typeorm: an inner transaction's repository has the class of its entity", async (t) => {

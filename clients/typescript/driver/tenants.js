@@ -14,6 +14,7 @@ export async function createTenants(admin) {
     ALTER TABLE ${schema}.document ENABLE ROW LEVEL SECURITY;
     CREATE POLICY own ON ${schema}.document USING (tenant = current_setting('app.tenant', true) OR current_setting('app.staff', true) = 'on');
     CREATE TABLE ${schema}.seen (label text, value text);
+    CREATE FUNCTION ${schema}.set_tenant(name text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.tenant', name, true) $$;
     CREATE TABLE ${schema}.job ();
     CREATE FUNCTION ${schema}.check_job() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
       IF current_setting('app.refuse', true) = 'on' THEN RAISE 'the trigger has refused'; END IF;

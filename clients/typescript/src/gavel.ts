@@ -25,6 +25,7 @@ import { MysqlBranch } from "./mysql/branch.js";
 import { isMysql } from "./mysql/mysql2.js";
 import { Branch } from "./postgres/branch.js";
 import { STATE_ENDED_IN_BLOCK, STATE_STRAY_COMMIT } from "./postgres/branch-sql.js";
+import { dialect } from "./postgres/helpers.js";
 import { watchClass } from "./postgres/locate.js";
 import type { PgModule } from "./postgres/pg.js";
 import { Fixture, TestMode } from "./testing.js";
@@ -52,7 +53,8 @@ const maxTimeout = 86_400_000;
 const driver: Driver<State> = {
   sqlstates: { strayCommit: STATE_STRAY_COMMIT, endedInBlock: STATE_ENDED_IN_BLOCK },
   leaseConnection,
-  createBranch: (resource, lease, state) => new (isMysql(lease.connection) ? MysqlBranch : Branch)(resource, lease, state),
+  createBranch: (resource, lease, state) =>
+    (isMysql(lease.connection) ? new MysqlBranch(resource, lease, state, dialect.patterns) : new Branch(resource, lease, state)),
 };
 // Inner transactions get the same object as their outer transaction.
 const handles = new WeakMap<Attempt, Transaction>();

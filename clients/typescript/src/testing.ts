@@ -96,7 +96,7 @@ export class Fixture extends Ambient {
     const ambient = new TestTransaction(this.attempt, isolation, idempotencyKey, isReadOnly);
     return queue.add(async () => runBlock(await this.begin(), async () => {
       const run = async () => await work();
-      const value = await innerQueue.run(new StepQueue(), () => runWith({ ambient, inner: undefined }, run));
+      const value = await innerQueue.run(new StepQueue(), () => runWith({ ambient, helper: undefined }, run));
       if (ambient.failure) throw ambient.failure;
       return value;
     }));

@@ -1,7 +1,10 @@
+import { AsyncResource } from "node:async_hooks";
+
 import type { Attempt } from "./attempt.js";
 import { runAsBorrower } from "./borrowers.js";
-import { currentContext, runBlock, runCallback } from "./context.js";
+import { currentContext, runBlock, runCallback, runIn, runOutside } from "./context.js";
 import type { Block, Route, Router } from "./context.js";
+import { runAsNestedBlock } from "./helpers.js";
 import type { Policy } from "./policy.js";
 
 /**
@@ -11,6 +14,8 @@ import type { Policy } from "./policy.js";
 export class Ambient implements Router {
   /** It is false within a test's fixture, where nothing commits. */
   protected readonly hasOutcome: boolean = true;
+  // It has the program's own context variables. It must not keep an earlier transaction in memory.
+  readonly #origin = runOutside(() => new AsyncResource("GavelTransaction"));
 
   constructor(
     readonly attempt: Attempt, readonly isolation: string | undefined, readonly idempotencyKey?: string, readonly isReadOnly = false,
@@ -34,11 +39,18 @@ export class Ambient implements Router {
     const { resource, source } = registration;
     const { attempt } = this;
     const join = () => attempt.join(resource, source);
+    const joinAsBlock = () => {
+      const context = { ...currentContext(), helper: undefined, around: undefined, begun: undefined, opening: undefined };
+      return this.#origin.runInAsyncScope(() => runIn(context, join));
+    };
     return {
       transaction: attempt,
       resource,
       join,
+      joinAsBlock,
       client: () => attempt.joined(resource).client(),
+      bind: (wrapper) => attempt.joined(resource).bind?.(wrapper) ?? wrapper,
+      isOpen: () => this.isOpen && !attempt.state.failure,
       begin: async (isolation) => await this.begin(isolation, () => join().then(() => attempt.joined(resource).readIsolation?.())),
       refuseUnjoined: () => this.refuseUnjoined(resource),
       deferHook: (hook) => this.hasOutcome && this.isOpen && attempt.hooks.push(hook) > 0,
@@ -48,7 +60,7 @@ export class Ambient implements Router {
 
   /** Runs the function of an inner `Gavel.transaction`. */
   async runInner<T>(work: () => Promise<T>, isolation: string | undefined): Promise<T> {
-    return await runBlock(await this.begin(isolation), () => runCallback({}, () => runAsBorrower(async () => await work())));
+    return await runBlock(await this.begin(isolation), () => runCallback({}, () => runAsBorrower(() => runAsNestedBlock(async () => await work()))));
   }
 
   /** Makes the transaction roll back, and returns its error. */

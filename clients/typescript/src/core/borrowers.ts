@@ -1,27 +1,50 @@
 // All work of a transaction at one database shares one session. Without gavel, each borrowed connection and each inner
 // transaction would have a separate session, with its own LAST_INSERT_ID(), user variables and lastval(). This file tracks
 // which of these values each borrower expects. mysql/variables.ts restores them, and postgres/sequences.ts checks them.
-import { currentContext, runWith } from "./context.js";
-import type { Borrower, InnerTransaction } from "./context.js";
+import { currentContext, newBlockId, runWith } from "./context.js";
+import type { Borrower, Helper } from "./context.js";
+import { createHelper, createLoanHelper, endHelper } from "./helpers.js";
 
 /** Stands in for one connection of a pool. */
 export class Loan implements Borrower {
   holds = 1;
   /** The work on the connection also belongs to the inner transactions of gavel around it. */
   readonly borrowers: readonly Borrower[] = [this, ...listBorrowers().filter(({ isTransaction }) => isTransaction)];
-  #hasEnded = false;
+  readonly helper: Helper;
+  /** The id of the connection's inner transaction, which may have no callback. */
+  blockId: number | undefined;
 
-  /** Runs a call on the connection. `block` is the id of the connection's inner transaction, which may have no callback. */
-  run<T>(call: () => T, block?: number, inner?: InnerTransaction): T {
-    const outer = currentContext().blocks;
-    const blocks = block === undefined || outer?.includes(block) ? outer : [block, ...(outer ?? [])];
-    return runWith({ borrowers: this.borrowers, blocks, inner }, call);
+  constructor(resource: string) {
+    this.helper = createLoanHelper(resource);
+  }
+
+  /** Runs a call on the connection. */
+  run<T>(call: () => T): T {
+    const [{ blocks: outer }, id] = [currentContext(), this.blockId];
+    const blocks = id === undefined || outer?.includes(id) ? outer : [id, ...(outer ?? [])];
+    return runWith({ borrowers: this.borrowers, blocks, helper: this.helper.transaction ?? this.helper }, call);
+  }
+
+  /** Runs a callback whose statements only the context identifies. */
+  runCallback<T>(callback: () => T): T {
+    return runWith({ borrowers: this.borrowers, helper: undefined }, callback);
+  }
+
+  /** Returns the open inner transaction, or begins one. */
+  beginTransaction(): Helper {
+    this.blockId ??= newBlockId();
+    return (this.helper.transaction ??= createHelper("transaction", this.helper.resource, this.helper));
+  }
+
+  endTransaction(): void {
+    if (this.helper.transaction) endHelper(this.helper.transaction);
+    this.helper.transaction = this.blockId = undefined;
   }
 
   /** It may be repeated. */
   end(): void {
-    if (!this.#hasEnded) this.holds--;
-    this.#hasEnded = true;
+    if (!this.helper.hasEnded) this.holds--;
+    endHelper(this.helper);
   }
 }
 
@@ -35,16 +58,6 @@ export function holdBorrowers(): { borrowers: readonly Borrower[]; release: () =
   const borrowers = listBorrowers().filter(isActive);
   for (const borrower of borrowers) borrower.holds++;
   return { borrowers, release: () => borrowers.forEach((borrower) => borrower.holds--) };
-}
-
-/** Runs the callback of a library's transaction whose statements only the context identifies. */
-export async function runOnLoan<T>(callback: () => T): Promise<Awaited<T>> {
-  const loan = new Loan();
-  try {
-    return await loan.run(async () => await callback());
-  } finally {
-    loan.end();
-  }
 }
 
 /** Runs the function of an inner transaction of gavel. The code around it sees its values afterwards. */

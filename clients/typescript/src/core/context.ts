@@ -41,9 +41,29 @@ export interface Borrower {
   readonly isTransaction?: boolean;
 }
 
-/** Identifies a library's transaction, which would have its own local settings without gavel. See postgres/settings.ts. */
-export interface InnerTransaction {
+/** Code that would have its own connection or transaction without gavel. See helpers.ts. */
+export interface Helper {
+  /** A "query" is a loan for one plain query, which needs no state of its own. A "block" is an inner transaction of gavel. */
+  kind: "loan" | "query" | "transaction" | "block";
   readonly resource: string;
+  /** Reports whether a text is the one query of a "query". */
+  readonly isPlainQuery?: ((text: string) => boolean) | undefined;
+  /** The loan of an inner transaction. */
+  readonly loan: Helper | undefined;
+  /** The open inner transaction of a loan. */
+  transaction?: Helper | undefined;
+  /** The helpers whose callbacks have created this helper. */
+  around: readonly Helper[];
+  readonly endListeners: (() => void)[];
+  /** The program has the result of an inner transaction's BEGIN. */
+  hasBegun?: boolean;
+  hasEnded: boolean;
+  /** The pool's listener has reset the session of a loan, so its settings do not pass to the block. */
+  isReset?: boolean;
+  /** The statements of the helper and its nested work that are on their way, apart from those that wait for a turn. */
+  running: number;
+  /** When the last of those statements has ended, as a reading of `performance.now`. */
+  activeAt: number;
 }
 
 /** Leads from a registered pool to its branch in one transaction. */
@@ -53,8 +73,14 @@ export interface Route {
   readonly resource: string;
   /** Joins the pool if necessary, and returns the library's handle. */
   join(): Promise<unknown>;
+  /** Is `join` in the context that has begun the transaction. The pool's listeners then do not see the tenant of one helper. */
+  joinAsBlock(): Promise<unknown>;
   /** Returns the branch's connection of the driver, after `join`. */
   client(): object;
+  /** Binds a library's wrapper of that connection to the branch. */
+  bind<T extends object>(wrapper: T): T;
+  /** Reports whether the transaction takes statements. */
+  isOpen(): boolean;
   begin(isolation?: string): Promise<Block>;
   /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
   refuseUnjoined(): Error;
@@ -94,13 +120,21 @@ interface Nesting {
   readonly blocks?: readonly number[] | undefined;
   /** The borrowers that the code belongs to, the innermost first. */
   readonly borrowers?: readonly Borrower[] | undefined;
-  /** The library's transaction that sends the current statement. Each route sets it again, so nested work does not inherit it. */
-  readonly inner?: InnerTransaction | undefined;
+  /** The loan or inner transaction that sends the current statement. Each route sets it again, so nested work does not inherit it. */
+  readonly helper?: Helper | undefined;
+  /** The helpers whose callbacks the code runs in, the innermost first. */
+  readonly around?: readonly Helper[] | undefined;
+  /** The inner transactions whose BEGIN the code has sent itself. */
+  readonly begun?: readonly Helper[] | undefined;
+  /** Set while a library takes the connection for a callback. */
+  readonly opening?: { loan?: Helper } | undefined;
 }
 
 interface DriverCall {
   /** Set while an adapter takes a real connection from a registered pool. */
   readonly isAcquiring?: boolean;
+  /** The connection of the branch's client, while a library takes that client from its pool again. Its release has no effect then. */
+  readonly reserved?: object | undefined;
   /** Set during a call of a handle. */
   readonly sender?: Owner | undefined;
   /** Set while a library ends its own record of a transaction. It is the lease of that branch. */
@@ -120,6 +154,11 @@ export function currentContext(): Context {
 /** Runs a function in the current context, with some parts replaced. */
 export function runWith<T>(changes: Partial<Context>, run: () => T): T {
   return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Replaces parts of the context for the rest of the calling function, and for the work that it starts. */
+export function continueWith(changes: Partial<Context>): void {
+  storage.enterWith({ ...currentContext(), ...changes });
 }
 
 /** Runs a function outside the current transaction. With `scopes`, a lent client still recognizes late statements. */
@@ -147,10 +186,10 @@ export function newBlockId(): number {
   return ++blockIds.last;
 }
 
-/** Returns the transactions of the current statement that share a session with other transactions, the innermost first. */
-export function listInnerTransactions(resource: string): object[] {
-  const { inner, ambient } = currentContext();
-  return [...(inner?.resource === resource ? [inner] : []), ...(ambient?.isInFixture ? [ambient] : [])];
+/** Returns the current transaction if it shares the sessions of a test's fixture. */
+export function findFixtureTransaction(): object | undefined {
+  const { ambient } = currentContext();
+  return ambient?.isInFixture ? ambient : undefined;
 }
 
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */

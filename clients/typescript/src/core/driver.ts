@@ -32,6 +32,8 @@ export interface Branch {
   handle(): object;
   /** Returns the driver's connection below all libraries, bound to this branch. */
   client(): object;
+  /** Binds a library's wrapper of that connection to this branch. */
+  bind?<T extends object>(wrapper: T): T;
   /** Runs a statement as if the program had sent it. */
   execute(statement: string): Promise<unknown>;
   /** Returns the isolation level at which the branch runs. */

@@ -1,6 +1,7 @@
 import { checkNames, unsupportedVersion } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
+import { runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
@@ -58,7 +59,7 @@ export function routeDrizzle(db: Drizzle): Routing {
   const routing = connector.routePool(session.client);
   const install = () => {
     // The adapter's own sessions inherit from this session, so the database gets the wrapper.
-    patchMethod(db, "transaction", (transaction, [run]) => transaction(markLocal([db], run)));
+    patchMethod(db, "transaction", (transaction, [run]) => runOpening(() => transaction(markLocal([db], run))));
     routing.install();
   };
   return { ...routing, install };

@@ -1,7 +1,10 @@
+import type { EventEmitter } from "node:events";
+
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
+import { runAsQuery, runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
@@ -10,17 +13,18 @@ import { watchExecutionPromise } from "./knex-hooks.js";
 import type { InnerTransaction } from "./knex-hooks.js";
 import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
+import type { PoolEvents } from "./pool-events.js";
 import { findRoute, markLocal } from "./route.js";
 
 export const library = {
   title: "Knex", packageName: "knex", minimumVersion: "3",
   names: {
     instance: ["transactionProvider", "client.driverName", "client.acquireConnection", "client.releaseConnection"],
-    registered: ["client.transaction", "client.initializePool", "client.config"],
+    registered: ["client.transaction", "client.initializePool", "client.config", "client.runner"],
     pooled: ["client.pool"],
   },
   optionalNames: {
-    instance: ["client.pool.max"],
+    instance: ["client.pool.max", "client.pool.emitter"],
   },
 } satisfies Library;
 
@@ -34,7 +38,8 @@ interface Knex {
   readonly client: {
     readonly driverName?: string;
     readonly config: { readonly connection?: unknown; readonly pool?: { readonly max?: number } };
-    readonly pool?: { readonly max?: number };
+    readonly pool?: { readonly max?: number; readonly emitter?: EventEmitter };
+    runner(): { readonly connection?: object; ensureConnection(...args: unknown[]): unknown };
     transaction: (this: Knex["client"], run: (trx: InnerTransaction) => unknown, config?: { connection?: object }) => unknown;
     acquireConnection: (this: Knex["client"]) => Promise<object>;
     initializePool(): unknown;
@@ -90,9 +95,17 @@ function patchClientClass(prototype: Knex["client"]): void {
   patchMethod(prototype, "acquireConnection", (acquireConnection, _, client) => {
     const keys = listRegistered(client);
     const route = keys.map(findRoute).find(Boolean);
-    if (route) return findConnector(client).borrowClient(route).then((connection) => (borrowed.add(connection), connection));
+    if (route) return findConnector(client).borrowClient(route, findEvents(client)).then((connection) => (borrowed.add(connection), connection));
     const [key] = keys;
     return key ? acquireConnection().then((connection) => findConnector(client).watchClient(key, connection)) : acquireConnection();
+  });
+  patchMethod(prototype, "runner", (create, _, client) => {
+    const runner = create();
+    if (listRegistered(client).length === 0) return runner;
+    const ensureConnection = runner.ensureConnection.bind(runner);
+    // A statement before the runner has its connection comes from a listener or wrapper.
+    runner.ensureConnection = (...args) => runAsQuery(() => ensureConnection(...args), () => runner.connection !== undefined);
+    return runner;
   });
   patchMethod(prototype, "releaseConnection", (releaseConnection, [connection]) => {
     if (borrowed.delete(connection)) (connection as { release?(): void }).release?.();
@@ -103,16 +116,26 @@ function patchClientClass(prototype: Knex["client"]): void {
     if (keys.length === 0) return transaction();
     // A transaction on a given connection, such as a branch's own transaction, is no inner transaction.
     const route = config?.connection ? undefined : keys.map(findRoute).find(Boolean);
-    return transaction(markLocal(keys, (trx: InnerTransaction) => {
+    return runOpening(() => transaction(markLocal(keys, (trx: InnerTransaction) => {
       if (route) watchExecutionPromise(trx, route);
       return run(trx);
-    }));
+    })));
   });
   patchMethod(prototype, "initializePool", (initializePool, _, client) => {
     const result = initializePool();
     recordPool(client);
     return result;
   });
+}
+
+/** Returns the events of Knex's pool, tarn. A loan has no request, so its event has the id 0. */
+function findEvents({ pool }: Knex["client"]): PoolEvents | undefined {
+  const emitter = pool?.emitter;
+  return emitter && {
+    hasListeners: () => ["acquireSuccess", "release"].some((event) => emitter.listenerCount(event)),
+    emitAcquire: (connection) => emitter.emit("acquireSuccess", 0, connection),
+    emitRelease: (connection) => emitter.emit("release", connection),
+  };
 }
 
 function recordPool(client: Knex["client"]): void {

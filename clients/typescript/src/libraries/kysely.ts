@@ -5,10 +5,11 @@ import { shareState } from "../base/shared.js";
 import { Loan } from "../core/borrowers.js";
 import { currentContext, newBlockId, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
+import { runAsQuery, runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun } from "./errors.js";
-import { admitAtPool } from "./hidden-pool.js";
+import { admitAtPool, announceLoan, repeatCheckout } from "./hidden-pool.js";
 import { bindCalls, BlockInterceptor, findRoute, markLocal } from "./route.js";
 
 // The methods that derive one executor from another.
@@ -19,7 +20,7 @@ export const library = {
   names: {
     instance: ["startTransaction", "getExecutor"],
     executor: ["adapter", "provideConnection"],
-    registeredExecutor: ["executeQuery", "stream", ...derivations],
+    registeredExecutor: ["executeQuery", ...derivations],
   },
 } satisfies Library;
 
@@ -35,7 +36,7 @@ interface Kysely extends KyselySource<ControlledTransaction> {
 
 interface Connection {
   executeQuery(query: { sql: string; parameters: unknown[] }): Promise<unknown>;
-  streamQuery(...args: unknown[]): unknown;
+  streamQuery(...args: unknown[]): AsyncIterator<unknown>;
   // Kysely 0.29 aborts a query with these methods.
   collectSessionInfo?: ((...args: unknown[]) => unknown) | undefined;
   cancelQuery?: Connection["collectSessionInfo"];
@@ -45,8 +46,7 @@ interface Connection {
 interface Executor extends Record<(typeof derivations)[number], (this: Executor, argument?: unknown) => Executor> {
   readonly adapter: object;
   provideConnection: (this: Executor, use: (connection: Connection) => Promise<unknown>) => Promise<unknown>;
-  executeQuery(query: object): Promise<unknown>;
-  stream(...args: unknown[]): AsyncIterator<unknown>;
+  executeQuery(query: { sql: string }): Promise<unknown>;
 }
 
 interface ControlledTransaction extends Kysely {
@@ -97,6 +97,7 @@ export function routeKysely(db: Kysely): Routing {
 /** The class outlives its instances, so its patches must not refer to any instance. */
 function patchExecutorClass(prototype: Executor): void {
   trackPinnedExecutors(prototype);
+  patchMethod(prototype, "executeQuery", (execute, [query]) => runAsQuery(execute, (text) => text === query.sql));
   // Whether the program has taken a connection outside a transaction.
   const isUnjoined = new WeakMap<Connection, boolean>();
   patchMethod(prototype, "provideConnection", (provide, [use], executor) => {
@@ -107,7 +108,7 @@ function patchExecutorClass(prototype: Executor): void {
         route && isUnjoined.get(args[0]) ? Promise.reject(route.refuseUnjoined()) : use(...args));
     }
     const marked = markLocal([executor.adapter], use);
-    if (route) return borrowConnection(route).then(marked);
+    if (route) return runOpening(() => lendConnection(executor.adapter, route, provide, marked));
     return provide((...args: [Connection]) => {
       isUnjoined.set(args[0], !currentContext().isAcquiring);
       return marked(...args);
@@ -125,29 +126,40 @@ function trackPinnedExecutors(prototype: Executor): void {
   }
 }
 
-async function borrowConnection(route: Route): Promise<Connection> {
-  const trx = (await route.join()) as Kysely;
-  const executor = trx.getExecutor().withoutPlugins();
-  const real = branchConnections.get(trx);
+/** `provide` is Kysely's own method, which calls the dialect's `onReserveConnection`. */
+async function lendConnection(
+  adapter: object, route: Route, provide: (use: () => Promise<void>) => Promise<unknown>, use: (connection: Connection) => Promise<unknown>,
+): Promise<unknown> {
+  const loan = new Loan(route.resource);
+  const real = branchConnections.get((await route.joinAsBlock()) as Kysely);
+  if (!real) throw new Error(`Kysely has no connection at ${route.resource}`);
+  const release = announceLoan(adapter, route, loan);
+  try {
+    await repeatCheckout(adapter, route, loan, () => provide(() => Promise.resolve()));
+    return await use(borrowConnection(route, loan, real));
+  } finally {
+    release();
+  }
+}
+
+/** The branch's executor runs one query at a time, so a query that waits for its turn there would block all helpers. */
+function borrowConnection(route: Route, loan: Loan, real: Connection): Connection {
   // A cancel request needs a second connection of the pool.
   const delegate = (method: Connection["cancelQuery"]) =>
     method && ((...args: unknown[]) => runWith({ isAcquiring: true }, () => method.apply(real, args)));
-  const [block, loan] = [new BlockInterceptor(route), new Loan()];
+  const [block, bound] = [new BlockInterceptor(route, loan), route.bind(real)];
   // Kysely sends BEGIN within the callback, whose id must be the greater one.
-  block.id = newBlockId();
+  loan.blockId = newBlockId();
   return {
-    executeQuery: (query, ...rest) =>
-      block.intercept(query.sql)?.then(() => ({ rows: [] })) ??
-      loan.run(() => executor.executeQuery(query, ...rest), block.id, block.inner),
+    executeQuery: (query, ...rest) => block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? loan.run(() => bound.executeQuery(query, ...rest)),
     // A generator sends its query when its first row is requested.
     async *streamQuery(...args) {
-      const [stream, { inner }] = [executor.stream(...args), block];
-      const rows = bindCalls(stream, (call) => runWith({ inner }, call));
+      const rows = bindCalls(route.bind(real.streamQuery(...args)), (call) => loan.run(call));
       yield* { [Symbol.asyncIterator]: () => rows };
     },
-    collectSessionInfo: delegate(real?.collectSessionInfo),
-    cancelQuery: delegate(real?.cancelQuery),
-    killSession: delegate(real?.killSession),
+    collectSessionInfo: delegate(real.collectSessionInfo),
+    cancelQuery: delegate(real.cancelQuery),
+    killSession: delegate(real.killSession),
   };
 }
 

@@ -5,6 +5,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
+import { runOpening } from "../core/helpers.js";
 import type { Routing } from "../core/policy.js";
 import { wrongDriver } from "./errors.js";
 import { isKnex } from "./knex.js";
@@ -93,7 +94,7 @@ function applyPropagation(
 function patchTransactions(driver: Driver, connection: Connection): void {
   // The inner transactions. Savepoints keep their own events.
   const routes = new WeakMap<object, Route>();
-  patchMethod(connection, "transactional", (transactional, [run]) => transactional(markLocal([driver], run)));
+  patchMethod(connection, "transactional", (transactional, [run]) => runOpening(() => transactional(markLocal([driver], run))));
   patchMethod(connection, "begin", async (begin, [options]) => {
     checkNotLeft(options?.ctx);
     const [route, trx] = [findRoute(driver), await begin()];

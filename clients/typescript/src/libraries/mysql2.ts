@@ -1,4 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
+import type { EventEmitter } from "node:events";
 
 import { patchMethod } from "../base/patch.js";
 import { Loan } from "../core/borrowers.js";
@@ -11,6 +12,8 @@ import type { Command, Connection } from "../mysql/mysql2.js";
 import { Session } from "../mysql/session.js";
 import { parseAutocommit, split } from "../mysql/text.js";
 import type { Connector } from "./connector.js";
+import { LoanEvents } from "./pool-events.js";
+import type { PoolEvents } from "./pool-events.js";
 import { BlockInterceptor, checkUnjoined, endStatement, findRoute } from "./route.js";
 
 /** A pool of mysql2/promise, whose connections have the type T. */
@@ -31,7 +34,7 @@ interface Pool extends MysqlPool<Connection | undefined> {
 }
 
 export { isMysql };
-export const mysql2: Connector = { isPool, readPoolSize, checkOut, lendClient, routePool, borrowClient, watchClient };
+export const mysql2: Connector = { isPool, readPoolSize, checkOut, lendClient, routePool, borrowClient, bindLoan, findEvents, watchClient };
 
 function isPool(source: object): boolean {
   const pool = unwrapPool(source as Pool);
@@ -67,7 +70,7 @@ function routePool(source: Pool): Routing {
     patchMethod(pool, "getConnection", (connect, [callback]) => {
       const route = findRoute(pool);
       if (route) {
-        borrowClient(route).then(
+        borrowClient(route, findEvents(pool)).then(
           (connection) => queueMicrotask(() => callback(null, connection)),
           (error: unknown) => queueMicrotask(() => callback(error as Error, undefined)),
         );
@@ -102,6 +105,8 @@ class AutocommitInterceptor extends BlockInterceptor {
     if (end) return super.intercept(text) ?? (this.#isCommitted ? Promise.resolve() : undefined);
     this.#isCommitted = false;
     const begun = super.intercept(text);
+    // A locking read keeps its locks until the next COMMIT.
+    if (!this.#isAutocommit) this.loan.beginTransaction();
     // Programs often read or restore settings after their last COMMIT.
     if (!this.#isAutocommit && !split(text).every((statement) => /^(?:SELECT|SHOW|SET)\b/i.test(statement))) this.#beginBlock();
     return begun;
@@ -111,6 +116,7 @@ class AutocommitInterceptor extends BlockInterceptor {
     const commits = isOn && !this.#isAutocommit && this.isOpen;
     this.#isAutocommit = isOn;
     if (commits) await this.#commitBlock();
+    else if (isOn && !this.isOpen) this.loan.endTransaction();
   }
 
   /** Has no effect within a block. An error fails the transaction, and the block's COMMIT reports it. */
@@ -125,15 +131,31 @@ class AutocommitInterceptor extends BlockInterceptor {
   }
 }
 
-async function borrowClient(route: Route): Promise<Connection> {
-  await route.join();
-  const [connection, block, loan] = [route.client() as Connection, new AutocommitInterceptor(route), new Loan()];
+function findEvents(source: object): PoolEvents {
+  const pool = unwrapPool(source as Pool) as Pool & Pick<EventEmitter, "emit" | "listenerCount">;
+  return {
+    hasListeners: () => ["acquire", "release"].some((event) => pool.listenerCount(event)),
+    emitAcquire: (connection) => pool.emit("acquire", connection),
+    emitRelease: (connection) => pool.emit("release", connection),
+  };
+}
+
+async function borrowClient(route: Route, events: PoolEvents | undefined): Promise<Connection> {
+  const loan = new Loan(route.resource);
+  await route.joinAsBlock();
+  return bindLoan(route, loan, events, new AutocommitInterceptor(route, loan));
+}
+
+function bindLoan(route: Route, loan: Loan, poolEvents: PoolEvents | undefined, block?: BlockInterceptor): Connection {
+  const [connection, events] = [route.client() as Connection, new LoanEvents(route, loan, poolEvents)];
   const addCommand = (command: Command) => {
-    const text = textOf(command);
-    const done = text && (block.interceptModes(text) ?? block.intercept(text));
-    if (!done) return loan.run(() => connection.addCommand(command), block.id);
+    const text = textOf(command) ?? "";
+    const isSkipped = events.skips(() => "resetConnectionResponse" in command || endStatement.test(text));
+    const done = isSkipped ? Promise.resolve() : text && (block?.interceptModes(text) ?? block?.intercept(text));
+    if (!done) return loan.run(() => connection.addCommand(command));
     done.then(() => endCommand(command, null), (error: unknown) => endCommand(command, error as Error));
     return command;
   };
-  return overrideMembers(connection, { addCommand, release: () => loan.end() });
+  const view: Connection = overrideMembers(connection, { addCommand, release: () => events.release(view) });
+  return events.acquire(view);
 }

@@ -2,13 +2,14 @@ import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
-import { runOnLoan } from "../core/borrowers.js";
+import { Loan } from "../core/borrowers.js";
 import { currentContext, runBlock, runWith } from "../core/context.js";
-import type { InnerTransaction, Route } from "../core/context.js";
+import type { Helper, Route } from "../core/context.js";
+import { runAsQuery, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
-import { admitAtPool } from "./hidden-pool.js";
+import { admitAtPool, announceLoan } from "./hidden-pool.js";
 import { findRoute, markLocal } from "./route.js";
 
 export const library = {
@@ -64,7 +65,7 @@ interface Call {
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
 const unlimited = { maxWait: 2 ** 31 - 1, timeout: 2 ** 31 - 1 };
 // Each inner transaction has its own copy of Prisma's record, so a request shows which client or batch has sent it.
-const innerTransactions = shareState("prisma.innerTransactions", new WeakMap<object, InnerTransaction | undefined>());
+const innerTransactions = shareState("prisma.innerTransactions", new WeakMap<object, Helper | undefined>());
 
 export function isPrisma(source: object): source is Prisma {
   return typeof (source as Partial<Prisma>).$executeRawUnsafe === "function";
@@ -95,20 +96,29 @@ function routeRequests(root: Prisma): void {
   patchMethod(root, "_createItxClient", (create, [transaction], client) => {
     if (client.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
     // A savepoint has a new record.
-    if (!client.$connect && !innerTransactions.has(transaction)) innerTransactions.set(transaction, currentContext().inner);
+    if (!client.$connect && !innerTransactions.has(transaction)) innerTransactions.set(transaction, currentContext().helper);
     return create();
   });
   // Below this method, Prisma batches the requests of different contexts.
   patchMethod(root._requestHandler, "request", async (send, [request]) => {
     const [route, { transaction }] = [findRoute(root), request];
     if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
-    const routed = route && !transaction ? { ...request, transaction: await findTransaction(route) } : request;
-    const inner = transaction && innerTransactions.get(transaction);
-    return await (inner === currentContext().inner ? send(routed) : runWith({ inner }, () => send(routed)));
+    if (!route || transaction) {
+      const helper = transaction && innerTransactions.get(transaction);
+      return await (helper === currentContext().helper ? send() : runWith({ helper }, () => send()));
+    }
+    let isAnnounced = false;
+    const loan = runAsQuery(() => new Loan(route.resource), () => isAnnounced);
+    const routed = { ...request, transaction: await findTransaction(route) };
+    const release = announceLoan(root._engineConfig, route, loan);
+    isAnnounced = true;
+    return await runWith({ helper: loan.helper }, () => send(routed)).finally(release);
   });
   // A batch runs in the context of another request, but savepoints and settings need each statement's own context.
-  patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) =>
-    request.transaction?.kind === "itx" && (currentContext().blocks ?? currentContext().inner) ? undefined : batchBy());
+  patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) => {
+    const { blocks, helper } = currentContext();
+    return request.transaction?.kind === "itx" && (blocks ?? (helper && helper.kind !== "query")) ? undefined : batchBy();
+  });
 }
 
 /** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */
@@ -117,34 +127,41 @@ function routeTransactions(root: Prisma): void {
     const route = client.$connect ? findRoute(root) : undefined;
     const callback = markLocal([root], call.callback);
     if (!client.$connect) {
-      const inner = innerTransactions.get(await client._createPrismaPromise((transaction) => transaction));
-      return await runWith({ inner }, () => proceed({ ...call, callback: (tx: Prisma) => runWith({ inner: undefined }, () => callback(tx)) }));
+      const helper = innerTransactions.get(await client._createPrismaPromise((transaction) => transaction));
+      return await runWith({ helper }, () => proceed({ ...call, callback: (tx: Prisma) => runWith({ helper: undefined }, () => callback(tx)) }));
     }
     if (!route) return await proceed({ ...call, callback });
-    return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () =>
-      await callback(client._createItxClient(await copyTransaction(route), "gavel", { stack: ["gavel"] }))));
+    return await runInner(root, route, call, (transaction) => callback(client._createItxClient(transaction, "gavel", { stack: ["gavel"] })));
   });
   patchMethod(root, "_transactionWithArray", async (proceed, [call]) => {
     const route = findRoute(root);
     if (!route) return await proceed();
-    return await runBlock(await route.begin(call.options?.isolationLevel), () => runOnLoan(async () => {
-      const [results, transaction] = [[] as unknown[], await copyTransaction(route)];
+    return await runInner(root, route, call, async (transaction) => {
+      const results: unknown[] = [];
       for (const query of call.promises) results.push(await (query.requestTransaction?.(transaction) ?? query));
       return results;
-    }));
+    });
   });
 }
 
 /** Returns Prisma's record of the branch's transaction. */
 async function findTransaction(route: Route): Promise<object> {
-  return await ((await route.join()) as Prisma)._createPrismaPromise((transaction) => transaction);
+  return await ((await route.joinAsBlock()) as Prisma)._createPrismaPromise((transaction) => transaction);
 }
 
-/** Returns a record for a new inner transaction. */
-async function copyTransaction(route: Route): Promise<object> {
-  const transaction = { ...(await findTransaction(route)) };
-  innerTransactions.set(transaction, { resource: route.resource });
-  return transaction;
+/** Runs an inner transaction, which gets its own record. */
+async function runInner(root: Prisma, route: Route, { options }: Call, work: (transaction: object) => unknown): Promise<unknown> {
+  return await runBlock(await route.begin(options?.isolationLevel), async () => {
+    const [transaction, loan] = [{ ...(await findTransaction(route)) }, new Loan(route.resource)];
+    const release = announceLoan(root._engineConfig, route, loan);
+    innerTransactions.set(transaction, loan.beginTransaction());
+    try {
+      return await loan.runCallback(() => runNested(loan.helper, async () => await work(transaction)));
+    } finally {
+      loan.endTransaction();
+      release();
+    }
+  });
 }
 
 export function adaptPrisma(prisma: Prisma, admit: Admit): Promise<Lease> {

@@ -1,7 +1,9 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
 import { shareState } from "../base/shared.js";
-import { currentContext, newBlockId, runCallback } from "../core/context.js";
-import type { Block, InnerTransaction, Route, Router } from "../core/context.js";
+import type { Loan } from "../core/borrowers.js";
+import { currentContext, runCallback } from "../core/context.js";
+import type { Block, Route, Router } from "../core/context.js";
+import { continueNested, runInOpened } from "../core/helpers.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
 export const fixtures = shareState("fixtures", new Set<Router>());
@@ -43,17 +45,16 @@ export function checkUnjoined(key: object, split: () => Iterable<string>): Error
   return !route || endStatement.test([...split()].join(";")) ? undefined : route.refuseUnjoined();
 }
 
-/** Runs a call in the context of an inner transaction. */
+/** Runs a call in the context of a helper. */
 export type CallRunner = (call: () => unknown) => unknown;
 
-/** Returns a view of a library's object, whose calls belong to an inner transaction. `follow` can replace results and fields. */
-export function bindCalls<T extends object>(handle: T, run: CallRunner, follow = (value: unknown) => value): T {
+/** Returns a view of a library's object, whose calls belong to a helper. */
+export function bindCalls<T extends object>(handle: T, run: CallRunner): T {
   return new Proxy(handle, {
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
-      // The target of TypeORM's repository is a class.
-      if (typeof value !== "function" || key === "constructor" || key === "target") return follow(value);
-      return (...args: unknown[]) => follow(run((): unknown => value.apply(target, args)));
+      if (typeof value !== "function" || key === "constructor") return value;
+      return (...args: unknown[]) => run((): unknown => value.apply(target, args));
     },
   });
 }
@@ -66,7 +67,7 @@ export function markLocal<A extends unknown[], R>(keys: object[], callback: (...
     const end = () => void (local.running = false);
     let result: R | undefined;
     try {
-      return (result = runCallback({ locals }, () => callback(...args)));
+      return (result = runCallback({ locals }, () => runInOpened(() => callback(...args))));
     } finally {
       if (result instanceof Promise) result.then(end, end);
       else end();
@@ -83,15 +84,11 @@ const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
 /** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
 export class BlockInterceptor {
-  /** The block's id for `Loan.run`. */
-  id: number | undefined;
-  /** It is set from BEGIN to COMMIT or ROLLBACK. */
-  inner: InnerTransaction | undefined;
   #open: Promise<Block> | undefined;
   // The program expects this level at its next BEGIN, but the server ignores it until the branch has ended.
   #sessionLevel: string | undefined;
 
-  constructor(private readonly route: Route) {}
+  constructor(private readonly route: Route, protected readonly loan: Loan) {}
 
   get isOpen(): boolean {
     return this.#open !== undefined;
@@ -107,15 +104,17 @@ export class BlockInterceptor {
   /** Returns undefined for a text that must be sent. The branch's guard stops any COMMIT that is not recognized here. */
   intercept(text: string): Promise<unknown> | undefined {
     if (beginStatement.test(text)) {
-      this.id ??= newBlockId();
-      this.inner ??= { resource: this.route.resource };
-      return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0] ?? this.#sessionLevel));
+      const transaction = this.loan.beginTransaction();
+      this.#open ??= this.route.begin(strictLevel.exec(text)?.[0] ?? this.#sessionLevel);
+      if (!transaction.hasBegun) continueNested(transaction, this.#open);
+      return this.#open;
     }
     const [begun, end] = [this.#open, endStatement.exec(text)];
     if (!begun || !end) return undefined;
     // Libraries send ROLLBACK after a failed COMMIT or BEGIN, whose error they have already received.
     const ended = end[1] ? begun.then((block) => block.commit()) : begun.then((block) => block.rollBack(), () => undefined);
-    this.#open = this.id = this.inner = undefined;
+    this.#open = undefined;
+    this.loan.endTransaction();
     return ended.catch((error: unknown) => {
       this.#open ??= begun;
       throw error;

@@ -5,8 +5,9 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { markHandled, onSettled } from "../base/time.js";
 import { Loan } from "../core/borrowers.js";
-import { newBlockId, runBlock, runDetached, runWith } from "../core/context.js";
-import type { InnerTransaction, Route } from "../core/context.js";
+import { runBlock, runDetached, runWith } from "../core/context.js";
+import type { Helper, Route } from "../core/context.js";
+import { createHelper, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
@@ -50,6 +51,8 @@ interface Sequelize {
     releaseConnection(connection: object): void;
   };
   getDialect(): string;
+  hasHook(name: string): boolean;
+  runHooks(name: string, ...args: unknown[]): Promise<void>;
   query(sql: unknown, options?: Options): Promise<unknown>;
   transaction(options?: Options | Callback, run?: Callback): Promise<unknown>;
 }
@@ -76,7 +79,8 @@ interface SequelizeTransaction {
 // The transactions of `findOrCreate` calls with `transaction: null`.
 const detachedTransactions = new WeakSet();
 // The inner transaction of each view of a connection. A savepoint's transaction has the view of its parent.
-const innerTransactions = shareState("sequelize.innerTransactions", new WeakMap<object, InnerTransaction>());
+const innerTransactions = shareState("sequelize.innerTransactions", new WeakMap<object, Helper>());
+const acquireHook = "afterPoolAcquire";
 const warnOfNull = createWarnOnce();
 
 export function isSequelize(source: object): source is Sequelize {
@@ -103,8 +107,13 @@ export function routeSequelize(sequelize: Sequelize): Routing {
         const isExplicit = options?.transaction && options.transaction !== implicit;
         const route = !isExplicit && findRoute(sequelize);
         if (!route) return await query(sql, options);
-        const [transaction, inner] = [await route.join(), implicit?.connection && innerTransactions.get(implicit.connection)];
-        return await runWith({ inner }, () => query(sql, { ...options, transaction }));
+        const transaction = (await route.joinAsBlock()) as SequelizeTransaction;
+        const inner = implicit?.connection && innerTransactions.get(implicit.connection);
+        const sendJoined = () => query(sql, { ...options, transaction });
+        if (inner?.resource === route.resource) return await runWith({ helper: inner }, sendJoined);
+        if (!sequelize.hasHook(acquireHook)) return await runWith({ helper: createHelper("query", route.resource) }, sendJoined);
+        const loan = new Loan(route.resource);
+        return await onSettled(acquireLoan(sequelize, route, loan, options).then(() => loan.run(sendJoined)), () => loan.end());
       };
       return detachedTransactions.has(options?.transaction as object) || optsOut(sequelize, options) ? runDetached(send) : send();
     });
@@ -135,16 +144,23 @@ function optsOut(sequelize: Sequelize, options: Options | undefined): boolean {
   return false;
 }
 
+/** Returns the branch's connection for a loan, after the hook that Sequelize runs for each connection from its pool. */
+async function acquireLoan(sequelize: Sequelize, route: Route, loan: Loan, options: Options = {}): Promise<object> {
+  const connection = bindCalls(route.client(), (call) => loan.run(call));
+  if (sequelize.hasHook(acquireHook)) await sequelize.runHooks(acquireHook, connection, options);
+  return connection;
+}
+
 /** The inner transaction shares the connection and the hooks of the branch's transaction. */
-async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
-  const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
+async function joinTransaction(sequelize: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
+  const [{ Sequelize }, loan] = [sequelize, new Loan(route.resource)];
+  const [outer, block] = await Promise.all([route.joinAsBlock(), route.begin(options?.isolationLevel)]);
   const inner = Object.create(outer as object) as SequelizeTransaction;
-  const loan = new Loan();
-  if (inner.connection) {
-    const [id, identity] = [newBlockId(), { resource: route.resource }];
-    inner.connection = bindCalls(inner.connection, (call) => loan.run(call, id, identity));
-    innerTransactions.set(inner.connection, identity);
-  }
+  inner.connection = await acquireLoan(sequelize, route, loan, options).catch(async (error: unknown) => {
+    await block.rollBack(error);
+    throw error;
+  });
+  innerTransactions.set(inner.connection, loan.beginTransaction());
   inner.commit = () => onSettled(block.commit(), () => loan.end());
   inner.rollback = () => onSettled(block.rollBack(), () => loan.end());
   if (!run) return inner;
@@ -153,7 +169,7 @@ async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?:
   const runInner = () => Sequelize._clsRun(() => {
     Sequelize._cls?.set("transaction", inner);
     // With `useCLS`, the queries of the callback do not name their transaction.
-    return Sequelize._cls ? loan.run(() => run(inner)) : run(inner);
+    return runNested(loan.helper, () => (Sequelize._cls ? loan.runCallback(() => run(inner)) : run(inner)));
   });
   return await onSettled(runBlock(block, runInner), () => loan.end());
 }

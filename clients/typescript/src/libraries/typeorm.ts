@@ -1,20 +1,19 @@
-import { AsyncLocalStorage } from "node:async_hooks";
-
 import { checkNames } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
-import { Loan, runOnLoan } from "../core/borrowers.js";
-import { newBlockId, runWith } from "../core/context.js";
-import type { Block, InnerTransaction, Route } from "../core/context.js";
+import { runWith } from "../core/context.js";
+import type { Route } from "../core/context.js";
+import { runAsQuery } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
 import type { Connector } from "./connector.js";
 import { catchError, wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";
 import { pg } from "./pg.js";
-import { bindCalls, findRoute, markLocal } from "./route.js";
-import type { CallRunner } from "./route.js";
+import { findRoute, markLocal } from "./route.js";
+import { borrowRunner, broadcastOutcome, hasOutcomeListeners, patchManagerClass, subscriberContext } from "./typeorm-runner.js";
+import type { DataSource, QueryRunner } from "./typeorm-runner.js";
 import { checkTransactional, patchTransactional } from "./typeorm-transactional.js";
 
 // `broadcast` ignores an event for which it has no method.
@@ -38,36 +37,8 @@ export interface TypeOrmSource<T> {
   createQueryRunner(): { manager: T };
 }
 
-interface DataSource {
-  readonly options: { readonly type: string; readonly isolationLevel?: string };
-  readonly manager: { transaction(...args: unknown[]): unknown };
-  readonly subscribers: object[];
-  readonly driver: { readonly master?: object; readonly pool?: object; obtainMasterConnection(): Promise<object | [object, unknown]> };
-  createQueryRunner(mode?: string): QueryRunner;
-}
-
-interface Manager {
-  readonly queryRunner: QueryRunner;
-}
-
-interface QueryRunner {
-  readonly manager: Manager;
-  readonly broadcaster: { broadcast(event: string): Promise<void> };
-  isTransactionActive: boolean;
-  transactionDepth: number;
-  connect(): Promise<object>;
-  query(sql: string): Promise<unknown>;
-  stream(sql: string): Promise<unknown>;
-  release(): Promise<void>;
-}
-
-// Only subscribers may use the runner during its join, and with a spare connection after the transaction.
-const subscriberContext = shareState("typeorm.subscriberContext", new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>());
-// The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
+// The runner of each transaction at a registered source. It has the events of the work outside inner transactions.
 const sharedRunners = shareState("typeorm.runners", new WeakMap<DataSource, WeakMap<object, QueryRunner>>());
-// The shared runner of each view, and the view's open transaction.
-const views = shareState("typeorm.views", new WeakMap<QueryRunner, { runner: QueryRunner; inner?: InnerTransaction | undefined }>());
-const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 
 export function isDataSource(source: object): source is DataSource {
   return "createQueryRunner" in source && "driver" in source;
@@ -87,15 +58,17 @@ export function routeTypeOrm(source: DataSource): Routing {
   const install = () => {
     if (!sharedRunners.has(source)) sharedRunners.set(source, new WeakMap());
     patchTransactional();
-    patchMethod(source, "createQueryRunner", (create) => {
+    patchManagerClass(source);
+    // A copy of the source has this patch too, and may create runners of another class.
+    patchMethod(source, "createQueryRunner", (create, _, creator) => {
       const route = findRoute(source);
-      if (route) checkTransactional(source);
-      return route ? borrowRunner(findRunner(source, route.transaction, () => create("master")), route) : create();
+      if (!route) return create();
+      checkTransactional(source);
+      return borrowRunner(create("master"), { source, creator, connector, route, shared: findSharedRunner(source, route) });
     });
-    const mark = (run: (...args: unknown[]) => unknown) =>
-      markLocal([source], (manager: Manager, ...rest: unknown[]) => runOnLoan(() => runWithManager(manager, (own) => run(own, ...rest))));
+    patchMethod(source, "query", (query, [sql]) => runAsQuery(query, (text) => text === sql));
     patchMethod(source.manager, "transaction", (transaction, args) =>
-      transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg))));
+      transaction(...args.map((arg) => (typeof arg === "function" ? markLocal([source], arg as () => unknown) : arg))));
     patchMethod(source.driver, "obtainMasterConnection", async (obtain) => {
       const obtained = await obtain();
       connector.watchClient(source, Array.isArray(obtained) ? (obtained[0] as object) : obtained);
@@ -105,24 +78,6 @@ export function routeTypeOrm(source: DataSource): Routing {
   return { key: source, commitsAlone: connector === mysql2, install };
 }
 
-/** A callback has its block in the context, so its manager has the shared runner, as the events of subscribers do. */
-function runWithManager({ queryRunner }: Manager, callback: (manager: Manager) => unknown): unknown {
-  const view = views.get(queryRunner);
-  if (!view) return callback(queryRunner.manager);
-  const { runner, inner } = view;
-  const run: CallRunner = (call) => runWith({ inner }, call);
-  return run(() => callback(bindManager(runner, run, runner)));
-}
-
-/** Returns the shared runner's manager for one transaction. Its repositories and query builders belong to that transaction too. */
-function bindManager(runner: QueryRunner, run: CallRunner, shown: QueryRunner): Manager {
-  const follow = (value: unknown): unknown => {
-    if (value === runner) return shown;
-    return (value as Partial<Manager> | null | undefined)?.queryRunner === runner ? bindCalls(value as object, run, follow) : value;
-  };
-  return bindCalls(runner.manager, run, follow);
-}
-
 function findRunner(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
   const runners = sharedRunners.get(source);
   const runner = runners?.get(transaction) ?? create();
@@ -130,64 +85,13 @@ function findRunner(source: DataSource, transaction: object, create: () => Query
   return runner;
 }
 
-/** Returns a view of the shared runner. The view cannot release the runner, and its transactions are inner blocks. */
-function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
-  const connect = async () => {
-    // The join waits for the subscribers, so their queries must not wait for the join.
-    if (subscriberContext.getStore()?.runner !== runner) await route.join();
-    return route.client();
-  };
-  // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
-  if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
-  const blocks: Block[] = [];
-  const loan = new Loan();
-  const state: { runner: QueryRunner; inner?: InnerTransaction | undefined } = { runner };
-  // A block stays open after a failed commit, because programs then call rollbackTransaction.
-  const endBlock = async (method: keyof Block) => {
-    const block = blocks.at(-1);
-    if (!block) throw new TypeError("the query runner has not started a transaction");
-    await block[method]();
-    blocks.pop();
-    if (blocks.length === 0) state.inner = undefined;
-    overrides.isTransactionActive = blocks.length > 0;
-  };
-  let id: number | undefined;
-  let manager: Manager | undefined;
-  const run: CallRunner = (call) => (id === undefined ? runWith({ inner: undefined }, call) : loan.run(call, id, state.inner));
-  const overrides = {
-    connect,
-    get manager(): Manager {
-      return (manager ??= bindManager(runner, run, view));
-    },
-    get broadcaster() {
-      return bindCalls(runner.broadcaster, run);
-    },
-    stream(this: QueryRunner, ...args: [string]) {
-      return run(() => runner.stream.apply(this, args));
-    },
-    query(this: QueryRunner, ...args: [string]) {
-      return loan.run(() => runner.query.apply(this, args), id, state.inner);
-    },
-    // After the transaction, the error of `connect` names the cure.
-    isReleased: false,
-    isTransactionActive: true,
-    release: () => {
-      loan.end();
-      return Promise.resolve();
-    },
-    startTransaction: async (isolation?: string) => {
-      id ??= newBlockId();
-      blocks.push(await route.begin(isolation));
-      state.inner ??= { resource: route.resource };
-      overrides.isTransactionActive = true;
-      await connect();
-    },
-    commitTransaction: () => endBlock("commit"),
-    rollbackTransaction: () => endBlock("rollBack"),
-  };
-  const view = new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
-  views.set(view, state);
-  return view;
+function findSharedRunner(source: DataSource, route: Route): QueryRunner {
+  return findRunner(source, route.transaction, () => {
+    const runner = runWith({ isAcquiring: true }, () => source.createQueryRunner("master"));
+    // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
+    const connect = () => route.joinAsBlock().then(() => route.client());
+    return Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
+  });
 }
 
 export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
@@ -203,16 +107,6 @@ async function acquireLease(source: DataSource, connector: Connector, runner: Qu
   if (pool) await admit(pool, connector.readPoolSize(pool));
   const holder = source.createQueryRunner();
   const broadcast = (event: string) => runner.broadcaster.broadcast(event);
-  const broadcastAfterwards = (event: string) => async () => {
-    const spare = source.createQueryRunner();
-    runner.isTransactionActive = false;
-    runner.transactionDepth = 0;
-    try {
-      await subscriberContext.run({ runner, spare }, broadcast, event);
-    } finally {
-      await spare.release();
-    }
-  };
   return {
     connection: await holder.connect(),
     isolation: source.options.isolationLevel,
@@ -238,14 +132,10 @@ async function acquireLease(source: DataSource, connector: Connector, runner: Qu
       failing.connect = () => Promise.resolve({ query, promise: () => ({ query }) });
       return await catchError(failing.query("COMMIT"));
     },
-    hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),
+    hasHooks: () => hasOutcomeListeners(source),
     hooksAfter: ({ kind }) => {
-      const events = {
-        committed: ["AfterTransactionCommit"],
-        "rolled back": runner.isTransactionActive ? ["BeforeTransactionRollback", "AfterTransactionRollback"] : [],
-        unknown: [],
-      };
-      return [...events[kind].map(broadcastAfterwards), () => runner.release()];
+      const hasEvents = kind === "committed" || runner.isTransactionActive;
+      return [...(hasEvents ? broadcastOutcome(source, runner, kind) : []), () => runner.release()];
     },
   };
 }

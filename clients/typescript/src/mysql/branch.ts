@@ -9,10 +9,14 @@ import { runOutside } from "../core/context.js";
 import type { Borrower } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
 import type { Branch, Delegate } from "../core/driver.js";
+import { ScannedText } from "../core/effects.js";
+import type { Dialect, Patterns } from "../core/effects.js";
+import { findSender } from "../core/helpers.js";
 import { otherLevel } from "../core/isolation.js";
 import type { Lease, Outcome } from "../core/lease.js";
 import { SavepointTracker } from "../core/savepoints.js";
 import type { State } from "../core/state.js";
+import { Turns } from "../core/turns.js";
 import type { BranchAnswer, Evidence, Grant } from "../transport/api.js";
 import type { DelegateVote } from "../transport/service.js";
 import * as text from "./branch-sql.js";
@@ -24,7 +28,7 @@ import { ReadAhead } from "./read-ahead.js";
 import { createError } from "./server.js";
 import { runQuery, Session } from "./session.js";
 import type { Owner } from "./session.js";
-import { findEffect, isCall, mayHideStatement, maySetIsolation, parseSavepoint, split } from "./text.js";
+import { findEffect, findToken, isCall, mayHideStatement, maySetIsolation, parseSavepoint, split } from "./text.js";
 import { OrdinaryTransaction, XaTransaction } from "./transactions.js";
 import { SessionVariables } from "./variables.js";
 
@@ -68,6 +72,8 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   #ownsSession = false;
   #barrier: Barrier | undefined;
   readonly #steps = new StepQueue();
+  readonly #turns: Turns;
+  readonly #dialect: Dialect;
   #queued = 0;
   // It belongs to the running command, if that command has no callback.
   #readAhead: ReadAhead | undefined;
@@ -82,8 +88,10 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   #finished: Promise<void> | undefined;
   #released: Promise<void> | undefined;
 
-  constructor(readonly resource: string, readonly lease: Lease, state: State) {
+  constructor(readonly resource: string, readonly lease: Lease, state: State, patterns: Patterns) {
     this.#state = state;
+    this.#turns = new Turns(resource, state, this.#steps);
+    this.#dialect = { patterns, findToken, isMysql: true };
     this.#view = this.#createView(lease.connection as Connection);
   }
 
@@ -162,7 +170,12 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     this.#queued++;
     this.#readAhead?.start();
     const { borrowers, release } = holdBorrowers();
-    this.#enqueueWork(() => onSettled(this.#executeCommand(command, borrowers), release));
+    const sender = findSender(this.resource, textOf(command) ?? "");
+    this.#turns.add({
+      sender,
+      scan: () => (this.#turns.concerns(sender) ? new ScannedText(textOf(command) ?? "", this.#dialect) : undefined),
+      run: () => onSettled(this.#executeCommand(command, borrowers), release),
+    });
   }
 
   lose(error: Error): void {
@@ -173,7 +186,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   }
 
   drain(): Promise<unknown> {
-    return this.#steps.tail;
+    return this.#turns.drain();
   }
 
   /** Without a transaction id, it only gets ready for `commitPlainly`. */
@@ -242,6 +255,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   /** Leaves the session clean, attached or closed. */
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
+      this.#turns.wake();
       // Only the session can prove that a waiting procedure has committed nothing.
       if (this.#delegate?.mayHaveCommitted && !(await endsWithin(killDelay, this.#steps.tail))) {
         await this.#session.interrupt();

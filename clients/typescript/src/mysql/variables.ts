@@ -2,12 +2,11 @@
 // values that other borrowers still need, and restores the values of the new borrower. The saved values stay in user variables
 // of the session, so they keep their types.
 //
-// No statement can set ROW_COUNT(), FOUND_ROWS() or MariaDB's LASTVAL(). A statement that would read such a value after its
-// replacement fails instead. For the count of SQL_CALC_FOUND_ROWS, a saved copy shows whether it was really replaced. A variable
-// that only a procedure names cannot be saved, and causes a warning.
+// No statement can set ROW_COUNT(), FOUND_ROWS(), the warnings, a prepared statement or MariaDB's LASTVAL(). A statement that would
+// read such a value after its replacement fails instead. For the count of SQL_CALC_FOUND_ROWS, a saved copy shows whether it was
+// really replaced. A variable that only a procedure names cannot be saved either.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { createWarnOnce } from "../base/errors.js";
 import { matchOutsideQuotes } from "../base/scanner.js";
 import { SessionValues } from "../core/borrowers.js";
 import type { Value } from "../core/borrowers.js";
@@ -18,6 +17,9 @@ import { findToken, isCall } from "./text.js";
 const [insertId, rowCount, foundRows] = ["LAST_INSERT_ID", "ROW_COUNT", "FOUND_ROWS"];
 // It stands for the user variables that only procedures have assigned.
 const hiddenVariables = "CALL";
+const warnings = "SHOW WARNINGS";
+const readsWarnings = /^\s*(?:SHOW\s+(?:COUNT\s*\(\s*\*\s*\)\s*)?(?:WARNINGS|ERRORS)|GET\s+(?:CURRENT\s+)?DIAGNOSTICS)\b/i;
+const preparedName = /^\s*(?:(EXECUTE)(?!\s+IMMEDIATE\b)|(?:(?:DEALLOCATE|DROP)\s+)?PREPARE)\s+`?([\w$]+)/i;
 const insertStart = /^\s*(?:INSERT|REPLACE|LOAD)\b/i;
 // Without a subquery, these statements do not change FOUND_ROWS(). An UPDATE of one table keeps it only at MariaDB.
 const keepsFoundRows = /^\s*(?:INSERT|REPLACE|SET|SAVEPOINT|RELEASE|ROLLBACK)\b/i;
@@ -51,7 +53,6 @@ export interface Usage {
 
 /** The variables of one branch's session. */
 export class SessionVariables {
-  readonly #warnOnce = createWarnOnce();
   readonly #values = new SessionValues();
   // The values that the session has now.
   readonly #current = new Map<string, Value>();
@@ -93,10 +94,8 @@ export class SessionVariables {
     }
     const isReplaced = (name: string) => this.#values.findExpected([name], borrowers) !== this.#current.get(name);
     const unassigned = [...reads].find((name) => name.startsWith("@") && !this.#current.has(name));
-    // The variable may be older than the transaction. Its value is right then, so the statement must run.
-    if (unassigned && isReplaced(hiddenVariables)) {
-      this.#warnOnce(`${unassigned} may have the value of another task`, "concurrent tasks have called procedures on one connection; assign the variable before the CALL");
-    }
+    // The procedure of another borrower may have assigned the variable.
+    if (unassigned && isReplaced(hiddenVariables)) return unassigned;
     const replaced = [...reads].find(isReplaced);
     return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;
   }
@@ -198,6 +197,9 @@ function scanStatement(statement: string, reads: Set<string>, writes: Set<string
   let isTarget = assignsAll.test(statement);
   const operators = assignsWithEquals.test(statement) ? [":=", "="] : [":="];
   const record = (name: string, isWrite: boolean) => (isWrite || writes.has(name) ? writes : reads).add(name);
+  record(warnings, !readsWarnings.test(statement));
+  const [, executes, prepared] = preparedName.exec(statement) ?? [];
+  if (prepared) record(`EXECUTE ${prepared.toLowerCase()}`, !executes);
   for (const { groups = {} } of matchOutsideQuotes(statement, event, findToken)) {
     const { variable, operator = "", count, draws, sequence, into, setsId } = groups;
     isTarget ||= into !== undefined;

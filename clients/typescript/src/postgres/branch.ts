@@ -1,10 +1,10 @@
 import { abortedBy, emitWarning, sqlstate } from "../base/errors.js";
 import { checkNames } from "../base/library.js";
 import { StepQueue } from "../base/queue.js";
-import { endsWithin, formatDuration, markHandled } from "../base/time.js";
+import { endsWithin, formatDuration, markHandled, onSettled } from "../base/time.js";
 import { Barrier } from "../core/barrier.js";
-import { listBorrowers } from "../core/borrowers.js";
-import { listInnerTransactions, runWith } from "../core/context.js";
+import { holdBorrowers, listBorrowers } from "../core/borrowers.js";
+import { runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { cleanupTimeout } from "../core/driver.js";
 import type { Delegate, DelegateEnd } from "../core/driver.js";
@@ -18,6 +18,7 @@ import { findAdvice, tooLate, warnOfLateLock } from "./advice.js";
 import * as text from "./branch-sql.js";
 import { checkDelegate, commitWithMarker, explainPrepare } from "./delegate.js";
 import { bindConnection, Guard } from "./guard.js";
+import { Helpers } from "./helpers.js";
 import { locateClient } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, library, parametersOf, textOf } from "./pg.js";
@@ -25,8 +26,7 @@ import type { Client, PgClient, Query } from "./pg.js";
 import { commitPlainly } from "./plain-commit.js";
 import { SequenceTracker } from "./sequences.js";
 import type { Report, Session } from "./session.js";
-import { LocalSettings } from "./settings.js";
-import type { SettingsUsage } from "./settings.js";
+import type { LocalSettings, SettingsUsage } from "./settings.js";
 import * as sql from "./statements.js";
 import { isWrite, trackSavepoints } from "./tags.js";
 
@@ -61,6 +61,7 @@ export class Branch implements Delegate, Owner {
   readonly #state: State;
   readonly #savepoints = new SavepointTracker();
   readonly #sequences: SequenceTracker;
+  readonly #helpers: Helpers;
   readonly #settings: LocalSettings;
   #answer: BranchAnswer | undefined;
   // The value of gavel.branch. It does not change after its first use.
@@ -102,15 +103,21 @@ export class Branch implements Delegate, Owner {
 
   constructor(readonly resource: string, readonly lease: Lease, state: State) {
     this.#state = state;
-    this.#settings = new LocalSettings(resource, {
+    this.#helpers = new Helpers(resource, state, this.#steps, {
       read: (statements) => this.#tryStatements(statements),
       write: async (statements) => {
-        await this.#run(statements);
+        const report = await this.#run(statements);
         this.#restart?.push(...statements);
+        return report;
       },
+      hasSnapshot: () => !this.#isOpening,
+      isUsable: () => !state.failure && !this.#finished && this.#session.status !== "E",
+      endOpening: () => this.#endOpening(),
+      recordWork: () => this.#savepoints.record(undefined),
       limitTimeout: (value) => sql.limitTimeout(value, state.left()),
       unmask: (name, shown) => (name === "application_name" && shown === sql.tagOf(state.id) ? (this.#application ?? shown) : shown),
     });
+    this.#settings = this.#helpers.settings;
     this.#sequences = new SequenceTracker((...statements) => this.#tryStatements(statements), () => this.#settings.findBase("search_path"));
   }
 
@@ -150,13 +157,17 @@ export class Branch implements Delegate, Owner {
     return bindConnection(this.guard.client as unknown as PgClient, this);
   }
 
+  bind<T extends object>(wrapper: T): T {
+    return bindConnection(wrapper, this);
+  }
+
   execute(statement: string): Promise<unknown> {
     return this.client().query(statement);
   }
 
   checkConstraints(): Promise<unknown> {
     const check = `SAVEPOINT gavel_check; ${text.RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`;
-    return runWith({ inner: this.#settings.triggers }, () => this.execute(check));
+    return runWith({ helper: this.#settings.triggers }, () => this.execute(check));
   }
 
   publish(message: unknown[]): Promise<unknown> {
@@ -170,8 +181,9 @@ export class Branch implements Delegate, Owner {
       return;
     }
     this.#isUsed = true;
-    const execute = () => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#executeQuery(query));
-    void this.#steps.add(execute, (error: unknown) => this.#state.failAt(this.resource, error));
+    const { release } = holdBorrowers();
+    this.#helpers.add(() => textOf(query, this.guard?.client) ?? "SELECT", parametersOf(query), (usage) =>
+      onSettled(this.#barrier ? this.#executeAfterBarrier(query, usage, this.#barrier) : this.#executeQuery(query, usage), release));
   }
 
   isEnding({ ending }: Context): boolean {
@@ -192,7 +204,7 @@ export class Branch implements Delegate, Owner {
 
   /** Waits for the statements that were accepted. */
   drain(): Promise<unknown> {
-    return this.#steps.tail;
+    return this.#helpers.turns.drain();
   }
 
   get shouldDelegate(): boolean {
@@ -252,6 +264,7 @@ export class Branch implements Delegate, Owner {
   /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
+      this.#helpers.turns.wake();
       if (this.#isPinned && !this.#session.isIdle) await this.#session.interrupt();
       await this.#steps.tail;
       if (this.#isPinned) await this.#rollBack();
@@ -463,7 +476,7 @@ export class Branch implements Delegate, Owner {
     return this.#state.watch(this.resource, this.#session.run(...statements));
   }
 
-  async #executeAfterBarrier(query: Query, barrier: Barrier): Promise<void> {
+  async #executeAfterBarrier(query: Query, usage: SettingsUsage | undefined, barrier: Barrier): Promise<void> {
     try {
       await barrier.beginStatement();
     } catch (error) {
@@ -476,16 +489,15 @@ export class Branch implements Delegate, Owner {
       handleReadyForQuery(...args);
     };
     try {
-      await this.#executeQuery(query);
+      await this.#executeQuery(query, usage);
     } finally {
       barrier.endStatement();
     }
   }
 
   /** Runs a query of the program. */
-  #executeQuery(query: Query): Promise<void> {
+  #executeQuery(query: Query, usage: SettingsUsage | undefined): Promise<void> {
     const statement = textOf(query, this.guard?.client) ?? "SELECT";
-    const usage = this.#settings.describeUsage(statement, parametersOf(query), listInnerTransactions(this.resource));
     const begin = this.#deferredBegin;
     this.#deferredBegin = undefined;
     if (!this.#isOpening) return usage ? this.#executeWithSettings(query, usage) : this.#send(query);
@@ -513,37 +525,7 @@ export class Branch implements Delegate, Owner {
   async #executeOpening(query: Query, statement: string, begin: string[] | undefined, usage: SettingsUsage | undefined): Promise<void> {
     let lead: Lead, restart: string[] | undefined;
     try {
-      if (begin) await this.#sendBegin(begin, true);
-      if (usage) await this.#enterSettings(usage);
-      // A guard directly before the first query has taken the snapshot at the right time.
-      restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
-      lead = new Lead(statement);
-      const strict = lead.cutAtPassive(this.#hasPassive);
-      this.#hasPassive ||= strict !== lead;
-      if (strict !== lead && lead.assignsNumber && (lead.setsSerializable || (await this.#isSerializable()))) {
-        // Before the snapshot, this lock would be refused.
-        lead = strict;
-        warnOfLateLock(this.resource, "at SERIALIZABLE, add IN EXCLUSIVE MODE");
-      }
-      const first = lead.beforeCursor(this.#isNested);
-      const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
-      if (restart && this.#hasCursor && isEarly) {
-        this.#hasCursor = false;
-        this.#history = "leads";
-        await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
-      }
-      if (lead.locks && this.#hasCursor && this.#keepsSnapshot) {
-        if (this.#state.snapshots) warnOfLateLock(this.resource, 'use globalIsolation "read committed" or "serializable"');
-        else if (strict.locks) this.#state.failAt(this.resource, new Error(tooLate));
-        else warnOfLateLock(this.resource, tooLate);
-      }
-      // A failed transaction cannot commit, with or without the cursor.
-      if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
-      if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
-        await this.#run([sql.fillText(text.SET_APPLICATION, this.#application)]);
-      }
-      if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
-      this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
+      ({ lead, restart } = await this.#prepareOpening(statement, begin, usage));
     } catch (error) {
       throw this.#refuseQuery(query, error);
     }
@@ -553,6 +535,54 @@ export class Branch implements Delegate, Owner {
     for (const undone of lead.undone) this.#restart?.push(undone);
     this.#isOpening = !(lead.hasQuery && this.#hasCursor);
     if (!this.#hasCursor && this.#session.status === "T") await this.#tagSession([]);
+  }
+
+  /** Declares the cursor as for a query of the program, because a query of this package is going to take the snapshot. */
+  async #endOpening(): Promise<void> {
+    if (!this.#isOpening) return;
+    const begin = this.#deferredBegin;
+    this.#deferredBegin = undefined;
+    await this.#prepareOpening("SELECT", begin, undefined);
+    this.#restart = undefined;
+    this.#isOpening = false;
+  }
+
+  /** Begins the transaction, and declares or removes the cursor, as a text needs it. */
+  async #prepareOpening(
+    statement: string, begin: string[] | undefined, usage: SettingsUsage | undefined,
+  ): Promise<{ lead: Lead; restart: string[] | undefined }> {
+    if (begin) await this.#sendBegin(begin, true);
+    if (usage) await this.#enterSettings(usage);
+    // A guard directly before the first query has taken the snapshot at the right time.
+    const restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
+    let lead = new Lead(statement);
+    const strict = lead.cutAtPassive(this.#hasPassive);
+    this.#hasPassive ||= strict !== lead;
+    if (strict !== lead && lead.assignsNumber && (lead.setsSerializable || (await this.#isSerializable()))) {
+      // Before the snapshot, this lock would be refused.
+      lead = strict;
+      warnOfLateLock(this.resource, "at SERIALIZABLE, add IN EXCLUSIVE MODE");
+    }
+    const first = lead.beforeCursor(this.#isNested);
+    const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
+    if (restart && this.#hasCursor && isEarly) {
+      this.#hasCursor = false;
+      this.#history = "leads";
+      await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
+    }
+    if (lead.locks && this.#hasCursor && this.#keepsSnapshot) {
+      if (this.#state.snapshots) warnOfLateLock(this.resource, 'use globalIsolation "read committed" or "serializable"');
+      else if (strict.locks) this.#state.failAt(this.resource, new Error(tooLate));
+      else warnOfLateLock(this.resource, tooLate);
+    }
+    // A failed transaction cannot commit, with or without the cursor.
+    if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
+    if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
+      await this.#run([sql.fillText(text.SET_APPLICATION, this.#application)]);
+    }
+    if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
+    this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
+    return { lead, restart };
   }
 
   /** Fails a query that cannot be sent after an error, and returns that error. */
@@ -645,6 +675,7 @@ export class Branch implements Delegate, Owner {
     return (this.#endedWork ??= (async () => {
       if (this.#session.status === "E" && this.#error) throw this.#error;
       if (!this.#hasCursor) await this.#setGuard([]);
+      this.#isOpening = false;
       await this.#settings.enterTriggers();
       // In test mode, no branch commits before the deferred constraints of all branches have passed.
       if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);

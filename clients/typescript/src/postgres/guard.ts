@@ -6,13 +6,13 @@ import { currentContext, runIn, runOutside, runWith } from "../core/context.js";
 import type { Context, Owner } from "../core/context.js";
 import { takeProbe } from "./locate.js";
 import { answerLocally, displayQuery, withdrawQuery } from "./pg.js";
-import type { Client, PgClient, Query } from "./pg.js";
+import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
 
 const guards = shareState("guards", new WeakMap<Client, Guard>());
 
 /** Returns a handle whose statements the guard gives to one branch. */
-export function bindConnection(connection: PgClient, sender: Owner): PgClient {
+export function bindConnection<T extends object>(connection: T, sender: Owner): T {
   return new Proxy(connection, {
     get: (target, key) => {
       const value: unknown = Reflect.get(target, key);
@@ -115,7 +115,7 @@ export class Guard {
     } else {
       const { callback } = query;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runIn({ ...context, sender: undefined, inner: undefined, isAcquiring: false }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runIn({ ...context, sender: undefined, helper: undefined, isAcquiring: false }, () => callback?.apply(query, results));
       owner.accept(query);
     }
     return false;
@@ -155,7 +155,7 @@ export class Guard {
     let current = postpone(first);
     Object.defineProperty(this.client, "release", {
       configurable: true,
-      get: () => current,
+      get: () => (currentContext().reserved === this.client.connection ? () => undefined : current),
       set: (release: typeof first) => {
         current = postpone(release);
         // The pool's callback runs in this context, whichever code has asked for the client.

@@ -18,7 +18,7 @@ export const library = {
   },
   optionalNames: {
     client: ["_sentQueryQueue", "_ended", "connection.sslNegotiation"],
-    pool: ["options.max"],
+    pool: ["options.max", "_clients"],
     query: ["requiresPreparation"],
   },
 } satisfies Library;

@@ -1,0 +1,90 @@
+// A text does not show what its functions and triggers do, or which settings the database's code reads. The catalog does.
+import { sqlstate } from "../base/errors.js";
+import type { Effect, ScannedText } from "../core/effects.js";
+import * as text from "./branch-sql.js";
+import type { TryStatements } from "./sequence-catalog.js";
+import { fillText } from "./statements.js";
+
+// The catalog is read at most once in this many milliseconds.
+const refreshInterval = 1000;
+const insufficientPrivilege = "42501";
+// A program can compute any number of names.
+const maxReadNames = 1000;
+const mayReadSetting = /current_setting|\bSHOW\b/i;
+const settingName = new RegExp(text.SETTING_NAME_PATTERN, "gi");
+const quotedName = new RegExp(text.QUOTED_NAME_PATTERN, "gi");
+const ignoredSetting = new RegExp(`^(?:${text.IGNORED_SETTING_PATTERN})`);
+const validName = /^[a-z_]\w*(?:\.[a-z_]\w*)*$/;
+const catalogs = new WeakMap<object, Catalog>();
+
+/** What one pool knows about the code in its database. */
+export class Catalog {
+  #version = "";
+  #readAt = -Infinity;
+  // The effects of each function and table. The key * is for all texts.
+  #effects = new Map<string, Effect[]>();
+  #namesInCode: string[] = [];
+  readonly #namesInStatements = new Set<string>();
+
+  static of(pool: object): Catalog {
+    const catalog = catalogs.get(pool) ?? new Catalog();
+    catalogs.set(pool, catalog);
+    return catalog;
+  }
+
+  get isStale(): boolean {
+    return performance.now() - this.#readAt >= refreshInterval;
+  }
+
+  /** Reads the catalog within a branch. It takes the snapshot. */
+  async refresh(run: TryStatements): Promise<void> {
+    // Other branches use the previous result meanwhile, if there is one.
+    if (this.#version) this.#readAt = performance.now();
+    const [known, undo] = [this.#version, [text.UNDO_READ, text.END_READ]];
+    const { rows, error } = await run(text.BEGIN_READ, text.PREPARE_CATALOG_READ, fillText(text.READ_CATALOG, known), ...undo);
+    if (error) {
+      const failure = sqlstate(error) === insufficientPrivilege ? (await run(...undo)).error : error;
+      if (failure) throw failure;
+    }
+    const found = error ? [["", "version", "unreadable"], ["*", "sets", ""]] : rows;
+    const version = found.find(([, kind]) => kind === "version")?.[2] ?? "";
+    if (version !== known) this.#load(version, found);
+    this.#readAt = performance.now();
+  }
+
+  /** Adds the effects of the functions that a text calls, and of the tables that it writes. */
+  addEffects(scanned: ScannedText): void {
+    if (this.#effects.size === 0) return;
+    for (const key of ["*", ...scanned.writtenTables]) scanned.effects.push(...(this.#effects.get(key) ?? []));
+    // A list of columns looks like the arguments of a call.
+    for (const key of scanned.listCalls()) if (!scanned.writtenTables.has(key)) scanned.effects.push(...(this.#effects.get(key) ?? []));
+  }
+
+  /** Remembers the settings that a statement of the program reads. */
+  recordReads(statement: string): void {
+    if (!mayReadSetting.test(statement)) return;
+    for (const [, first, second = ""] of statement.matchAll(settingName)) {
+      if (this.#namesInStatements.size < maxReadNames) this.#namesInStatements.add((first ?? second).toLowerCase());
+    }
+  }
+
+  /** Returns the settings that matter if a text changes them without showing their names. */
+  listWatched(statement: string, parameters: readonly unknown[]): string[] {
+    const inText = [...statement.matchAll(settingName)].map(([, first, second = ""]) => (first ?? second).toLowerCase());
+    const known = [...this.#namesInCode, ...this.#namesInStatements, ...inText];
+    const quoted = [statement, ...parameters.flat().filter((value) => typeof value === "string")]
+      .flatMap((source) => [...source.matchAll(quotedName)].map(([, word = ""]) => word.toLowerCase()));
+    const words = [...new Set(quoted)].slice(0, maxReadNames);
+    const prefixes = [...known, ...words].filter((name) => name.endsWith("."));
+    const names = [...known, ...words.filter((word) => word.includes(".")), ...prefixes.flatMap((prefix) => words.map((word) => prefix + word))];
+    return [...new Set(["role", "search_path", ...names])].filter((name) => validName.test(name) && !ignoredSetting.test(name));
+  }
+
+  #load(version: string, rows: (string | null)[][]): void {
+    [this.#version, this.#effects, this.#namesInCode] = [version, new Map<string, Effect[]>(), []];
+    for (const [key, kind, name] of rows.map((row) => row.map((field) => field ?? "") as [string, string, string])) {
+      if (kind === "name") this.#namesInCode.push(name);
+      else if (key) this.#effects.set(key, [...(this.#effects.get(key) ?? []), { kind, name }]);
+    }
+  }
+}
