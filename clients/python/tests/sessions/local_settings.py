@@ -316,13 +316,15 @@ class Sessions(Tenants):
             with open_session() as session, session.begin():
                 with self.assertRaises(exc.DBAPIError) as raised, session.begin_nested():
                     send(session, "SET LOCAL misspelled = 1")
-                batch = [{"name": "app.staff", "value": "on"}, {"name": "app.tenant", "value": "west"}]
+                batch = [{"name": "app.staff", "value": "on"}, {"name": "app.batch", "value": "west"}]
                 session.execute(text("SELECT set_config(:name, :value, true)"), batch)
                 inside = count(session)
             with open_session() as session:
-                return [type(raised.exception), inside, count(session)]
+                # No code in the database names this setting, so only the batch's parameters show it.
+                unknown = send(session, "SELECT coalesce(current_setting('app.batch', true), '')")
+                return [type(raised.exception), inside, count(session), unknown]
 
-        self.assertEqual(self.compare(program)[1:], [4, 0])
+        self.assertEqual(self.compare(program)[1:], [4, 0, [("",)]])
 
     @with_each_driver
     def test_concurrent_sessions_have_their_own_values(self) -> None:
