@@ -12,11 +12,12 @@ import (
 var _ = registerHelpers(&helperLanguage{name: "java", command: javaHelperCommand,
 	libraries: []helperLibrary{
 		// The DataSource that sets the tenant is above gavel's DataSource, and then below it.
-		{name: "jdbc", has: []trait{hasConnections, hasAcquireEvents, hasConcurrency, hasMySQL}},
+		{name: "jdbc", has: []trait{hasConnections, hasAcquireEvents, hasConcurrency,
+			lacksTaskContext, hasMySQL}},
 		{name: "jdbc-tenant-pool", has: []trait{hasConnections, hasAcquireEvents}},
-		{name: "jdbi", has: []trait{hasConnections, hasConcurrency, hasMySQL}},
-		{name: "jooq", has: []trait{hasBeginEvents, hasConcurrency, hasMySQL}},
-		{name: "hibernate", has: []trait{hasConcurrency, hasMySQL}},
+		{name: "jdbi", has: []trait{hasConnections, hasConcurrency, lacksTaskContext, hasMySQL}},
+		{name: "jooq", has: []trait{hasBeginEvents, hasConcurrency, lacksTaskContext, hasMySQL}},
+		{name: "hibernate", has: []trait{hasConcurrency, lacksTaskContext, hasMySQL}},
 	}})
 
 // javaHelperCommand runs all libraries in one JVM, on Spring Boot 4.

@@ -102,15 +102,7 @@ final class Interpreter {
     }
   }
 
-  /**
-   * Java has no context that shows a thread to be nested in a helper, so such a thread would wait
-   * for that helper and fail. Within a helper, the steps therefore run in the helper's thread.
-   */
   private void runInParallel(JsonNode parent, Scope scope) {
-    if (!scope.handles.isEmpty()) {
-      runSteps(parent, scope);
-      return;
-    }
     List<Callable<Object>> tasks = new ArrayList<>();
     parent.path("steps")
         .forEach(step -> tasks.add(application.shareTransaction(() -> runStep(step, scope))));

@@ -130,19 +130,22 @@ final class LocalSettingChecks extends Comparisons {
 
   @Test
   void jdbiSavepointRestoresSettings() {
-    compare(app -> app.jdbi().useTransaction(handle -> {
-      query(handle, SET);
-      handle.savepoint("s");
-      handle.execute("SET LOCAL app.tenant = 1");
-      assertEquals(0, app.countDocs());
-      handle.execute("SET app.tenant = 1");
-      JdbiException wrongName = assertThrows(JdbiException.class,
-          () -> query(handle, "SELECT set_config('unknown', '1', true)"));
-      assertEquals("42704", ((SQLException) wrongName.getCause()).getSQLState());
-      handle.rollbackToSavepoint("s");
-      expectCount(2, handle);
-      assertEquals(0, app.countDocs());
-    }));
+    compare(app -> {
+      app.jdbi().useTransaction(handle -> {
+        query(handle, SET);
+        handle.savepoint("s");
+        handle.execute("SET LOCAL app.tenant = 1");
+        assertEquals(0, app.countDocs());
+        handle.execute("SET app.tenant = 1");
+        JdbiException wrongName = assertThrows(JdbiException.class,
+            () -> query(handle, "SELECT set_config('unknown', '1', true)"));
+        assertEquals("42704", ((SQLException) wrongName.getCause()).getSQLState());
+        handle.rollbackToSavepoint("s");
+        expectCount(2, handle);
+        assertEquals(0, app.countDocs());
+      });
+      assertEquals(0, app.countDocs(), "the undone value must not pass to the block");
+    });
   }
 
   @Test
