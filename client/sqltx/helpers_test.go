@@ -68,6 +68,31 @@ func TestConcurrentNestedBlocksKeepTheirLocks(t *testing.T) {
 	})
 }
 
+// TestChangesOfFunctionsTakeTurns: each helper adds 1, and must then read its own result.
+func TestChangesOfFunctionsTakeTurns(t *testing.T) {
+	banktest.Exec(t, banktest.B, `CREATE FUNCTION add_one() RETURNS void LANGUAGE sql
+		AS $$UPDATE acct SET bal = bal + 1$$`)
+	t.Cleanup(func() { banktest.Exec(t, banktest.B, `DROP FUNCTION add_one`) })
+	o := openedPostgres(t)
+	const direct, hidden = `UPDATE acct SET bal = bal + 1`, `SELECT add_one()`
+	for i, texts := range [][2]string{{direct, hidden}, {hidden, direct}} {
+		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+			first, second := o.begin(ctx), o.begin(ctx)
+			o.run(ctx, first, texts[0])
+			var other sync.WaitGroup
+			other.Go(func() {
+				o.run(ctx, second, texts[1])
+				o.ok(second.Commit())
+			})
+			defer other.Wait()
+			time.Sleep(20 * time.Millisecond) // The other change would now run.
+			return errors.Join(runLine(ctx, first, fmt.Sprint(o.get, " => ", 101+2*i)),
+				first.Commit())
+		}))
+	}
+	o.want(104)
+}
+
 // TestGoroutineWithALockCanUseThePool: the goroutine would otherwise wait for itself.
 func TestGoroutineWithALockCanUseThePool(t *testing.T) {
 	eachOpened(t, func(t *testing.T, o *opened) {

@@ -67,6 +67,14 @@ var helperMutants = []mutant{{
 		{"S4", "TestConcurrentInnerTransactionsKeepTheirLocks", "want 70 and 100"},
 	},
 }, {
+	name:  "GO_FUNCTION_PASSES_CLAIM",
+	fault: "lets a function change the rows that another helper has changed",
+	edits: []edit{{"client/internal/helpers/turns.go", `part.hidesTable)`,
+		`part.hidesTable) && !mutant.On()`}},
+	tests: []test{
+		{"S4", "TestChangesOfFunctionsTakeTurns", `got "102"`},
+	},
+}, {
 	name:  "GO_UNDOES_OTHER_WORK",
 	fault: "commits after a Tx's rollback has undone the work of others",
 	edits: []edit{{"client/internal/helpers/savepoints.go", `case worker == t:`,

@@ -1,6 +1,7 @@
 package helpers
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
@@ -36,7 +37,20 @@ func (s *Session) needs(st *Statement, turn turns.Turn) bool {
 		return s.failure != nil
 	case turns.Claim:
 	}
-	return st.has(pglocal.Changes, pglocal.Cursor, pglocal.Locks) && st.mentions(turn.Name)
+	if turn.Name == anyTable {
+		return st.has(pglocal.Changes, pglocal.Locks)
+	}
+	return st.has(pglocal.Changes, pglocal.Cursor, pglocal.Locks) && st.mentions(turn.Name) ||
+		slices.ContainsFunc(st.parts, part.hidesTable)
+}
+
+// anyTable is the name of a claim for a change whose table is unknown.
+const anyTable = ""
+
+// hidesTable reports whether a function, trigger or procedure changes or locks rows for the text.
+func (p part) hidesTable() bool {
+	return slices.Contains(p.effects, pglocal.Effect{Kind: pglocal.Changes, Name: anyTable}) ||
+		pglocal.HasKind(p.effects, pglocal.Locks) && !p.Mentions("for") && !p.Mentions("lock")
 }
 
 func (s *Session) takeTurns(st *Statement) {
@@ -64,9 +78,7 @@ func (s *Session) takeTurns(st *Statement) {
 		case pglocal.Configures:
 			turn.Kind, holders = turns.Session, loans
 		case pglocal.Changes, pglocal.Cursor:
-			if turn = (turns.Turn{Kind: turns.Claim, Name: e.Name}); e.Name == "" {
-				continue
-			}
+			turn = turns.Turn{Kind: turns.Claim, Name: e.Name}
 		case pglocal.Sets, pglocal.Recalls:
 			continue
 		}
@@ -78,9 +90,11 @@ func (s *Session) takeTurns(st *Statement) {
 
 func (s *Session) checkClaims(st *Statement) error {
 	return s.turns.CheckClaims(&st.request, func(table string) (hasName, reads bool) {
-		return st.mentions(table), slices.ContainsFunc(st.parts, func(p part) bool {
-			return p.Mentions(table) && p.Mentions("select") && !p.Writes(table) &&
+		word := cmp.Or(table, "from") // A claim on any table concerns each query of a table.
+		reads = slices.ContainsFunc(st.parts, func(p part) bool {
+			return p.Mentions(word) && p.Mentions("select") && !p.Writes(word) &&
 				!pglocal.HasKind(p.effects, pglocal.Cursor)
 		})
+		return st.mentions(word), reads
 	})
 }

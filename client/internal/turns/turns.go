@@ -9,6 +9,7 @@
 package turns
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,7 +27,7 @@ const (
 // Turn is something that one helper at a time may use.
 type Turn struct {
 	Kind Kind
-	// Name is the table or cursor of a Claim.
+	// Name is the table or cursor of a Claim. It is empty if the table is unknown.
 	Name string
 }
 
@@ -150,7 +151,7 @@ func (t *Table) CheckClaims(r *Request, use func(name string) (hasName, reads bo
 		if hasName && h.isRead && (h.hasLapsed.Load() || h.hasMoved(r)) {
 			return fmt.Errorf("another helper has changed %s while the helper that began with "+
 				"%.80q was idle, so %.80q may not see its own rows; run the helpers in sequence",
-				h.Name, h.code, r.Code)
+				cmp.Or(h.Name, "rows"), h.code, r.Code)
 		}
 	}
 	return nil
