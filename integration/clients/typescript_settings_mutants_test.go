@@ -70,6 +70,8 @@ func nodeTurnMutants() []mutant {
 		m("nested blocks", helpers, `member.kind === "block"`, "false", differs),
 		m("a later read", turns, `take("claim", transactions, name)`, "void 0", differs),
 		m("a later read", turns, `kind === "advises"`, "false", differs),
+		m("are unknown", turns, "text.hidesTables || ", "", differs),
+		m("are unknown", turns, `name === "" || `, "", differs),
 		m("keep their order", turns, "isFirst && ", "", differs),
 		m("one flow|different rows", turns, "!hold.hasRead ||", "true ||", commits),
 	}

@@ -140,6 +140,18 @@ describe("one flow", { concurrency: true }, () => {
   });
 });
 
+if (!atMysql) {
+  test("a function's tables are unknown, so its changes and locks wait for all changes", async (t) => {
+    const { transaction, local, run, read, write, id, increment, expect } = await open(t, "pg");
+    const name = `f_${id.slice(0, 8)}`;
+    await run(`CREATE FUNCTION ${name}() RETURNS void LANGUAGE sql AS $$ ${increment} $$`);
+    const add = (first) => local(async (client) => write(client, (await client.query(first).then(() => read(client))) + 10));
+    await transaction(() => Promise.all([increment, `SELECT ${name}()`, increment].map(add)));
+    await transaction(() => Promise.all([`SELECT ${name}()`, increment].map(add)));
+    await expect(55);
+  });
+}
+
 if (atMysql) {
   test("a connection keeps the session's variables to itself", async (t) => {
     const { transaction, db } = await open(t, "pg");

@@ -28,6 +28,8 @@ export class ScannedText {
   /** The catalog can add further effects. */
   readonly effects: Effect[] = [];
   readonly writtenTables = new Set<string>();
+  /** The text calls a function that locks or changes rows of unknown tables. */
+  hidesTables = false;
   readonly #patterns: Patterns;
   readonly #code: string;
   #words: Map<string, boolean> | undefined;

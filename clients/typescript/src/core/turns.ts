@@ -36,7 +36,7 @@ interface Request {
 
 interface Hold {
   readonly turn: "rows" | "advisory locks" | "session" | "claim";
-  /** The table or cursor of a claim. */
+  /** The table or cursor of a claim. It is "" for the unknown tables of a function. */
   readonly name: string;
   readonly holder: Helper;
   readonly text: string;
@@ -191,7 +191,7 @@ export class Turns {
       if (temporaryEffects.includes(kind) && !transaction) take("rows", loans);
       if (kind === "advises") take("advisory locks", name === "session" && loan ? loans : transactions);
       if (kind === "configures") take("session", loans);
-      if ((kind === "changes" || kind === "cursor") && name) take("claim", transactions, name);
+      if ((kind === "changes" || kind === "cursor") && (name || text.hidesTables)) take("claim", transactions, name);
     }
   }
 
@@ -214,7 +214,7 @@ function isBlocking({ turn, name, holder, lapsedFor }: Hold, { loan, line, chain
   if (chain.includes(holder)) return false;
   if (turn === "rows") return text.has("changes", ...rowEffects);
   if (turn === "advisory locks") return text.has("advises");
-  return lapsedFor === undefined && text.has("changes", "cursor", "locks") && text.hasWord(name);
+  return lapsedFor === undefined && text.has("changes", "cursor", "locks") && (name === "" || text.hidesTables || text.hasWord(name));
 }
 
 function countRunning(chain: readonly Helper[] | undefined, change: number): void {

@@ -57,7 +57,9 @@ export class Catalog {
     if (this.#effects.size === 0) return;
     for (const key of ["*", ...scanned.writtenTables]) scanned.effects.push(...(this.#effects.get(key) ?? []));
     // A list of columns looks like the arguments of a call.
-    for (const key of scanned.listCalls()) if (!scanned.writtenTables.has(key)) scanned.effects.push(...(this.#effects.get(key) ?? []));
+    const called = scanned.listCalls().flatMap((key) => (scanned.writtenTables.has(key) ? [] : (this.#effects.get(key) ?? [])));
+    scanned.effects.push(...called);
+    scanned.hidesTables = called.some(({ kind }) => kind === "locks" || kind === "changes");
   }
 
   /** Remembers the settings that a statement of the program reads. */
