@@ -129,6 +129,8 @@ func pythonMySQLProgramMutants() []mutant {
 		m(sessionsAtMySQL, "_branch/turns", "turns.add(_ROWS)", "pass", "keep_their_locks"),
 		m(sessionsAtMySQL, "_branch/turns", "self._check_configuration(request)", "pass",
 			"another_configuration"),
+		m(sessionsAtMySQL, "_mysql/variables", "read_value(expression) != value", "False",
+			"of_an_ended_session"),
 		m(sessionsAtMySQL, "_libraries/sqlalchemy/statements",
 			"connection._gavel_users.resume(connection)", "pass", "values_of_its_checkout"),
 		m(sessionsAtMySQL, branch, "self._counts != before", "False", "test_close_within"),

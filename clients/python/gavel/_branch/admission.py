@@ -35,10 +35,8 @@ async def admit_statement(
             async with contextlib.AsyncExitStack() if is_within_driver else branch.driver.exclude_calls():
                 await branch.refresh_catalog(text)
     effects = branch.find_effects(text)
-    if parameters and effects.has("configures"):
-        text = f"{text} with {parameters!r}"
     with contextlib.ExitStack() as stack:
-        request = Request(scope, session, effects, text)
+        request = Request(scope, session, effects, text, parameters)
         stack.callback(turns.withdraw, request)
         turns.submit(request)
         if not request.grant.done():
@@ -46,4 +44,6 @@ async def admit_statement(
                 await turns.wait(request)
         stack.enter_context(await lock())
         turns.start(request)
+        if session:
+            branch.check_session(session, text)
         return stack.pop_all()

@@ -13,6 +13,7 @@ from .barrier import Barrier
 from .driver import Driver
 from .effects import Effects
 from .enlistment import Enlistment
+from .helpers import Helper
 from .mutex import ConnectionMutex
 from .turns import Turns
 
@@ -65,6 +66,8 @@ class Branch(Claim, abc.ABC):
     prepare_cause = ""
     #: All branches of the transaction are readers, so global isolation needs none of them prepared.
     has_only_readers = False
+    #: A session has ended without a commit, but its session-wide settings would outlive the branch's commit.
+    has_stray_settings = False
 
     def __init__(self, scope: Scope, target: object) -> None:
         self.turns = Turns(scope, self.resource)
@@ -137,6 +140,9 @@ class Branch(Claim, abc.ABC):
 
     async def refresh_catalog(self, text: str) -> None:
         """Reads the effects of the code in the database, unless that must not precede the text."""
+
+    def check_session(self, session: Helper, text: str) -> None:
+        """Runs just before a session's text. Raises if another session has changed the state of the connection."""
 
     async def publish(self, statement: str) -> None:
         """Writes a message into the outbox."""

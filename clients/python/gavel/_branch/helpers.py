@@ -13,7 +13,8 @@ from .._scope import Scope
 
 # The inner blocks around the current code, and the sessions that have taken a turn in its context.
 _enclosing: ContextVar[tuple[Helper, ...]] = ContextVar("gavel_helpers", default=())
-_borrower: ContextVar[Helper | None] = ContextVar("gavel_borrower", default=None)
+# The users that have taken a driver's connection, the latest one last. Each has the id of the branch, and its session.
+_borrowers: ContextVar[tuple[tuple[int, Helper | None], ...]] = ContextVar("gavel_borrowers", default=())
 
 
 def get_flow(scope: Scope) -> object:
@@ -63,11 +64,14 @@ def list_enclosing(scope: Scope) -> list[Helper]:
     return [helper for helper in _enclosing.get() if helper.scope is scope]
 
 
-def set_borrower(session: Helper | None) -> None:
-    """Makes a session the sender of the calls that the current code makes on a driver's own connection."""
-    _borrower.set(session)
+def set_borrower(branch: object, session: Helper | None) -> None:
+    """Until a session ends, it is the sender of the calls that the current code makes on a driver's own connection."""
+    latest = id(branch), session
+    earlier = [user for user in _borrowers.get() if user != latest and (not user[1] or user[1].scope)]
+    has_sessions = session or any(other for _, other in earlier)
+    _borrowers.set((*earlier, latest) if has_sessions else ())
 
 
-def get_borrower(scope: Scope) -> Helper | None:
-    session = _borrower.get()
-    return session if session and session.scope is scope else None
+def get_borrower(branch: object) -> Helper | None:
+    sessions = (session for key, session in reversed(_borrowers.get()) if key == id(branch))
+    return next((session for session in sessions if not session or session.scope), None)

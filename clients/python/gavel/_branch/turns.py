@@ -14,6 +14,7 @@ from concurrent import futures
 from dataclasses import dataclass, field
 
 from .._scope import Scope
+from .attempts import HeldLocks
 from .effects import HIDDEN_LOCKS, TEMPORARY, Effect, Effects
 from .helpers import Helper, get_flow, list_enclosing
 
@@ -40,13 +41,17 @@ class _Holding:
     #: The statements with which a session has configured a connection to MySQL.
     configuration: tuple[str, ...] = ()
     has_written: bool = False
+    locks: HeldLocks = field(default_factory=HeldLocks)
 
 
 class Request:
     """One statement, from its arrival to its end."""
 
-    def __init__(self, scope: Scope, session: Helper | None, effects: Effects, text: str) -> None:
+    def __init__(self, scope: Scope, session: Helper | None, effects: Effects, text: str, parameters: object) -> None:
         enclosing = list_enclosing(scope)
+        self.parameters = parameters
+        if parameters and effects.has("configures"):
+            text = f"{text} with {parameters!r}"
         self.session, self.effects, self.text, self.flow = session, effects, text, get_flow(scope)
         #: The helpers that keep the statement's turns, the innermost one last.
         self.takers = [*(helper for helper in enclosing if not helper.is_session), *([session] if session else ())]
@@ -97,10 +102,12 @@ class Turns:
         start = time.monotonic()
         grant = asyncio.wrap_future(request.grant) if self._scope.asynchronous else None
         while not request.grant.done():
+            # The checks of a long queue would take the CPU from the holder.
+            interval = min(_CHECK_INTERVAL * (1 + len(self._queue) // 20), CLAIM_LIMIT)
             if grant:
-                await asyncio.wait([grant], timeout=_CHECK_INTERVAL)
+                await asyncio.wait([grant], timeout=interval)
             else:
-                futures.wait([request.grant], _CHECK_INTERVAL)
+                futures.wait([request.grant], interval)
             self._scope.check()
             with self._mutex:
                 if not request.grant.done():
@@ -114,7 +121,10 @@ class Turns:
                 if holding := self._holdings.get(taker):
                     self._check_claims(holding, request)
             self._check_configuration(request)
+            self._check_attempt(request)
             own = self._holdings.get(sender)
+            if own and sender.is_session:
+                own.locks.record(effects, request.text, request.parameters)
             if effects.has("recalls") and own and own.has_written and self._has_other_writer(sender):
                 raise self._fail(
                     f"{_quote(request.text)} could return the value of another helper, which has written since: "
@@ -213,6 +223,17 @@ class Turns:
                     raise self._fail(
                         f"{_quote(request.text)} would run after {_quote(holding.turns[_SESSION])} of another open "
                         "session, because all sessions share one connection: end that session first"
+                    )
+
+    def _check_attempt(self, request: Request) -> None:
+        """A statement that passes a session would get that session's locks, instead of skipping them or failing."""
+        if request.effects.has("locks", "advises"):
+            for holder, holding in self._holdings.items():
+                is_other = holder is not request.session
+                if is_other and holding.locks.may_defeat(request.effects, request.text, request.parameters):
+                    raise self._fail(
+                        f"{_quote(request.text)} would not notice the locks of another open session, because all "
+                        "sessions share one connection: end that session first, or send the statement through it"
                     )
 
     def _fail(self, why: str) -> Exception:

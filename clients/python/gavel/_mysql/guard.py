@@ -14,7 +14,7 @@ from .._branch.admission import admit_statement
 from .._branch.barrier import OTHER_LEVEL, Barrier
 from .._branch.branch import STRAY_COMMIT, STRAY_ROLLBACK, Branch, fail_without_name
 from .._branch.effects import Effects
-from .._branch.helpers import get_borrower
+from .._branch.helpers import Helper, get_borrower
 from .._errors import Error, log, sqlstate
 from .._scope import Scope
 from .._tasks import run_blocking, run_in_thread
@@ -38,6 +38,7 @@ from .text import (
     split_text,
     strip_text,
 )
+from .variables import Variables
 
 T = TypeVar("T")
 
@@ -85,6 +86,7 @@ class Guard(Branch):
         #: They run before each statement of the program.
         self.statement_hooks: dict[object, Callable[[], None]] = {}
         self.bulk = BulkInserts(driver)
+        self._variables = Variables()
         self._last_statements: list[str] = []
         self._has_called = False
         # With XA, the result of _count_ends before the first stored program.
@@ -106,11 +108,23 @@ class Guard(Branch):
         """Sends statements of the program."""
         if not self.scope.helpers:
             return self._run_admitted(send, text)
-        with run_blocking(admit_statement(self, get_borrower(self.scope), text, is_within_driver=True)):
+        with run_blocking(admit_statement(self, get_borrower(self), text, is_within_driver=True)):
             return self._run_admitted(send, text)
 
     def find_effects(self, text: str) -> Effects:
         return self.scan_code(strip_text(text, bool(self.driver.is_mariadb())))
+
+    def check_session(self, session: Helper, text: str) -> None:
+        if changed := self._variables.admit(session, split_text(text, self.driver.is_mariadb()), self._read_value):
+            raise self.fail(
+                f"another session has changed {changed} while this session was open, and all sessions share one "
+                "connection: restore the value before that session ends, or set it again in this session"
+            )
+
+    def _read_value(self, expression: str) -> str:
+        with self.call_mutex:
+            self.discard_results()
+            return self.continue_text(lambda: self.driver.run(f"SELECT HEX(QUOTE({expression}))"))[0]
 
     def _run_admitted(self, send: Callable[[], T], text: str) -> T:
         with self.call_mutex:

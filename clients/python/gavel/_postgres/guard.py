@@ -205,8 +205,9 @@ class Guard(Branch):
     ) -> T:
         """Makes a call of the program."""
         needs_turns = self.scope.helpers and self.is_open and not self.connection_mutex.is_own()
-        if needs_turns and kind is Kind.STATEMENT and lead and (text := lead().text):
-            with await admit_statement(self, get_borrower(self.scope), text, is_within_driver=True):
+        if needs_turns and kind is Kind.STATEMENT and lead and (call := lead()).text:
+            session = get_borrower(self)
+            with await admit_statement(self, session, call.text, parameters=call.executions, is_within_driver=True):
                 return await self._run_admitted(send, kind, lead, read_tag, query)
         return await self._run_admitted(send, kind, lead, read_tag, query)
 

@@ -41,8 +41,8 @@ _LIST = re.compile(sql.LIST_SETTING_PATTERN)
 _LIST_ITEM = re.compile(sql.LIST_ITEM_PATTERN)
 
 _sender: ContextVar[Sender | None] = ContextVar("gavel_settings_sender", default=None)
-# The last borrower of the driver in the current task or thread.
-_borrower: ContextVar[weakref.ref[Sender] | None] = ContextVar("gavel_settings_borrower", default=None)
+# The borrowers of a driver in the current task or thread, the latest one last.
+_borrowers: ContextVar[tuple[weakref.ref[Sender], ...]] = ContextVar("gavel_settings_borrowers", default=())
 _is_own_call = ContextVar("gavel_settings_call", default=False)
 # Two threads may begin the first sessions of a block.
 _creation_mutex = threading.Lock()
@@ -91,9 +91,10 @@ class Sender:
             _sender.reset(token)
 
     def lend_driver(self) -> None:
-        """Makes the transaction the sender of calls that the program makes on the driver's own connection."""
+        """Until the transaction ends, it is the sender of the program's calls on the driver's own connection."""
         self.settings.borrower = self
-        _borrower.set(weakref.ref(self))
+        earlier = (sender for sender in _list_borrowers() if sender is not self)
+        _borrowers.set(tuple(map(weakref.ref, (*earlier, self))))
         self.settings.prepare_hidden_calls(self)
 
     def end(self, *, committed: bool = True) -> None:
@@ -213,8 +214,7 @@ class LocalSettings:
         return None
 
     def _find_sender(self) -> Sender:
-        borrower = _borrower.get()
-        candidates = _sender.get(), borrower() if borrower else None
+        candidates = _sender.get(), *reversed(_list_borrowers())
         return self._resolve(next((given for given in candidates if given and given.settings is self), self.borrower))
 
     def _find_effects(self, text: str) -> Effects:
@@ -275,7 +275,14 @@ class LocalSettings:
                 self._sessions.remove(sender)
                 if committed and (sender.lasting or (self._unread and self._unread.sender is sender)):
                     self._released.append((sender, list(self._sessions)))
-        self.prepare_hidden_calls(sender)
+                elif self._branch and not self._branch.is_enclosed and self._has_lasting_values(sender):
+                    # No statement shows the session-wide values below the local ones, so they cannot be restored.
+                    self._branch.has_stray_settings = True
+        self.prepare_hidden_calls(self._find_sender() if sender is self.borrower else sender)
+
+    def _has_lasting_values(self, sender: Sender) -> bool:
+        unread = self._unread.assignments if self._unread and self._unread.sender is sender else []
+        return bool(sender.lasting) or any(scope == "session" for scope, _ in unread)
 
     def _pass_values(self) -> None:
         """Gives the block the session-wide values of the sessions that have committed."""
@@ -322,7 +329,7 @@ class LocalSettings:
         """Must come when the session's transaction ends. The program may keep a sender."""
         for state in self._base, self._pooled, self._sessions, self._released:
             state.clear()
-        self._unread = None
+        self._unread, self.outer.is_open = None, False
 
     def _resolve(self, sender: Sender) -> Sender:
         if sender.is_open and sender is not self.outer:
@@ -509,6 +516,10 @@ def track_fixture(driver: PostgresDriver) -> Iterator[LocalSettings]:
     finally:
         del fixture_settings[id(driver.key)]
         settings.forget()
+
+
+def _list_borrowers() -> list[Sender]:
+    return [sender for reference in _borrowers.get() if (sender := reference()) and sender.is_open]
 
 
 def _undo_changes(changes: list[_Change], name: str, value: str) -> None:

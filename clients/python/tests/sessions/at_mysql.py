@@ -102,6 +102,41 @@ class Sessions(Shop):
         self.assertEqual(read_after("+01:00", "+01:00"), "+01:00")
         self.assertRaisesRegex(gavel.Aborted, "of another open session", read_after, "+01:00", "+02:00")
 
+    def test_open_session_never_gets_the_values_of_an_ended_session(self) -> None:
+        def read_after(own: str, others: list[str], *texts: str) -> object:
+            with self.client.transaction(), self.open_at_first() as first, first.begin():
+                first.execute(text(own))
+                with self.open_at_first() as second, second.begin():
+                    for other in others:
+                        second.execute(text(other))
+                return [first.execute(text(statement)) for statement in texts][-1].scalar()
+
+        self.connect(DRIVER)
+        checks = "SET foreign_key_checks = 0", "SET foreign_key_checks = 1"
+        self.assertEqual(read_after("DO 0", [*checks, "SET @row = 0"], "SELECT @@foreign_key_checks"), 1)
+        self.assertEqual(read_after("SET @tenant = 1", ["SET @tenant = 2"], "SET @tenant = 1", "SELECT @tenant"), 1)
+        for own, other, query in (
+            ("DO 0", "SET @row = 1, SESSION time_zone = '+03:00'", "SELECT NOW()"),
+            ("DO 0", "SET NAMES latin1", "SELECT 1"),
+            ("DO 0", "USE information_schema", "SELECT 1"),
+            ("SET @tenant = 1", "SET @tenant = 2", "SELECT 1"),
+            ("DO 0", "SET @tenant = 3", "SELECT @tenant"),
+        ):
+            self.assertRaisesRegex(gavel.Aborted, "another session has changed", read_after, own, [other], query)
+            self.engines[0].dispose()
+
+    def test_attempt_at_the_user_lock_of_an_open_session_is_refused(self) -> None:
+        def attempt(name: str) -> object:
+            with self.client.transaction(), self.open_at_first() as first, self.open_at_first() as second:
+                first.execute(select(func.get_lock("north", 0)))
+                result = second.scalar(select(func.get_lock(name, 0)))
+                first.execute(text("SELECT RELEASE_LOCK('north'), RELEASE_LOCK('south')"))
+                return result
+
+        self.connect(DRIVER)
+        self.assertEqual(attempt("south"), 1)
+        self.assertRaisesRegex(gavel.Aborted, "locks of another open session", attempt, "north")
+
     def test_each_session_has_the_values_of_its_checkout(self) -> None:
         def read(session: Any, name: str) -> object:
             tenant.set(name)

@@ -13,6 +13,7 @@ from contextvars import ContextVar, copy_context
 from typing import Any
 from unittest import mock
 
+import psycopg2.extensions
 import psycopg_pool
 from banks import A
 from local_settings import COUNT, Tenants, count, send, with_each_driver
@@ -164,6 +165,29 @@ class Turns(Flows):
             holder.commit()
         self.assertEqual(read_rows()[0][0], (1, 970))
 
+    @with_each_driver
+    def test_attempt_at_the_lock_of_an_open_session_is_refused(self) -> None:
+        def attempt(first: str, second: str, key: int = 7) -> object:
+            with self.open_block(), self.open_session() as holder, holder.begin():
+                holder.execute(text(first), {"key": 7})
+                with self.open_session() as session, session.begin():
+                    return session.scalar(text(second), {"key": key})
+
+        store_balance()
+        take_job, try_lock = f"{LOCK} SKIP LOCKED", "SELECT pg_try_advisory_xact_lock(:key)"
+        self.assertEqual(attempt("SELECT FROM session_invoice FOR UPDATE", take_job), 1000)
+        self.assertIs(attempt(try_lock, try_lock, key=8), True)
+        for texts in (
+            (take_job, take_job),
+            (INCREMENT, f"{LOCK} NOWAIT"),
+            ("SELECT lock_order()", take_job),
+            (try_lock, try_lock),
+            ("SELECT pg_advisory_xact_lock(7)", try_lock),
+        ):
+            self.assertRaisesRegex(gavel.Aborted, "locks of another open session", attempt, *texts)
+        with self.open_block():
+            self.assertEqual([self.run_helper(take_job, take_job), self.run_helper(take_job)], [[(1000,)]] * 2)
+
     def interleave(self, before: list[str], other: str, after: list[str]) -> None:
         """Runs a session that stays idle until another session has run a statement."""
         has_begun, has_passed = threading.Event(), threading.Event()
@@ -287,6 +311,40 @@ class Lifetimes(Flows):
             self.assertEqual(count(self.join()), 2)
 
     @with_each_driver
+    def test_session_wide_value_of_a_closed_session_does_not_outlive_the_block(self) -> None:
+        for texts in ["SET app.tenant = 'south'"], ["SET app.tenant = 'south'", COUNT]:
+            with self.open_block(), self.open_session() as session:
+                send(session, *texts)
+            self.assertEqual(self.run_helper(COUNT), [(0,)])
+
+    @with_each_driver
+    def test_cursor_returns_to_its_session(self) -> None:
+        def read(cursor: Any) -> object:
+            cursor.execute(f"SELECT ({COUNT}) FROM session_order FOR UPDATE NOWAIT")
+            return cursor.fetchone()[0]
+
+        store_balance()
+        with self.open_block(), self.open_session() as first, first.begin():
+            send(first, "SET LOCAL app.tenant = 'south'", LOCK)
+            cursor = first.connection().connection.cursor()
+            with self.open_session() as second, second.begin():
+                second.connection().connection.cursor().execute("SET LOCAL app.tenant = 'north'")
+            self.assertEqual(read(cursor), 2)
+
+    def test_switch_waits_for_a_call_that_the_guard_cannot_see(self) -> None:
+        self.connect("psycopg2")
+        self.driver, self.engine = "psycopg2", self.binds[Order]
+        with self.open_block(), self.open_session() as session, session.begin(), ThreadPoolExecutor(1) as threads:
+            connection = session.connection()
+            send(connection, "SET LOCAL app.tenant = 'south'")
+            driver = self.join().connection.dbapi_connection
+            job = threads.submit(psycopg2.extensions.cursor(driver).execute, "SELECT pg_sleep(0.5)")
+            while driver.info.transaction_status != psycopg2.extensions.TRANSACTION_STATUS_ACTIVE and not job.done():
+                self.pause(0.005)
+            self.assertEqual(count(connection), 2)
+            job.result()
+
+    @with_each_driver
     def test_temporary_table_ends_with_its_session(self) -> None:
         for number, clause in enumerate(("DROP", "DELETE ROWS")):
             create = f"CREATE TEMP TABLE IF NOT EXISTS staged{number} (n int) ON COMMIT {clause}"
@@ -368,6 +426,19 @@ class Events(Flows):
                 connection.autocommit = before
 
         self.compare_tenants(lambda engine: event.listen(engine, "checkout", set_tenant))
+
+    @with_each_driver
+    def test_listener_may_note_its_setting_in_info(self) -> None:
+        def set_tenant(connection: Any) -> None:
+            if connection.info.get("tenant", "") != tenant.get():
+                connection.info["tenant"] = tenant.get()
+                send(connection, f"SET app.tenant = '{tenant.get()}'")
+
+        event.listen(self.engine, "begin", set_tenant)
+        with self.open_block():
+            with acting_for("south"), self.open_session() as first, first.begin():
+                self.assertEqual([count(first), self.run_helper(COUNT)], [2, [(2,)]])
+            self.assertEqual(self.run_helper(COUNT), [(0,)])
 
     @with_each_driver
     def test_connect_listener_runs_for_each_session(self) -> None:

@@ -459,7 +459,7 @@ class _Link:
             return
         if self.branch.driver.status() is Status.CLOSED:
             self.connection.invalidate()
-        elif self.branch.scope.has_refused_work:
+        elif self.branch.scope.has_refused_work or self.branch.has_stray_settings:
             discard_at_close(self.connection)
 
     def _on_commit(self, _: object) -> None:

@@ -34,7 +34,7 @@ from .session_block import ROLLED_BACK, SHARED_SAVEPOINT, BlockSession
 from .session_ordinary import OrdinarySession
 from .session_writes import StatementWatch
 from .sources import BEGUN_OUTSIDE, EngineSource
-from .views import create_view, get_original
+from .views import create_view, get_original, merge_info, separate_info
 
 
 class Session(orm.Session):
@@ -205,6 +205,8 @@ class _SharedTransaction:
         try:
             view._execution_options = sqlalchemy.util.immutabledict(lender.lent_options)
             connection._gavel_users.add(view, bind, has_checked_out=lender.has_lent)
+            if view._gavel_sender:  # At MySQL, the sessions share their settings.
+                separate_info(view)
             bind.dispatch.begin(view)
         except BaseException:  # The session may try to connect again.
             self.views = {key: other for key, other in self.views.items() if other.connection is not view}
@@ -234,7 +236,8 @@ class _SharedTransaction:
 
     def release_views(self) -> None:
         try:
-            for _, sender, _ in self.views.values():
+            for view, sender, _ in self.views.values():
+                merge_info(view)
                 if sender:
                     sender.end(committed=self.is_committed)
         finally:

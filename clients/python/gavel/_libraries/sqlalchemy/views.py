@@ -38,7 +38,23 @@ def create_view(connection: Any, sender: Sender | None, helper: Helper | None, o
     view: Any = object.__new__(_derive_view_class(connection.__class__))
     view.__dict__, view._gavel_sender, view._gavel_original = vars(connection), sender, connection
     view._gavel_helper, view._execution_options = helper, util.immutabledict(options)
+    view._gavel_info = None
     return view
+
+
+def separate_info(view: Any) -> None:
+    """Gives a view a copy of `info`, because a listener may note there which settings the view's session has."""
+    view._gavel_info = dict(view.info), dict(view.info)
+
+
+def merge_info(view: Any) -> None:
+    """Passes a view's changes of `info` to the connection, at the end of its session."""
+    copies, view._gavel_info = view._gavel_info, None
+    if copies and not (view.closed or view.invalidated):
+        (own, original), shared = copies, view.info
+        for key in original.keys() - own.keys():
+            shared.pop(key, None)
+        shared.update({key: value for key, value in own.items() if key not in original or original[key] is not value})
 
 
 def hold_connection(connection: Any) -> contextlib.AbstractContextManager[None]:
@@ -121,7 +137,7 @@ def _derive_sending_class(base: Any) -> Any:
     def get_pooled(connection: Any) -> Any:
         caller = sys._getframe().f_back
         if not (caller and caller.f_globals is _ENGINE_GLOBALS) and is_called_by_program(caller):
-            set_borrower(getattr(connection, "_gavel_helper", None))
+            set_borrower(getattr(connection, "_gavel_branch", None), getattr(connection, "_gavel_helper", None))
             if connection._gavel_sender:
                 connection._gavel_sender.lend_driver()
         return base.connection.fget(connection)
@@ -138,6 +154,9 @@ def _derive_view_class(base: Any) -> Any:
             get_original(other) is view._gavel_original and is_called_by_program(sys._getframe().f_back)
         )
 
-    members = {"__eq__": is_equal, "__hash__": lambda view: hash(view._gavel_original)}
-    slots = "_gavel_sender", "_gavel_original", "_gavel_helper", "_execution_options"
+    def get_info(view: Any) -> Any:
+        return view._gavel_info[0] if view._gavel_info else base.info.fget(view)
+
+    members = {"__eq__": is_equal, "__hash__": lambda view: hash(view._gavel_original), "info": property(get_info)}
+    slots = "_gavel_sender", "_gavel_original", "_gavel_helper", "_gavel_info", "_execution_options"
     return type(base.__name__, (base,), {"__module__": base.__module__, "__slots__": slots, **members})
