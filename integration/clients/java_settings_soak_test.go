@@ -3,12 +3,16 @@
 package clients
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
 
+var joinsManager = regexp.MustCompile(`secondJpaManagerKeepsItsSettings\(\).*\[OK]`)
+
 // TestJavaWithIncompatibleHibernate makes each use of Hibernate's internal classes fail to link.
-// The sessions must work with Hibernate's own coordinator.
+// The sessions must work with Hibernate's own coordinator. If only the session's class fails, as
+// before Hibernate 6.2, a session's own transaction must be refused.
 func TestJavaWithIncompatibleHibernate(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
@@ -20,10 +24,12 @@ func TestJavaWithIncompatibleHibernate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			classes := compileJavaMutant(t, path, "jta/SessionCoordinator", line,
 				line+" if (true) throw new NoSuchMethodError();")
-			out, err := s.run(t, append([]string{classes}, path...), append(junit(),
-				"--select-method=checks.LocalSettingChecks#secondJpaManagerKeepsItsSettings")...)
-			if err != nil || !strings.Contains(out, "in this version of Hibernate") {
-				t.Errorf("the check must pass with a warning (%v)\n%s", err, out)
+			const check = "--select-method=checks.LocalSettingChecks#"
+			out, _ := s.run(t, append([]string{classes}, path...), append(junit(),
+				check+"secondJpaManagerKeepsItsSettings", check+"ownSessionEndsItsSettings")...)
+			want := map[string]string{"builder": "gavel cannot see", "session": "gavel cannot follow"}
+			if !joinsManager.MatchString(out) || !strings.Contains(out, want[name]) {
+				t.Errorf("the manager must join, and the session must get %q\n%s", want[name], out)
 			}
 		})
 	}
@@ -41,7 +47,7 @@ func TestJavaSettingMutants(t *testing.T) {
 			"ownSessionEndsItsSettings"},
 		{"jta/LazyConnection", "Borrowers.isHelper()", "false", "jdbiTransactionEndsItsSettings"},
 		{"jta/LazyConnection", "Borrowers.isHelper()", "true", helpers + "springCannotCommit"},
-		{"jta/SessionCoordinator", "!isInSpringManager()", "true",
+		{"jta/SessionCoordinator", "if (!isInSpringManager())", "if (true)",
 			"secondJpaManagerKeepsItsSettings"},
 		{"jta/SessionCoordinator", "transactions.reopenLast();", "",
 			"ownSessionCompletesWithItsSettings"},
@@ -62,9 +68,16 @@ func TestJavaSettingMutants(t *testing.T) {
 			helpers + "nestedHelperCannotShareObjects"},
 		{"TransactionObjects", "!CLEAR.matcher(effects.code).lookingAt()", "false",
 			helpers + "leftoverRowsAreRefused"},
-		{"Loan", "work != null && ", "false && ", helpers + "rollbackAfterAWriteFailsEverything"},
+		{"Loan", "findUncommitted(inner == null ? loan : inner)", "null",
+			helpers + "rollbackAfterAWriteFailsEverything"},
 		{"Loan", "autoCommit != null && inner != null", "false && inner != null",
 			helpers + "rollbackAfterAWriteFailsEverything"},
+		{"Loan", "helper.calls.isEmpty()", "true", helpers + "rollbackDependsOnTheFunctions"},
+		{"Helpers", "loan.isReadOnly", "loan.isReadOnly && false",
+			helpers + "readOnlyEndsWithTheHelper"},
+		{"jta/PoolHooks", "listTargetFields(owner)", "List.of()", helpers + "wrapperSetsEachTenant"},
+		{"PoolGate", "pool.hasSpare && outermost", "false && outermost",
+			helpers + "tenantPoolServesMoreCallersThanItHasConnections"},
 		{"Interference", "mark.foreignWrite != null", "false", helpers + "savepointCannotUndoOthers"},
 		{"Interference", "effects.has(Kind.RECALLS)", "false", helpers + "foreignValueIsRefused"},
 		{"Turns", "(needsTurn || holder.excludesAll)", "false", helpers + "idleHolderFailsTheWait"},

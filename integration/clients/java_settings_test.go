@@ -4,6 +4,7 @@ package clients
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
@@ -31,5 +32,8 @@ func TestJavaHelpers(t *testing.T) {
 func (s jtaSuite) mappers(t *testing.T, boot string) []string {
 	t.Helper()
 	path := slices.Concat(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",mappers"))
+	path = append(path, slices.DeleteFunc(
+		languages.JavaLibraries(t, root, "boot3,jta,web,wrappers,mappers"),
+		func(jar string) bool { return !strings.Contains(jar, "datasource-proxy") })...)
 	return append(path, languages.Javac(t, root, path, s.home+"/jtachecks/mappers"))
 }

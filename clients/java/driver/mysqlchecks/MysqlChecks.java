@@ -8,14 +8,18 @@ import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.Loan;
 import io.github.gaveltx.Options;
+import io.github.gaveltx.Transaction;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicReference;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
 
 /** GAVEL_URL has no coordinator, and the account of JDBC_URL has no access to gavel's tables. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
@@ -69,6 +73,67 @@ final class MysqlChecks {
           }));
           assertTrue(refusal.getMessage().contains("helper"), refusal.getMessage());
         });
+  }
+
+  /** A DataSource around gavel's sets the tenant on each connection that it lends. */
+  @Test
+  void tenantOfAClosedLoanIsRefused() throws SQLException {
+    assertEquals(1, readAfterLoan("SET @tenant = 1", "SET @tenant = 1"));
+    assertEquals(1, readAfterLoan("SET @tenant = 1", "SET @row = 0"));
+    Map.of("SET @tenant = 1", "SET @row = 0, @tenant := 2",
+        "SET time_zone = '+01:00'", "SET @@time_zone = '+02:00'").forEach((own, other) -> {
+          var refusal = assertThrows(AbortedException.class, () -> readAfterLoan(own, other));
+          assertTrue(refusal.getMessage().contains(own + "\" again"), refusal.getMessage());
+        });
+  }
+
+  private int readAfterLoan(String own, String other) throws SQLException {
+    return inTest.transaction(BANK, tx -> {
+      Connection bank = tx.join("bank", pool);
+      run(bank, own, 0);
+      Loan loan = new Loan();
+      run(loan.attach(bank, bank), other, 0);
+      loan.close();
+      return run(bank, "SELECT 1", 0);
+    });
+  }
+
+  @Test
+  void databaseOfASecondConnectionIsRefused() throws SQLException {
+    AtomicReference<String> choice = new AtomicReference<>("DO 0");
+    DataSource tenants = new DriverManagerDataSource(pool.getJdbcUrl()) {
+      @Override
+      public Connection getConnection() throws SQLException {
+        Connection connection = super.getConnection();
+        run(connection, choice.get(), 0);
+        return connection;
+      }
+    };
+    var refusal = assertThrows(AbortedException.class, () -> inTest.transaction(BANK, tx -> {
+      Connection bank = tx.join("bank", tenants);
+      Loan.copySettings(bank);
+      choice.set("USE information_schema");
+      Loan.copySettings(bank);
+      return null;
+    }));
+    assertTrue(refusal.getMessage().contains("information_schema"), refusal.getMessage());
+  }
+
+  @Test
+  void rollbackDependsOnTheFunctions() throws SQLException {
+    assertFalse(failsByRollback("SELECT DATE_FORMAT(NOW(), '%Y')"));
+    assertTrue(failsByRollback("SELECT IF(FALSE, refuse('22012'), 0)"));
+  }
+
+  private boolean failsByRollback(String query) throws SQLException {
+    try (Transaction tx = inTest.begin(BANK)) {
+      Connection bank = tx.join("bank", pool);
+      Loan loan = new Loan();
+      loan.setAutoCommit(false);
+      run(loan.attach(bank, bank), query, 0);
+      loan.rollback();
+      return tx.hasFailed();
+    }
   }
 
   @Test

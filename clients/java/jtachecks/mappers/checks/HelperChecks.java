@@ -2,6 +2,7 @@ package checks;
 
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -13,8 +14,15 @@ import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.List;
 import java.util.concurrent.FutureTask;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
+import net.ttddyy.dsproxy.support.ProxyDataSource;
+import org.jdbi.v3.core.statement.StatementException;
+import org.jdbi.v3.sqlobject.statement.SqlQuery;
+import org.jdbi.v3.sqlobject.statement.SqlUpdate;
+import org.jdbi.v3.sqlobject.transaction.Transaction;
 import org.junit.jupiter.api.Test;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -108,6 +116,47 @@ final class HelperChecks extends Comparisons {
     });
   }
 
+  /** Only a volatile function can write. */
+  @Test
+  void rollbackDependsOnTheFunctions() {
+    String query = "SELECT to_char(now(), 'YYYY') FROM generate_series(1, 1) AS numbers(n)";
+    assertDoesNotThrow(() -> compare(app -> {
+      try (Connection connection = begin(app)) {
+        send(connection, query);
+        connection.rollback();
+        send(connection, query);
+      }
+    }));
+    withGavel(app -> expectRefusal(app, "ROLLBACK after \"SELECT lo_creat", () -> {
+      try (Connection connection = begin(app)) {
+        send(connection, "SELECT lo_creat(-1)", query);
+        connection.rollback();
+      }
+    }));
+  }
+
+  interface Reports {
+    @Transaction(readOnly = true)
+    @SqlQuery("SELECT 1")
+    int read();
+
+    @Transaction(readOnly = true)
+    @SqlUpdate("DELETE FROM ledger WHERE false")
+    void write();
+  }
+
+  @Test
+  void readOnlyEndsWithTheHelper() {
+    assertDoesNotThrow(() -> compare(app -> {
+      app.countDocs();
+      Reports reports = app.jdbi().onDemand(Reports.class);
+      assertEquals(1, reports.read());
+      var refusal = assertThrows(StatementException.class, reports::write);
+      assertEquals("25006", ((SQLException) refusal.getCause()).getSQLState());
+      commit(app, "DELETE FROM ledger WHERE false");
+    }));
+  }
+
   @Test
   void springCannotCommit() {
     withGavel(app -> {
@@ -194,14 +243,17 @@ final class HelperChecks extends Comparisons {
     };
   }
 
-  /** The wrapper is above gavel's DataSource or below it, and either borrower comes first. */
+  /** The wrapper is above gavel's DataSource, below it or below a tracer. */
   @Test
   void wrapperSetsEachTenant() {
     newRunner(true).run(context -> {
       App app = findApp(context);
       GavelJta jta = context.getBean(GavelJta.class);
-      DataSource below = jta.dataSource("bank_b", withTenants(new DriverManagerDataSource(B)));
-      for (DataSource pool : List.of(withTenants(app.pool()), below)) {
+      DataSource hook = withTenants(new DriverManagerDataSource(B));
+      ProxyFactory bean = new ProxyFactory(new ProxyDataSource(hook));
+      bean.setProxyTargetClass(true);
+      for (DataSource pool : List.of(withTenants(app.pool()), jta.dataSource("bank_b", hook),
+          jta.dataSource("bank_b", (DataSource) bean.getProxy()))) {
         App tenants = new App(pool, app.manager());
         for (boolean isBlockFirst : List.of(true, false)) {
           tenants.inTransaction(() -> {
@@ -217,6 +269,43 @@ final class HelperChecks extends Comparisons {
         }
       }
     });
+  }
+
+  /** The application's DataSource is between gavel's and a pool of the given size. */
+  private static void withTenantPool(int size, Program program) {
+    newRunner(true).run(context -> {
+      try (HikariDataSource pool = new HikariDataSource()) {
+        pool.setJdbcUrl(B);
+        pool.setMaximumPoolSize(size);
+        program.run(new App(context.getBean(GavelJta.class).dataSource("bank_b", withTenants(pool)),
+            findApp(context).manager()));
+      }
+    });
+  }
+
+  /** Without gavel, each caller holds one connection at a time. */
+  @Test
+  void tenantPoolServesMoreCallersThanItHasConnections() {
+    withTenantPool(2, app -> {
+      List<FutureTask<Object>> callers = Stream.of("1", "2", "1", "2").map(tenant ->
+          new FutureTask<Object>(() -> app.inTransaction(() -> {
+            TENANT.set("0");
+            commit(app, "SELECT pg_sleep(0.2)");
+            TENANT.set(tenant);
+            assertEquals(tenant, commit(app, COUNT));
+          }), null)).toList();
+      callers.forEach(caller -> new Thread(caller).start());
+      callers.forEach(caller -> assertDoesNotThrow(() -> caller.get()));
+    });
+  }
+
+  @Test
+  void tenantPoolWithOneConnectionIsRefused() {
+    withTenantPool(1, app -> expectRefusal(app, "needs a second one", () -> {
+      commit(app, COUNT);
+      commit(app, COUNT);
+    }));
+    assertFalse(Thread.interrupted());
   }
 
   @Test

@@ -4,8 +4,11 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.Collection;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
@@ -191,6 +194,9 @@ abstract class Branch {
   /** Gives a loan, or the outer block, the settings of another connection. */
   void copySettings(Helper loan, Connection sample) throws SQLException {}
 
+  /** Removes the names of functions that the catalog shows not to write. */
+  void removeReadingFunctions(Set<String> names) throws SQLException {}
+
   /** Reports whether a COMMIT that bypasses the client would succeed, until {@link #addGuard}. */
   boolean lacksGuard() {
     return false;
@@ -373,6 +379,17 @@ abstract class Branch {
     openIfDeferred();
     Call<T> statement = () -> runStatement(texts, call);
     return settings == null ? statement.run() : settings.run(statement);
+  }
+
+  /** Asks the server which of some functions may write. An error fails the transaction. */
+  Set<String> findWritingFunctions(Collection<String> names) throws SQLException {
+    Set<String> writers = new HashSet<>(names);
+    try {
+      runForHelper(() -> removeReadingFunctions(writers));
+    } catch (SQLException e) {
+      throw failBy(e); // A program may ignore the error of its rollback.
+    }
+    return writers;
   }
 
   /** Keeps other threads from changing the session between the plan of a call and its run. */

@@ -1,6 +1,7 @@
 package io.github.gaveltx;
 
 import java.util.HashSet;
+import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 import java.util.regex.Matcher;
@@ -27,6 +28,10 @@ final class Effects {
   private static final Pattern CONFIGURE = compile(BranchSql.CONFIGURE_PATTERN);
   private static final Pattern RECALL = compile(BranchSql.RECALL_PATTERN);
   private static final Pattern WORD = compile(BranchSql.WORD_PATTERN);
+  private static final Pattern SETTER = compile("(?:^|;)\\s*((?:SET|USE)\\b[^;]*)");
+  private static final Pattern VARIABLE = compile("^(?:SET\\s+)?(USE|NAMES|ROLE|CHARSET|CHARACTER)"
+      + "\\b|(?:^SET|,)\\s*(?:SESSION\\s+|LOCAL\\s+|@@(?:SESSION\\.|LOCAL\\.)?)?"
+      + "(@?[\\w$]+)\\s*:?=");
   /** Finds a statement that is neither a query nor limited to its transaction. */
   private static final Pattern LASTING = compile("(?:^|;)[\\s(]*+(?!$|;|(?:SELECT|WITH|VALUES|SHOW"
       + "|SET\\s+(?:LOCAL|CONSTRAINTS|TRANSACTION)|SAVEPOINT|RELEASE|ROLLBACK|LOCK|DECLARE|FETCH"
@@ -46,6 +51,10 @@ final class Effects {
   final Set<String> words = new HashSet<>();
   final Set<String> calls = new HashSet<>();
   final Set<String> written = new HashSet<>();
+  /** What SET or USE assigns at MySQL, such as "time_zone", "@tenant" or "use". */
+  final Set<String> variables = new HashSet<>();
+  /** The code is not only a query, so a rollback would have to undo it. */
+  final boolean isLasting;
   /** It is false only if a rollback would have no data to restore. */
   final boolean mayWrite;
 
@@ -69,8 +78,24 @@ final class Effects {
         : match.group(2).equalsIgnoreCase("DROP") ? Kind.DROPS : Kind.EMPTIES,
         toKey(match.group(1))));
     addWrites();
-    mayWrite =
-        !written.isEmpty() || !READING_CALLS.containsAll(calls) || LASTING.matcher(code).find();
+    isLasting = !written.isEmpty() || LASTING.matcher(code).find();
+    mayWrite = isLasting || !READING_CALLS.containsAll(calls);
+    if (isMysql) {
+      addVariables();
+    }
+  }
+
+  private void addVariables() {
+    for (Matcher statement = SETTER.matcher(code); statement.find(); ) {
+      VARIABLE.matcher(statement.group(1)).results()
+          .forEach(match -> variables.add(toKey(match.group(match.group(1) == null ? 2 : 1))));
+    }
+    variables.remove("autocommit");
+  }
+
+  /** Returns the called functions that may write. */
+  List<String> listUnknownCalls() {
+    return calls.stream().filter(name -> !READING_CALLS.contains(name)).toList();
   }
 
   private void addWrites() {

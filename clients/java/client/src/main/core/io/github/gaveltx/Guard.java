@@ -46,7 +46,7 @@ final class Guard implements InvocationHandler {
   private static final Pattern MAY_CHANGE_SESSION =
       Pattern.compile("execute|prepare|createStatement|set(?!Savepoint)");
 
-  private static final Pattern SET_CONFIG = Effects.compile("set_config");
+  private static final Pattern SETTING = Effects.compile("set_config|^\\s*SET\\b");
 
   /** The JTA module sets this client info after a join. It never reaches the driver. */
   private static final String FRAMEWORK = "io.github.gaveltx.framework";
@@ -136,6 +136,17 @@ final class Guard implements InvocationHandler {
           transaction.refuseCommit(branch.slot.resource());
         }
         return null;
+      case "setReadOnly":
+        if (loan == null) {
+          break;
+        }
+        loan.helper().isReadOnly = (Boolean) args[0];
+        return null;
+      case "isReadOnly":
+        if (loan != null && loan.helper().isReadOnly) {
+          return true;
+        }
+        break;
       case "setClientInfo":
         if (!FRAMEWORK.equals(args[0])) {
           break;
@@ -202,7 +213,7 @@ final class Guard implements InvocationHandler {
     }
     Guard guard = new Guard(branch, loan, result, proxy, textOf(method, args));
     if (guard.text != null && result instanceof PreparedStatement && (loan != null
-        || branch.helpers.isActive() || SET_CONFIG.matcher(guard.text).find())) {
+        || branch.helpers.isActive() || SETTING.matcher(guard.text).find())) {
       guard.sender = new Sender();
     }
     if (type == PreparedStatement.class && branch.hasPrefix() && FirstStatement.canCombine(args)) {

@@ -1,5 +1,8 @@
 package io.github.gaveltx;
 
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+
 /**
  * A loan of a connection, or an inner transaction on such a loan. Where a parameter of this type
  * is null, the outer block is meant.
@@ -14,6 +17,10 @@ final class Helper {
   final Helper loan;
   /** A statement whose work a rollback would have to undo, or null. */
   volatile String uncommitted;
+  /** The functions that uncommitted queries have called, each with one of those queries. */
+  final Map<String, String> calls = new ConcurrentHashMap<>();
+  /** The program has called setReadOnly on this loan. The shared session keeps its mode. */
+  volatile boolean isReadOnly;
 
   /** Creates a loan. */
   Helper() {
@@ -23,6 +30,11 @@ final class Helper {
   /** Creates an inner transaction. */
   Helper(Helper loan) {
     this.loan = loan;
+  }
+
+  void forgetWork() {
+    uncommitted = null;
+    calls.clear();
   }
 
   static boolean isInner(Helper helper) {

@@ -52,8 +52,17 @@ final class Helpers {
     }));
   }
 
-  private static <T> T sendWrite(Sender.Texts call, Effects effects, Send<T> send)
+  private <T> T sendWrite(Sender.Texts call, Effects effects, Send<T> send)
       throws SQLException {
+    if (Helper.isInner(call.helper()) && call.helper().loan.isReadOnly && (effects.isLasting
+        || !branch.findWritingFunctions(effects.listUnknownCalls()).isEmpty())) {
+      throw new SQLException(Helper.quote(call.first()) + " may write, but the helper has made its "
+          + "connection read-only", "25006");
+    }
+    if (!effects.isLasting) {
+      effects.listUnknownCalls().forEach(name -> call.helper().calls.put(name, call.first()));
+      return send.run(effects);
+    }
     String earlier = call.helper().uncommitted;
     if (earlier == null || !effects.written.isEmpty()) {
       call.helper().uncommitted = call.first();

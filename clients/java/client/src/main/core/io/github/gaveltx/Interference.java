@@ -36,16 +36,22 @@ final class Interference {
   /** The tables of a sender's last write, and those that other senders have written since. */
   private record Writes(Set<String> own, Set<String> foreign) {}
 
+  /** A statement that has assigned a variable of MySQL. */
+  private record Setting(Helper loan, String text, String parameters) {
+    boolean repeats(Setting other) {
+      return text.equals(other.text) && parameters.equals(other.parameters);
+    }
+  }
+
   private final Branch branch;
   /** The open savepoints, the outermost first. */
   private final List<Mark> marks = new ArrayList<>();
   private final Map<Helper, Writes> writes = new HashMap<>();
   private final Set<Helper> senders = new HashSet<>();
   private Helper lastSender;
-  /** The last statement with which each open sender has configured a session of MySQL. */
-  private final Map<Helper, String> configurations = new HashMap<>();
-  /** The open loan that has configured the session last, or null. */
-  private Helper configurer;
+  /** The last assignment to each variable of MySQL in the session, and by each open sender. */
+  private final Map<String, Setting> settings = new HashMap<>();
+  private final Map<Helper, Map<String, Setting>> ownSettings = new HashMap<>();
 
   Interference(Branch branch) {
     this.branch = branch;
@@ -92,14 +98,27 @@ final class Interference {
   /** A wrapper may send the same configuration on each connection, so that is no conflict. */
   private void checkConfiguration(Helper loan, Sender.Texts call, Effects effects)
       throws SQLException {
-    if (effects.has(Kind.CONFIGURES)) {
-      configurations.put(loan, call.first() + " " + call.rows().get(0).values());
-      configurer = loan;
-    } else if (configurer != null
-        && !configurations.get(configurer).equals(configurations.get(loan))) {
-      throw branch.refuse(Helper.quote(call.first()) + " would run with the session's state after "
-          + Helper.quote(configurations.get(configurer).replaceFirst(" \\[]$", ""))
-          + ", which a helper has sent on its own connection: close that connection first");
+    if (!effects.variables.isEmpty()) {
+      Setting setting = new Setting(loan, call.first(), call.rows().get(0).toString());
+      for (String name : effects.variables) {
+        settings.put(name, setting);
+        ownSettings.computeIfAbsent(loan, unused -> new HashMap<>()).put(name, setting);
+      }
+      return;
+    }
+    for (Map.Entry<String, Setting> entry : settings.entrySet()) {
+      Setting last = entry.getValue();
+      Setting own = ownSettings.getOrDefault(loan, Map.of()).get(entry.getKey());
+      // A user variable does not affect a sender that has never set it.
+      boolean isPrivate = last.loan != null && ownSettings.containsKey(last.loan)
+          && !entry.getKey().startsWith("@");
+      if (own == null ? isPrivate : !own.repeats(last)) {
+        throw branch.refuse(Helper.quote(call.first()) + " would run with the session's state "
+            + "after " + Helper.quote(last.text) + ", which was sent on another connection: "
+            + "helpers share one session, so " + (own == null
+                ? "close that connection first"
+                : "send " + Helper.quote(own.text) + " again"));
+      }
     }
   }
 
@@ -161,7 +180,6 @@ final class Interference {
   synchronized void forget(Helper loan) {
     writes.remove(loan);
     senders.remove(loan);
-    configurations.remove(loan);
-    configurer = configurer == loan ? null : configurer;
+    ownSettings.remove(loan);
   }
 }

@@ -35,6 +35,7 @@ final class PoolGate {
     /** Counts the recent users that started here and left a name unused. */
     int unused;
     boolean hasReportedNesting;
+    boolean needsSpare;
 
     void recordUse(User user) {
       int change = user.names.isEmpty() ? -USED_WEIGHT : 1;
@@ -49,6 +50,8 @@ final class PoolGate {
     History history;
     /** A user of another pool has requested this pool since it was last idle. */
     boolean wasSecond;
+    /** The limit leaves one connection free. */
+    boolean hasSpare;
 
     boolean isFull() {
       return limit.size() > 0 && users.size() >= limit.size();
@@ -114,6 +117,11 @@ final class PoolGate {
     return user.cycle;
   }
 
+  /** From now on, transactions leave one connection of a resource for a SecondConnection. */
+  synchronized void keepSpare(String resource) {
+    histories.computeIfAbsent(resource, key -> new History()).needsSpare = true;
+  }
+
   /** Records that the user has a connection to a resource. */
   synchronized void connect(User user, String resource) {
     user.names.removeIf(resource::equals);
@@ -150,8 +158,9 @@ final class PoolGate {
     }
     Pool pool = pools.computeIfAbsent(limit.pool(), key -> new Pool());
     pool.resource = resource;
-    pool.limit = limit;
     pool.history = histories.computeIfAbsent(resource, key -> new History());
+    pool.hasSpare = pool.history.needsSpare && limit.size() > 1;
+    pool.limit = pool.hasSpare ? new PoolLimit(limit.pool(), limit.size() - 1) : limit;
     pool.users.add(user);
     user.awaited = pool;
     if (user.first == null && user.names.size() > 1) {
@@ -163,7 +172,8 @@ final class PoolGate {
         pool.wasSecond = true;
       }
     }
-    if (outermost.get(user.thread) != user && !pool.history.hasReportedNesting) {
+    if (outermost.get(user.thread) != user && !pool.hasSpare
+        && !pool.history.hasReportedNesting) {
       reportNestedCycle(pool);
     }
     delayed.put(user, new CountDownLatch(1));
@@ -216,6 +226,9 @@ final class PoolGate {
 
   private boolean mustDelay(User user, Map<Pool, User> firsts) {
     Pool pool = user.awaited;
+    if (wouldTakeSpare(user, pool)) {
+      return true;
+    }
     if (!user.held.isEmpty()) {
       if (!pool.isFull()) {
         return false;
@@ -234,6 +247,12 @@ final class PoolGate {
     Predicate<User> isAssumed = other -> other == user || firsts.containsValue(other);
     List<Pool> cycle = pool.isFull() ? findPossibleCycle(isAssumed) : List.of();
     return cycle.contains(pool) && (!user.isOverdue || isKnownCycle(cycle));
+  }
+
+  /** An inner transaction may take the spare connection, because its outer one waits for it. */
+  private boolean wouldTakeSpare(User user, Pool pool) {
+    return pool.hasSpare && outermost.get(user.thread) == user && pool.hasAtLeast(
+        pool.limit.size(), other -> other.held.contains(pool) || !delayed.containsKey(other));
   }
 
   /** Reports whether transactions have gone from each of the pools to another of them. */

@@ -51,16 +51,31 @@ public final class Loan {
   }
 
   /**
-   * Gives the attached loan the settings of another connection from the same pool. The pool may
-   * have chosen them for the current thread, such as a tenant. The caller closes the connection.
+   * Gives the attached loan the settings of a second connection from the joined DataSource, which
+   * may have chosen them for the current thread, such as a tenant.
    */
-  public void copySettings(Connection sample) throws SQLException {
-    branch.copySettings(loan, sample);
+  public void copySettings() throws SQLException {
+    copySettings(branch, loan);
   }
 
-  /** Does the same as {@link #copySettings(Connection)} for a joined connection. */
-  public static void copySettings(Connection joined, Connection sample) throws SQLException {
-    Guard.findBranch(joined).copySettings(null, sample);
+  /** Does the same as {@link #copySettings()} for a joined connection. */
+  public static void copySettings(Connection joined) throws SQLException {
+    copySettings(Guard.findBranch(joined), null);
+  }
+
+  private static void copySettings(Branch branch, Helper loan) throws SQLException {
+    try (Connection sample = SecondConnection.borrow(branch)) {
+      branch.copySettings(loan, sample);
+    }
+  }
+
+  /** Makes the client's transactions leave one connection of a resource for such copies. */
+  public static void keepSpareConnection(Transaction transaction, String resource) {
+    transaction.gate.keepSpare(resource);
+  }
+
+  Helper helper() {
+    return loan;
   }
 
   Connection front() {
@@ -94,7 +109,7 @@ public final class Loan {
       commit();
     }
     if (!isOn) {
-      loan.uncommitted = null; // Without gavel, the earlier statements have committed.
+      loan.forgetWork(); // Without gavel, the earlier statements have committed.
     }
   }
 
@@ -108,12 +123,24 @@ public final class Loan {
 
   /** Ends the inner transaction. If work is uncommitted, the outer transaction fails. */
   public void rollback() throws SQLException {
-    String work = inner == null ? loan.uncommitted : inner.uncommitted;
-    if (work != null && branch.transaction.isOpen()) {
+    String work = findUncommitted(inner == null ? loan : inner);
+    if (work != null) {
       branch.refuse("a helper has sent ROLLBACK after " + Helper.quote(work) + ", and gavel cannot "
           + "undo only that helper's work: let the error end the transaction, or use a savepoint");
     }
     abandon();
+  }
+
+  /** Returns a statement that a rollback would have to undo, or null. */
+  private String findUncommitted(Helper helper) throws SQLException {
+    if (branch == null || !branch.transaction.isOpen() || branch.transaction.hasFailed()) {
+      return null;
+    }
+    if (helper.uncommitted != null || helper.calls.isEmpty()) {
+      return helper.uncommitted;
+    }
+    return branch.findWritingFunctions(helper.calls.keySet()).stream().map(helper.calls::get)
+        .findAny().orElse(null);
   }
 
   /** Ends the inner transaction, whose work the caller undoes in another way. */
@@ -130,10 +157,10 @@ public final class Loan {
     if (isClosed) {
       return;
     }
-    if (autoCommit != null && inner != null && inner.uncommitted != null
-        && branch.transaction.isOpen()) {
+    String work = autoCommit != null && inner != null ? findUncommitted(inner) : null;
+    if (work != null) {
       branch.refuse("a helper has closed its connection without a commit after "
-          + Helper.quote(inner.uncommitted) + ", which means ROLLBACK: call commit, or remove "
+          + Helper.quote(work) + ", which means ROLLBACK: call commit, or remove "
           + "setAutoCommit(false)");
     }
     isClosed = true;
@@ -157,7 +184,7 @@ public final class Loan {
   private void endInner(Helper.End end) throws SQLException {
     Helper ended = inner;
     inner = null;
-    loan.uncommitted = null;
+    loan.forgetWork();
     if (ended != null) {
       branch.helpers.end(ended, end);
     }

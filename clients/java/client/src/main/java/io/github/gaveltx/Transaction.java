@@ -42,6 +42,7 @@ public final class Transaction implements AutoCloseable {
   final boolean isTest;
   final boolean isIsolated;
   final Snapshots snapshots;
+  final PoolGate gate;
   final PoolGate.User poolUser;
   final DatabaseErrors errors = new DatabaseErrors();
 
@@ -53,7 +54,6 @@ public final class Transaction implements AutoCloseable {
   private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
-  private final PoolGate gate;
   private final BranchFactory factory;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
   /** Makes a new exception for each call, because one instance cannot suppress itself. */

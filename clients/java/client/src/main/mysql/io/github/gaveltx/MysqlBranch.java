@@ -7,7 +7,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -294,10 +293,25 @@ abstract class MysqlBranch extends Branch {
 
   @Override
   void copySettings(Helper loan, Connection sample) throws SQLException {
-    String wanted = sample.getCatalog();
-    if (!Objects.equals(wanted, connection.getCatalog())) {
-      throw refuse("the DataSource has chosen the database " + wanted + " for another connection, "
-          + "but the transaction has one session: make each database a resource");
+    String query = "SELECT DATABASE(), CURRENT_USER(), @@time_zone";
+    List<String> wanted = new MysqlSession(new Wrapped(sample, null, sample)).query(query);
+    runForHelper(() -> {
+      if (!wanted.equals(session.query(query))) {
+        throw refuse("the DataSource has chosen the database, account and time zone " + wanted
+            + " for another connection, but the transaction has one session: make each database "
+            + "a resource");
+      }
+    });
+  }
+
+  /** Only a stored function can write, and the account sees those that it may call. */
+  @Override
+  void removeReadingFunctions(Set<String> names) throws SQLException {
+    for (String name : List.copyOf(names)) {
+      if (name.matches("\\w+") && session.query("SELECT 1 FROM information_schema.ROUTINES "
+          + "WHERE LOWER(ROUTINE_NAME) = '" + name + "' LIMIT 1").isEmpty()) {
+        names.remove(name);
+      }
     }
   }
 

@@ -6,6 +6,7 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.regex.Pattern;
 
 /**
@@ -380,6 +381,12 @@ final class PostgresBranch extends Branch {
   @Override
   void copySettings(Helper loan, Connection sample) throws SQLException {
     helperState.copySettings(loan, sample);
+  }
+
+  @Override
+  void removeReadingFunctions(Set<String> names) throws SQLException {
+    sendIfUsable(() -> names.retainAll(session.queryAndUndo(List.of(Sql.findVolatile(names)))
+        .stream().map(row -> row.get(0)).toList()));
   }
 
   /** A failed transaction runs only ROLLBACK TO, and an ended one must not begin again. */

@@ -151,6 +151,14 @@ final class PostgresHelpers {
   /** Reads the watched settings of another connection, and gives them to a loan or the block. */
   void copySettings(Helper loan, Connection sample) throws SQLException {
     Session other = Session.of(sample, "PostgreSQL");
+    if (other.wrapped.driver() == branch.wrapped.driver()) {
+      return; // The DataSource has only one session.
+    }
+    String user = sample.getMetaData().getUserName();
+    if (!user.equals(branch.connection.getMetaData().getUserName())) {
+      throw branch.refuse("the DataSource has logged in as " + user + " for another connection, "
+          + "but the transaction has one session: use SET ROLE");
+    }
     boolean wasAutoCommit = sample.getAutoCommit();
     sample.setAutoCommit(false);
     if (findCatalog().isStale()) {

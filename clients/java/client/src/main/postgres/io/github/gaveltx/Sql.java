@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 
 /** Combines the texts of {@link BranchSql} into messages, and converts arguments and results. */
 final class Sql {
@@ -55,6 +56,13 @@ final class Sql {
   static String refuseEarlyNumber(boolean mayHaveQueried) {
     return "DO " + quoteLiteral(
         mayHaveQueried ? BranchSql.AFTER_QUERIES_BLOCK : BranchSql.AFTER_LEADS_BLOCK);
+  }
+
+  /** Returns a query for the functions that may write, among names in lower case. */
+  static String findVolatile(Set<String> names) {
+    return "SELECT pg_catalog.lower(proname) FROM pg_catalog.pg_proc WHERE provolatile = 'v' AND "
+        + "pg_catalog.lower(proname) IN ("
+        + String.join(", ", names.stream().map(Sql::quoteLiteral).toList()) + ")";
   }
 
   static String withLock(String text, Lock lock) {

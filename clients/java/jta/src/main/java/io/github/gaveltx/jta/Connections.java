@@ -92,8 +92,13 @@ final class Connections {
     joining.lock(); // The pool may take its connections from a guarded pool.
     try {
       // Another target of a router may be a standby that is down.
-      if (source.routes.findTarget() == joinedTargets.get(source)) {
-        copySettings(source, loan);
+      if (source.routes.findTarget() != joinedTargets.get(source)) {
+        return;
+      }
+      if (loan == null) {
+        Loan.copySettings(joined.get(source));
+      } else {
+        loan.copySettings();
       }
     } catch (SQLException | RuntimeException e) {
       owner.markRollbackOnly(e); // The borrower would have the settings of another borrower.
@@ -103,14 +108,9 @@ final class Connections {
     }
   }
 
-  private void copySettings(EnlistingDataSource source, Loan loan) throws SQLException {
-    try (Connection sample = source.pool.getConnection()) {
-      if (loan == null) {
-        Loan.copySettings(joined.get(source), sample);
-      } else {
-        loan.copySettings(sample);
-      }
-    }
+  /** Precedes the join for a helper, if {@link #adoptSettings} may need a second connection. */
+  void keepSpareConnection(EnlistingDataSource source) {
+    Loan.keepSpareConnection(transaction, source.resource());
   }
 
   void joinAll(List<EnlistingDataSource> sources) throws SQLException {

@@ -36,6 +36,7 @@ final class LazyConnection implements InvocationHandler {
     if (handler.session != null) {
       handler.session.noteBorrowing();
     } else if (handler.direct != null && PoolHooks.arePresent(source.pool)) {
+      transaction.connections.keepSpareConnection(source);
       handler.connect(proxy, null); // The pool must see the thread's tenant of this moment.
     }
     return proxy;

@@ -32,7 +32,7 @@ public final class PlatformContributor implements ServiceContributor {
   }
 
   /** Reports that the factory keeps Hibernate's own coordinator. */
-  static void warnOfIncompatibility(LinkageError cause) {
+  private static void warnOfIncompatibility(LinkageError cause) {
     System.getLogger("io.github.gaveltx").log(System.Logger.Level.WARNING, "gavel cannot see the "
         + "transactions of a Session in this version of Hibernate, so their local settings last "
         + "until the JTA transaction ends: use Hibernate 6.2 to 7.4 (" + cause + ")");

@@ -143,15 +143,8 @@ class Routes {
     return target;
   }
 
-  /** Returns a pool and its current targets, the outermost first. */
-  static List<DataSource> listLayers(DataSource pool) {
-    return Stream.iterate(pool, Objects::nonNull, layer -> {
-      DataSource next = findNext(layer);
-      return next == layer ? null : next;
-    }).limit(MAX_WRAPPERS).toList();
-  }
-
-  private static DataSource findNext(DataSource source) {
+  /** Returns the next layer, the source itself if none is known, or null without a target. */
+  static DataSource findNext(DataSource source) {
     Method getter = GETTER.get(source.getClass()).orElse(null);
     try {
       Object next = source;

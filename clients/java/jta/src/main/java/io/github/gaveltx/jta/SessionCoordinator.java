@@ -35,7 +35,8 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
     private static final long serialVersionUID = 1;
 
     private final GavelJtaPlatform platform;
-    private volatile boolean isIncompatible;
+    /** It is null unless this version of Hibernate needs its own coordinator. */
+    private volatile LinkageError incompatibility;
 
     Builder(GavelJtaPlatform platform) {
       this.platform = platform;
@@ -53,7 +54,7 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
         TransactionCoordinatorOwner owner, Options options) {
       try {
         // While the factory is starting, the owner is not a session.
-        if (!isIncompatible
+        if (incompatibility == null
             && owner.getJdbcSessionOwner() instanceof SharedSessionContractImplementor session) {
           var listeners = session.getEventListenerManager();
           var coordinator = new SessionCoordinator(
@@ -63,10 +64,20 @@ final class SessionCoordinator extends JtaTransactionCoordinatorImpl {
           return coordinator;
         }
       } catch (LinkageError e) { // Before Hibernate 6.2, JdbcSessionContext lacks two methods.
-        isIncompatible = true;
-        PlatformContributor.warnOfIncompatibility(e);
+        incompatibility = e;
       }
       return super.buildTransactionCoordinator(owner, options);
+    }
+
+    /** A session's begin asks this only within a JTA transaction. */
+    @Override
+    public boolean isJta() {
+      if (incompatibility != null && isCalledBy(TRANSACTION, "begin") && !isInSpringManager()) {
+        throw new IllegalStateException("gavel cannot follow a Session's own transaction within a "
+            + "JTA transaction in this version of Hibernate: use Hibernate 6.2 to 7.4, or remove "
+            + "the Session's begin and commit", incompatibility);
+      }
+      return true;
     }
   }
 
