@@ -118,6 +118,8 @@ func nodeMySQLProgramMutants() []mutant {
 			"strictly equal"),
 		m("run for each loan", pool, `pool.emit("acquire", connection)`, "0", differs),
 		m("LASTVAL", variables, "if (sequence)", "if (false)", commits),
+		m("LASTVAL", variables, "if (undrawn && ", "if (false && ", commits),
+		m("the same variables", "core/turns", "held[own.length] ===", "true ||", commits),
 		m("ROWS.. at bank_b", variables, "this.#current.set(foundRows, expected);", "",
 			"would return the result of another statement"),
 		m("ROWS.. at bank_b", variables, "~0 + ", "1 + ", commits),

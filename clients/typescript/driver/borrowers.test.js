@@ -173,7 +173,7 @@ if (atMysql) {
   });
 
   test("LASTVAL at MariaDB is right, or its statement fails", async (t) => {
-    const { run, transaction, runLocal, purchase, addItem, listItems } = await openShop(t, "pg");
+    const [{ run, transaction, runLocal, purchase, addPurchase, addItem, listItems }, audit] = [await openShop(t, "pg"), await openShop(t, "pg")];
     const [own, other] = [`${purchase}_own`, `${purchase}_other`];
     await run(`CREATE SEQUENCE ${own}; CREATE SEQUENCE ${other}`);
     for (const [draw, read] of [[`NEXTVAL(${own})`, `PREVIOUS VALUE FOR ${own}`], [`NEXT VALUE FOR ${own}`, `lastval(bank_a.\`${own}\`)`]]) {
@@ -181,7 +181,11 @@ if (atMysql) {
       await assert.rejects(transaction(() => buy(`DO ${draw}`)), replaced);
       await transaction(() => buy(`DO NEXTVAL(${other})`));
     }
-    assert.deepEqual(await listItems(), ["xx", "xx"]);
+    await run(`ALTER TABLE ${purchase} MODIFY id int DEFAULT NEXTVAL(${own})`);
+    const buyByDefault = (nested) => runLocal(addPurchase("x"), () => runLocal(nested), addItem(`LASTVAL(${own})`, "x"));
+    await assert.rejects(transaction(() => buyByDefault(addPurchase("other"))), replaced);
+    await transaction(() => buyByDefault(audit.addPurchase("other")));
+    assert.deepEqual(await listItems(), ["xx", "xx", "xx"]);
   });
 
   test("a count that a statement of the client has replaced is not returned", async (t) => {
@@ -201,7 +205,7 @@ if (atMysql) {
 
 for (const name of atMysql ? [] : ["pg", "knex", "kysely", "drizzle", "typeorm", "sequelize", "prisma"]) {
   test(`${name}: lastval and currval are right, or their statement fails`, async (t) => {
-    const { transaction, runLocal, purchase, addPurchase, addItem, listItems } = await openShop(t, name);
+    const { run, transaction, runLocal, purchase, addPurchase, addItem, listItems } = await openShop(t, name);
     const audit = await openShop(t, name);
     const currvals = [`currval('${purchase}_id_seq')`, `currval(pg_get_serial_sequence('public.${purchase}', 'id'))`];
     for (const read of ["lastval()", ...currvals]) {
@@ -209,6 +213,7 @@ for (const name of atMysql ? [] : ["pg", "knex", "kysely", "drizzle", "typeorm",
       const buy = (buyer) => runLocal(addPurchase(buyer), meet, addItem(0, "none"), addItem(read, buyer));
       await assert.rejects(transaction(() => Promise.allSettled(buyers.map(buy))), replaced);
     }
+    await assert.rejects(transaction(() => runLocal(addPurchase("n"), () => run(addPurchase("pool")), addItem("lastval()", "n"))), replaced);
     await transaction(async () => {
       for (const buyer of buyers) await runLocal(addPurchase(buyer), addItem("lastval()", buyer));
       // The first table has no sequence, and the second table has another sequence.

@@ -20,13 +20,20 @@ const objects = `
   CREATE TABLE refund (id int DEFAULT nextval('purchase_id_seq')); CREATE VIEW sale AS SELECT note, id FROM purchase;
   CREATE DOMAIN number AS int DEFAULT nextval('invoice_number_seq'); CREATE TABLE receipt (id number);
   CREATE FUNCTION draw() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.id = nextval('invoice_number_seq'); RETURN NEW; END $$;
+  CREATE FUNCTION buy() RETURNS void LANGUAGE sql AS $$ INSERT INTO purchase DEFAULT VALUES $$;
+  CREATE FUNCTION count_purchases() RETURNS bigint LANGUAGE sql AS $$ SELECT count(*) FROM purchase $$;
   CREATE TABLE bill (id int); CREATE TRIGGER draw BEFORE INSERT ON bill FOR EACH ROW EXECUTE FUNCTION draw()`;
 const [purchase, invoice] = ["INSERT INTO purchase DEFAULT VALUES", "SELECT nextval('invoice_number_seq')"];
 const [purchaseId, invoiceId] = ["currval('purchase_id_seq')", "currval('invoice_number_seq')"];
 const lateId = `currval(pg_get_serial_sequence('"Late"', 'Id'))`;
+const computedId = "currval('purchase' || '_id_seq')";
+const [passedId, passedDraw] = [["currval(pg_get_serial_sequence($1, $2))", "purchase", "id"], { text: "SELECT nextval($1::regclass)", values: ["purchase_id_seq"] }];
 
 // Each row has a borrower's statement, the statements of a second borrower, and what the first borrower reads then.
 const right = {
+  "a function that only reads": [purchase, "SELECT count_purchases()", purchaseId],
+  "another sequence than the parameters name": [purchase, invoice, passedId],
+  "another sequence than the computed one": [purchase, invoice, computedId],
   "a sequence that only starts with a table's name": [invoice, "INSERT INTO invoice VALUES (1)", invoiceId],
   "a table in another schema": [purchase, "INSERT INTO archive.purchase DEFAULT VALUES", purchaseId],
   "a table on another search path": [purchase, ["BEGIN", "SET LOCAL search_path = archive", purchase, "COMMIT"], purchaseId],
@@ -36,6 +43,10 @@ const right = {
   "another sequence with the same value": [purchase, "INSERT INTO buyer DEFAULT VALUES", "lastval()"],
 };
 const replaced = {
+  "a function that inserts": [purchase, "SELECT buy()", purchaseId],
+  "two calls of a function": ["SELECT buy()", "SELECT * FROM buy()", "lastval()"],
+  "a use of the sequence that the parameters name": [purchase, passedDraw, passedId],
+  "a use of the computed sequence": [purchase, purchase, computedId],
   "a default with the sequence of another table": [purchase, "INSERT INTO refund DEFAULT VALUES", purchaseId],
   "the keyword DEFAULT": [purchase, "INSERT INTO purchase (id) VALUES (9), (DEFAULT)", purchaseId],
   "an identity in the second place": [`INSERT INTO "Late" VALUES ('a')`, `INSERT INTO "Late" VALUES ('b')`, lateId],
@@ -52,7 +63,7 @@ const replaced = {
 
 /** Runs a row on new objects, and returns the value that it has read. */
 async function runRow(t, row, isOnGavel) {
-  const [own, others, read] = row;
+  const [own, others, [read, ...values]] = [row[0], row[1], [row[2]].flat()];
   const schema = `sequences_${randomUUID().slice(0, 8)}`;
   const rename = (text) => text.replaceAll("archive", `${schema}_archive`);
   const grant = (name) => `GRANT ALL ON SCHEMA ${name} TO app; GRANT ALL ON ALL TABLES IN SCHEMA ${name} TO app; GRANT ALL ON ALL SEQUENCES IN SCHEMA ${name} TO app`;
@@ -64,8 +75,8 @@ async function runRow(t, row, isOnGavel) {
     const [first, second] = [await pool.connect(), await pool.connect()];
     try {
       await first.query(rename(own));
-      for (const text of [others].flat()) await second.query(rename(text));
-      return (await first.query(rename(`SELECT ${read} AS id`))).rows[0].id;
+      for (const text of [others].flat()) await second.query(text.text ? text : rename(text));
+      return (await first.query(rename(`SELECT ${read} AS id`), values)).rows[0].id;
     } finally {
       for (const client of [first, second]) client.release();
     }

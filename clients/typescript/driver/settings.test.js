@@ -199,6 +199,15 @@ test("pg: a restored timeout stays limited", async (t) => {
   }, { isolation: "repeatable read", timeout: 300_000 });
 });
 
+test("pg: a helper's timeout does not apply to the read of the catalog", async (t) => {
+  const { transaction, local } = await open(t, "pg");
+  const locker = await admin.connect();
+  t.after(() => locker.release());
+  // The read of the catalog waits for this lock.
+  const delayRead = () => locker.query("BEGIN; LOCK pg_catalog.pg_policy").then(() => void locker.query("SELECT pg_sleep(3); COMMIT"));
+  await transaction(() => local("SET LOCAL statement_timeout = '2s'", delayRead, "SELECT 1"));
+});
+
 test("pg: deferred triggers get the last settings", async (t) => {
   const [{ transaction, gavel, local, run, takeSeen, deferred, expectSeen }, refuse] = [await open(t, "pg"), "SET LOCAL app.refuse = on"];
   const work = () => local(setTenant("ann"), deferred).then(() => local("SAVEPOINT s", setTenant("bob"), "ROLLBACK TO s")).then(() => run("SELECT 1"));

@@ -36,6 +36,18 @@ async function begin(pool) {
   return client;
 }
 
+/** Runs a function if a connection of the bare driver gets an advisory lock. */
+async function withLock(pool, key, work) {
+  const client = await (pool.getConnection?.() ?? pool.connect());
+  const send = (mysql, postgres) => (atMysql ? client.execute(`SELECT ${mysql} AS done`, [`k${key}`]) : client.query(`SELECT ${postgres} AS done`, [key]));
+  try {
+    const result = await send("GET_LOCK(?, 0)", "pg_try_advisory_lock($1)");
+    if ((result.rows ?? result[0])[0].done) await work(client).finally(() => send("RELEASE_LOCK(?)", "pg_advisory_unlock($1)"));
+  } finally {
+    client.release();
+  }
+}
+
 const thrice = (work) => Promise.all([work(), work(), work()]);
 
 for (const name of Object.keys(closers).filter((key) => !atMysql || key !== "prisma")) {
@@ -102,6 +114,28 @@ test("transactions that one flow has begun are not nested if it uses them side b
   await expect(4);
 });
 
+test("the rest of a function is nested in its advisory lock", async (t) => {
+  const { transaction, db, local, deposit, expect } = await open(t, "pg");
+  await transaction(() => thrice(() => withLock(db, 11, (client) => withLock(db, 12, () => Promise.all([
+    between(client, ["BEGIN", "COMMIT", "ROLLBACK"], deposit), local(deposit)])))));
+  await expect(6);
+});
+
+test("the rest of a function is nested in the transaction of its query runner", async (t) => {
+  const { transaction, db, run, deposit, increment, expect } = await open(t, "typeorm");
+  const work = async (connects) => {
+    const runner = db.createQueryRunner();
+    if (connects) await runner.connect();
+    await runner.startTransaction();
+    await deposit(runner.manager);
+    if (connects) await run(increment);
+    await runner.commitTransaction().finally(() => runner.release());
+  };
+  await transaction(() => thrice(() => work(true)));
+  await transaction(() => Promise.all([work(false), sleep(5).then(() => work(false))]));
+  await expect(8);
+});
+
 test("a failure ends the wait", async (t) => {
   const { transaction, local, deposit, expect } = await open(t, "pg");
   await assert.rejects(transaction(() => thrice(() => local((client) => deposit(client).then(fail)))), RangeError);
@@ -132,6 +166,17 @@ describe("one flow", { concurrency: true }, () => {
     await expect(2);
   });
 
+  test("cannot try an advisory lock of the helper around it", async (t) => {
+    const { transaction, db, run, increment } = await open(t, "pg");
+    await assert.rejects(transaction(() => withLock(db, 13, () => withLock(db, 13, () => run(increment)))), /waits for the helper/);
+  });
+
+  test("cannot skip the locked rows of the helper around it", async (t) => {
+    const { transaction, local, read } = await open(t, "pg");
+    const take = (client) => read(client, "FOR UPDATE SKIP LOCKED");
+    await assert.rejects(transaction(() => local((client) => take(client).then(() => local(take)))), /waits for the helper/);
+  });
+
   test("fails if it waits for its own idle helper", async (t) => {
     const { transaction, db, run, read, increment, expect } = await open(t, "pg");
     const work = () => begin(db).then((client) => read(client, "FOR UPDATE")).then(() => run(increment));
@@ -142,12 +187,17 @@ describe("one flow", { concurrency: true }, () => {
 
 if (!atMysql) {
   test("a function's tables are unknown, so its changes and locks wait for all changes", async (t) => {
-    const { transaction, local, run, read, write, id, increment, expect } = await open(t, "pg");
+    const { transaction, db, local, run, read, write, id, increment, expect } = await open(t, "pg");
     const name = `f_${id.slice(0, 8)}`;
     await run(`CREATE FUNCTION ${name}() RETURNS void LANGUAGE sql AS $$ ${increment} $$`);
     const add = (first) => local(async (client) => write(client, (await client.query(first).then(() => read(client))) + 10));
     await transaction(() => Promise.all([increment, `SELECT ${name}()`, increment].map(add)));
     await transaction(() => Promise.all([`SELECT ${name}()`, increment].map(add)));
+    const addAfterLapse = async (client) => {
+      await client.query(`SELECT ${name}()`).then(() => run(increment));
+      await read(client);
+    };
+    await assert.rejects(transaction(() => begin(db).then(addAfterLapse)), /relies on the locks of "SELECT f_/);
     await expect(55);
   });
 }
@@ -163,6 +213,14 @@ if (atMysql) {
       return seen;
     };
     assert.deepEqual(await transaction(() => Promise.all(["+01:00", "+02:00"].map(readAs))), ["+01:00", "+02:00"]);
+  });
+
+  test("nested work passes only with the same variables", async (t) => {
+    const { transaction, db, local, run, increment, expect } = await open(t, "pg");
+    db.on("acquire", (connection) => connection.query("SET time_zone = '+01:00'"));
+    await transaction(() => thrice(() => local(() => run(increment))));
+    await assert.rejects(transaction(() => local((own) => own.query("SET time_zone = '+02:00'").then(() => run(increment)))), /for its settings/);
+    await expect(3);
   });
 
   test("a locking read without autocommit takes its turn", async (t) => {

@@ -45,7 +45,7 @@ async function scanPostgres(part) {
   trackSavepoints(Object({ record: (command) => commands.push(command) }), ["SAVEPOINT"], `SAVEPOINT ${part} a`);
   assert.deepEqual(commands, [{ tag: "SAVEPOINT", name: "a" }]);
   assert.deepEqual(findAssignments(`SET LOCAL a.b = ${part}; SELECT set_config('a.c', ${part}, true)`, []).map(({ name }) => name), ["a.b", "a.c"]);
-  assert.equal(await new SequenceTracker(assert.fail).record(`INSERT INTO t VALUES (${part})`, [{ holds: 1 }]), undefined);
+  assert.equal(await new SequenceTracker(assert.fail).record(`INSERT INTO t VALUES (${part})`, [], [{ holds: 1 }]), undefined);
 }
 
 if (isMainThread) {

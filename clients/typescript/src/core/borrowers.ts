@@ -25,15 +25,10 @@ export class Loan implements Borrower {
     return runWith({ borrowers: this.borrowers, blocks, helper: this.helper.transaction ?? this.helper }, call);
   }
 
-  /** Runs a callback whose statements only the context identifies. */
-  runCallback<T>(callback: () => T): T {
-    return runWith({ borrowers: this.borrowers, helper: undefined }, callback);
-  }
-
   /** Returns the open inner transaction, or begins one. */
-  beginTransaction(): Helper {
+  beginTransaction(created?: Helper): Helper {
     this.blockId ??= newBlockId();
-    return (this.helper.transaction ??= createHelper("transaction", this.helper.resource, this.helper));
+    return (this.helper.transaction ??= created ?? createHelper("transaction", this.helper.resource, this.helper));
   }
 
   endTransaction(): void {

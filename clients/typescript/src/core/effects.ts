@@ -75,13 +75,19 @@ export class ScannedText {
   }
 
   #has(name: PatternName): boolean {
-    return !this.#find(name).next().done;
+    return this.#code.search(this.#compile(name)) >= 0;
   }
 
-  #find(name: PatternName): IterableIterator<RegExpMatchArray> {
+  /** `matchAll` would copy the pattern, which takes longer than the search in a usual statement. */
+  *#find(name: PatternName): Generator<RegExpExecArray> {
+    const pattern = this.#compile(name);
+    for (let at = 0, match; (pattern.lastIndex = at), (match = pattern.exec(this.#code)); at = match.index + match[0].length) yield match;
+  }
+
+  #compile(name: PatternName): RegExp {
     const pattern = compiled.get(name) ?? new RegExp(this.#patterns[`${name}_PATTERN`], "gi");
     compiled.set(name, pattern);
-    return this.#code.matchAll(pattern);
+    return pattern;
   }
 }
 

@@ -79,6 +79,13 @@ export function continueNested(transaction: Helper, begun: Promise<unknown>): vo
   begun.then(() => (transaction.hasBegun = true), () => undefined);
 }
 
+/** Is `continueNested` for a loan that takes an advisory lock. The work is not nested in that loan's later transactions. */
+export function continueUnderLock(loan: Helper): void {
+  const lock = createHelper("query", loan.resource, loan);
+  loan.endListeners.push(() => endHelper(lock));
+  continueNested(lock, Promise.resolve());
+}
+
 /** Runs the function of an inner transaction of gavel. */
 export async function runAsNestedBlock<T>(work: () => Promise<T>): Promise<T> {
   const block = createHelper("block", "");

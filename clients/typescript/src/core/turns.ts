@@ -2,6 +2,7 @@
 // docs/internals/helpers.md has the rules. A statement is checked when it reaches the front of the session's queue. If it must
 // wait, it leaves the queue together with the later statements of its sender.
 import { AsyncResource } from "node:async_hooks";
+import { inspect } from "node:util";
 
 import type { StepQueue } from "../base/queue.js";
 import type { Helper } from "./context.js";
@@ -15,10 +16,13 @@ const checkInterval = 100;
 const maxQuoteLength = 100;
 const temporaryEffects = ["drops", "empties", "keeps", "fills"];
 const rowEffects = ["locks", "constraints", ...temporaryEffects];
+const triesLock = /\bpg_try_advisory(?:_xact)?_lock\b|\bGET_LOCK\b|\bUPDATE\b[^()]{0,256}?\b(?:SKIP\s+LOCKED|NOWAIT)\b/i;
+const lockOptions = /try_|xact_|\s(?:SKIP\s+LOCKED|NOWAIT)\b/gi;
 
 /** A statement of the program. */
 export interface Work {
   readonly sender: Sender;
+  readonly parameters: unknown;
   /** Runs in the session's queue, at most once. Returns undefined for a statement that needs no turn. */
   scan(): Promise<ScannedText | undefined> | ScannedText | undefined;
   run(text: ScannedText | undefined): Promise<void>;
@@ -31,6 +35,7 @@ interface Request {
   run: () => Promise<void>;
   isScanned?: boolean;
   text?: ScannedText | undefined;
+  key?: string;
   waitsSince?: number;
 }
 
@@ -40,6 +45,8 @@ interface Hold {
   readonly name: string;
   readonly holder: Helper;
   readonly text: string;
+  /** The key of each statement that has taken the turn. See `findKey`. */
+  readonly keys: string[];
   /** The holder has read the claim's table since its change. */
   hasRead?: boolean;
   /** The statement that has stopped waiting for the claim. */
@@ -50,8 +57,8 @@ interface Hold {
 export class Turns {
   readonly #watched = new WeakSet<Helper>();
   #holds: Hold[] = [];
-  // The requests that have left the session's queue, in order of arrival.
-  readonly #waiting: Request[] = [];
+  // The requests of each line that have left the session's queue, in order of arrival.
+  readonly #waiting = new Map<Helper | undefined, Request[]>();
   #timer: NodeJS.Timeout | undefined;
   readonly #onEmpty: (() => void)[] = [];
 
@@ -78,14 +85,14 @@ export class Turns {
   /** Waits for all statements that were added. */
   async drain(): Promise<void> {
     await this.steps.tail;
-    if (this.#waiting.length === 0) return;
+    if (this.#waiting.size === 0) return;
     await new Promise<void>((resolve) => this.#onEmpty.push(resolve));
     await this.steps.tail;
   }
 
   /** Checks the waiting statements again. */
   wake(): void {
-    if (this.#waiting.length > 0) void this.steps.add(() => this.#runWaiting());
+    if (this.#waiting.size > 0) void this.steps.add(() => this.#runWaiting());
   }
 
   #watchEnd(helper: Helper): void {
@@ -100,36 +107,40 @@ export class Turns {
 
   #enqueue(request: Request): void {
     void this.steps.add(async () => {
-      const isFirst = !this.#waiting.some(({ line }) => line === request.line);
-      if (isFirst && (await this.#admit(request))) {
+      const [queue, held] = [this.#waiting.get(request.line) ?? [], this.#holds.length];
+      const isFirst = queue.length === 0;
+      if (isFirst) await this.#scan(request);
+      if (isFirst && this.#admit(request)) {
         await this.#run(request);
-        if (request.work) return;
+        if (this.#holds.length < held) await this.#runWaiting();
       } else {
         countRunning(request.work?.sender.chain, -1);
-        this.#waiting.push(Object.assign(request, { run: AsyncResource.bind(request.run) }));
+        queue.push(Object.assign(request, { run: AsyncResource.bind(request.run) }));
+        if (this.#waiting.set(request.line, queue).size === 1 || this.state.failure) await this.#runWaiting();
       }
-      await this.#runWaiting();
     });
   }
 
   async #runWaiting(): Promise<void> {
-    for (let request; (request = await this.#findAdmitted()); ) {
-      this.#waiting.splice(this.#waiting.indexOf(request), 1);
+    for (let request; (request = await this.#takeAdmitted()); ) {
       countRunning(request.work?.sender.chain, 1);
       await this.#run(request);
     }
     clearTimeout(this.#timer);
-    if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.wake(), checkInterval);
+    if (this.#waiting.size > 0) this.#timer = setTimeout(() => this.wake(), checkInterval);
     else for (const resolve of this.#onEmpty.splice(0)) resolve();
   }
 
-  async #findAdmitted(): Promise<Request | undefined> {
-    const blocked = new Set<Helper | undefined>();
-    for (const request of this.#waiting) {
-      if (!blocked.has(request.line) && (await this.#admit(request))) return request;
-      blocked.add(request.line);
+  async #takeAdmitted(): Promise<Request | undefined> {
+    for (const queue of this.#waiting.values()) {
+      const [request] = queue;
+      // Thousands of statements can wait, and an await for each of them is slow.
+      if (request && !request.isScanned) await this.#scan(request);
+      if (!request || !this.#admit(request)) continue;
+      if (queue.length === 1) this.#waiting.delete(request.line);
+      return queue.shift();
     }
-    return this.state.failure && this.#waiting[0];
+    return undefined;
   }
 
   async #run({ work, run }: Request): Promise<void> {
@@ -142,23 +153,41 @@ export class Turns {
     for (const helper of work?.sender.chain ?? []) helper.activeAt = performance.now();
   }
 
-  /** Reports whether a request can run now, and takes its turns in that case. */
-  async #admit(request: Request): Promise<boolean> {
-    const { work } = request;
-    if (!work || this.state.failure) return true;
+  async #scan(request: Request): Promise<void> {
+    request.isScanned = true;
     try {
-      if (!request.isScanned) request.text = await work.scan();
+      if (!this.state.failure) request.text = await request.work?.scan();
     } catch (error) {
       this.state.failAt(this.resource, error);
     }
-    request.isScanned = true;
-    const { text } = request;
-    if (!text) return true;
-    const blocking = this.#holds.filter((hold) => isBlocking(hold, work.sender, text));
+  }
+
+  /** Reports whether a scanned request can run now, and takes its turns in that case. */
+  #admit(request: Request): boolean {
+    const { work, text } = request;
+    if (!work || !text || this.state.failure) return true;
+    const key = (request.key ??= findKey(text, work.parameters));
+    const blocking = this.#holds.filter((hold) => this.#isBlocking(hold, work.sender, text, key));
     if (blocking.length > 0 && !this.#endWait(blocking, text, (request.waitsSince ??= performance.now()))) return false;
-    this.#takeTurns(work.sender, text);
+    this.#takeTurns(work.sender, text, key);
     this.#checkClaims(work.sender, text);
     return true;
+  }
+
+  #isBlocking({ turn, name, holder, keys, lapsedFor }: Hold, { loan, line, chain, transactions }: Sender, text: ScannedText, key: string): boolean {
+    if (holder === (loan ?? line) || transactions.includes(holder)) return false;
+    if (turn === "session") return !chain.includes(holder) || !this.#repeatsSettings(keys, loan, text, key);
+    // Nested work would get a lock that its own session could not get.
+    if (chain.includes(holder)) return key !== "" && (holder.kind === "loan" || triesLock.test(text.text)) && keys.includes(key);
+    if (turn === "rows") return text.has("changes", ...rowEffects);
+    if (turn === "advisory locks") return text.has("advises");
+    return lapsedFor === undefined && text.has("changes", "cursor", "locks") && (name === "" || text.hidesTables || text.hasWord(name));
+  }
+
+  /** Reports whether a loan configures the session as a holder has done. That is usual with a pool's listener. */
+  #repeatsSettings(held: string[], loan: Helper | undefined, text: ScannedText, key: string): boolean {
+    const own = this.#holds.find(({ turn, holder }) => turn === "session" && holder === loan)?.keys ?? [];
+    return own.every((sent, i) => sent === held[i]) && held[own.length] === (text.has("configures") ? key : undefined);
   }
 
   /** Reports whether a wait is over because its holders have been idle for too long. */
@@ -178,11 +207,12 @@ export class Turns {
     return true;
   }
 
-  #takeTurns({ loan, transaction, transactions }: Sender, text: ScannedText): void {
+  #takeTurns({ loan, transaction, transactions }: Sender, text: ScannedText, key: string): void {
     const take = (turn: Hold["turn"], holders: readonly Helper[], name = "") => {
       for (const holder of holders) {
-        const isHeld = this.#holds.some((hold) => hold.holder === holder && hold.turn === turn && hold.name === name);
-        if (!isHeld) this.#holds.push({ turn, name, holder, text: text.text });
+        let held = this.#holds.find((hold) => hold.holder === holder && hold.turn === turn && hold.name === name);
+        if (!held) this.#holds.push((held = { turn, name, holder, text: text.text, keys: [] }));
+        if (key && turn !== "claim") held.keys.push(key);
       }
     };
     const loans = loan ? [loan] : [];
@@ -198,8 +228,10 @@ export class Turns {
   /** A holder that reads a changed row relies on that row's lock, which a lapsed claim no longer replaces. */
   #checkClaims({ transactions }: Sender, text: ScannedText): void {
     for (const hold of this.#holds) {
-      if (hold.turn !== "claim" || !transactions.includes(hold.holder) || !text.hasWord(hold.name)) continue;
-      hold.hasRead ||= !text.writtenTables.has(hold.name) || text.hasWord("returning");
+      if (hold.turn !== "claim" || !transactions.includes(hold.holder)) continue;
+      if (hold.name ? !text.hasWord(hold.name) : !text.hasWord("from") && !text.has("changes")) continue;
+      const isQuery = hold.name ? !text.writtenTables.has(hold.name) : text.writtenTables.size === 0 && text.hasWord("from");
+      hold.hasRead ||= isQuery || text.hasWord("returning");
       if (!hold.hasRead || hold.lapsedFor === undefined) continue;
       this.state.failWithAdvice(
         `${quote(text.text)} at ${this.resource} relies on the locks of ${quote(hold.text)}, but another helper has sent ` +
@@ -209,12 +241,9 @@ export class Turns {
   }
 }
 
-function isBlocking({ turn, name, holder, lapsedFor }: Hold, { loan, line, chain }: Sender, text: ScannedText): boolean {
-  if (turn === "session") return holder !== (loan ?? line);
-  if (chain.includes(holder)) return false;
-  if (turn === "rows") return text.has("changes", ...rowEffects);
-  if (turn === "advisory locks") return text.has("advises");
-  return lapsedFor === undefined && text.has("changes", "cursor", "locks") && (name === "" || text.hidesTables || text.hasWord(name));
+/** Statements with the same key take the same locks, or assign the same settings. Other statements have the key "". */
+function findKey(text: ScannedText, parameters: unknown): string {
+  return text.has("locks", "advises", "configures") ? text.text.replace(lockOptions, "") + inspect(parameters) : "";
 }
 
 function countRunning(chain: readonly Helper[] | undefined, change: number): void {

@@ -4,7 +4,7 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { Loan } from "../core/borrowers.js";
 import { currentContext, runBlock, runWith } from "../core/context.js";
-import type { Helper, Route } from "../core/context.js";
+import type { Context, Route } from "../core/context.js";
 import { runAsQuery, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -65,7 +65,7 @@ interface Call {
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
 const unlimited = { maxWait: 2 ** 31 - 1, timeout: 2 ** 31 - 1 };
 // Each inner transaction has its own copy of Prisma's record, so a request shows which client or batch has sent it.
-const innerTransactions = shareState("prisma.innerTransactions", new WeakMap<object, Helper | undefined>());
+const senders = shareState("prisma.senders", new WeakMap<object, Pick<Context, "helper" | "borrowers">>());
 
 export function isPrisma(source: object): source is Prisma {
   return typeof (source as Partial<Prisma>).$executeRawUnsafe === "function";
@@ -96,7 +96,8 @@ function routeRequests(root: Prisma): void {
   patchMethod(root, "_createItxClient", (create, [transaction], client) => {
     if (client.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
     // A savepoint has a new record.
-    if (!client.$connect && !innerTransactions.has(transaction)) innerTransactions.set(transaction, currentContext().helper);
+    const { helper, borrowers } = currentContext();
+    if (!client.$connect && !senders.has(transaction)) senders.set(transaction, helper ? { helper, borrowers } : {});
     return create();
   });
   // Below this method, Prisma batches the requests of different contexts.
@@ -104,15 +105,15 @@ function routeRequests(root: Prisma): void {
     const [route, { transaction }] = [findRoute(root), request];
     if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
     if (!route || transaction) {
-      const helper = transaction && innerTransactions.get(transaction);
-      return await (helper === currentContext().helper ? send() : runWith({ helper }, () => send()));
+      const sender = transaction && senders.get(transaction);
+      return await (sender?.helper === currentContext().helper ? send() : runWith({ helper: undefined, ...sender }, () => send()));
     }
     let isAnnounced = false;
     const loan = runAsQuery(() => new Loan(route.resource), () => isAnnounced);
     const routed = { ...request, transaction: await findTransaction(route) };
     const release = announceLoan(root._engineConfig, route, loan);
     isAnnounced = true;
-    return await runWith({ helper: loan.helper }, () => send(routed)).finally(release);
+    return await loan.run(() => send(routed)).finally(release);
   });
   // A batch runs in the context of another request, but savepoints and settings need each statement's own context.
   patchMethod(root._requestHandler.dataloader.options, "batchBy", (batchBy, [request]) => {
@@ -127,8 +128,9 @@ function routeTransactions(root: Prisma): void {
     const route = client.$connect ? findRoute(root) : undefined;
     const callback = markLocal([root], call.callback);
     if (!client.$connect) {
-      const helper = innerTransactions.get(await client._createPrismaPromise((transaction) => transaction));
-      return await runWith({ helper }, () => proceed({ ...call, callback: (tx: Prisma) => runWith({ helper: undefined }, () => callback(tx)) }));
+      const [{ borrowers }, sender] = [currentContext(), senders.get(await client._createPrismaPromise((transaction) => transaction))];
+      const nested = (tx: Prisma) => runWith({ helper: undefined, borrowers }, () => callback(tx));
+      return await runWith({ helper: undefined, ...sender }, () => proceed({ ...call, callback: nested }));
     }
     if (!route) return await proceed({ ...call, callback });
     return await runInner(root, route, call, (transaction) => callback(client._createItxClient(transaction, "gavel", { stack: ["gavel"] })));
@@ -154,9 +156,9 @@ async function runInner(root: Prisma, route: Route, { options }: Call, work: (tr
   return await runBlock(await route.begin(options?.isolationLevel), async () => {
     const [transaction, loan] = [{ ...(await findTransaction(route)) }, new Loan(route.resource)];
     const release = announceLoan(root._engineConfig, route, loan);
-    innerTransactions.set(transaction, loan.beginTransaction());
+    senders.set(transaction, { helper: loan.beginTransaction(), borrowers: loan.borrowers });
     try {
-      return await loan.runCallback(() => runNested(loan.helper, async () => await work(transaction)));
+      return await runNested(loan.helper, async () => await work(transaction));
     } finally {
       loan.endTransaction();
       release();

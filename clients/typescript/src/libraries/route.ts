@@ -3,7 +3,7 @@ import { shareState } from "../base/shared.js";
 import type { Loan } from "../core/borrowers.js";
 import { currentContext, runCallback } from "../core/context.js";
 import type { Block, Route, Router } from "../core/context.js";
-import { continueNested, runInOpened } from "../core/helpers.js";
+import { continueNested, continueUnderLock, runInOpened } from "../core/helpers.js";
 
 /** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
 export const fixtures = shareState("fixtures", new Set<Router>());
@@ -80,6 +80,7 @@ const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
 export const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
 const modeStatement = /^\s*SET\s+TRANSACTION\b[\w\s,]*(?:;\s*)?$/i;
 const sessionLevelStatement = /^\s*SET\s+SESSION\s+TRANSACTION\s+ISOLATION\b/i;
+const sessionLock = /\b(?:pg_(?:try_)?advisory_lock(?:_shared)?|GET_LOCK)\s*\(/i;
 const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
 /** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
@@ -109,6 +110,7 @@ export class BlockInterceptor {
       if (!transaction.hasBegun) continueNested(transaction, this.#open);
       return this.#open;
     }
+    if (!this.#open && sessionLock.test(text) && this.loan.helper.kind === "loan") continueUnderLock(this.loan.helper);
     const [begun, end] = [this.#open, endStatement.exec(text)];
     if (!begun || !end) return undefined;
     // Libraries send ROLLBACK after a failed COMMIT or BEGIN, whose error they have already received.

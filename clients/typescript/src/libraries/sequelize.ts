@@ -6,7 +6,7 @@ import { shareState } from "../base/shared.js";
 import { markHandled, onSettled } from "../base/time.js";
 import { Loan } from "../core/borrowers.js";
 import { runBlock, runDetached, runWith } from "../core/context.js";
-import type { Helper, Route } from "../core/context.js";
+import type { Route } from "../core/context.js";
 import { createHelper, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
 import type { Routing } from "../core/policy.js";
@@ -78,8 +78,8 @@ interface SequelizeTransaction {
 
 // The transactions of `findOrCreate` calls with `transaction: null`.
 const detachedTransactions = new WeakSet();
-// The inner transaction of each view of a connection. A savepoint's transaction has the view of its parent.
-const innerTransactions = shareState("sequelize.innerTransactions", new WeakMap<object, Helper>());
+// The loan of each view of a connection. A savepoint's transaction has the view of its parent.
+const loans = shareState("sequelize.loans", new WeakMap<object, Loan>());
 const acquireHook = "afterPoolAcquire";
 const warnOfNull = createWarnOnce();
 
@@ -108,9 +108,9 @@ export function routeSequelize(sequelize: Sequelize): Routing {
         const route = !isExplicit && findRoute(sequelize);
         if (!route) return await query(sql, options);
         const transaction = (await route.joinAsBlock()) as SequelizeTransaction;
-        const inner = implicit?.connection && innerTransactions.get(implicit.connection);
+        const inner = implicit?.connection && loans.get(implicit.connection);
         const sendJoined = () => query(sql, { ...options, transaction });
-        if (inner?.resource === route.resource) return await runWith({ helper: inner }, sendJoined);
+        if (inner?.helper.resource === route.resource) return await inner.run(sendJoined);
         if (!sequelize.hasHook(acquireHook)) return await runWith({ helper: createHelper("query", route.resource) }, sendJoined);
         const loan = new Loan(route.resource);
         return await onSettled(acquireLoan(sequelize, route, loan, options).then(() => loan.run(sendJoined)), () => loan.end());
@@ -160,7 +160,8 @@ async function joinTransaction(sequelize: Sequelize, route: Route, options?: Opt
     await block.rollBack(error);
     throw error;
   });
-  innerTransactions.set(inner.connection, loan.beginTransaction());
+  loans.set(inner.connection, loan);
+  loan.beginTransaction();
   inner.commit = () => onSettled(block.commit(), () => loan.end());
   inner.rollback = () => onSettled(block.rollBack(), () => loan.end());
   if (!run) return inner;
@@ -168,8 +169,7 @@ async function joinTransaction(sequelize: Sequelize, route: Route, options?: Opt
   if (Sequelize._cls) patchMethod(Sequelize._cls, "get", hideLeftTransaction);
   const runInner = () => Sequelize._clsRun(() => {
     Sequelize._cls?.set("transaction", inner);
-    // With `useCLS`, the queries of the callback do not name their transaction.
-    return runNested(loan.helper, () => (Sequelize._cls ? loan.runCallback(() => run(inner)) : run(inner)));
+    return runNested(loan.helper, () => run(inner));
   });
   return await onSettled(runBlock(block, runInner), () => loan.end());
 }

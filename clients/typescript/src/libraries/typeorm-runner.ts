@@ -5,7 +5,7 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { Loan } from "../core/borrowers.js";
 import type { Block, Route } from "../core/context.js";
-import { runNested } from "../core/helpers.js";
+import { continueNested, createHelper, endHelper, runNested } from "../core/helpers.js";
 import type { Outcome } from "../core/lease.js";
 import type { Connector } from "./connector.js";
 import { bindCalls } from "./route.js";
@@ -176,15 +176,19 @@ class BorrowedRunner {
   async begin(isolation: string | undefined): Promise<void> {
     if (this.#transaction) throw new TypeError("the query runner is already starting a transaction");
     const transaction: Transaction = (this.#transaction = { isSave: this.#isSaving });
+    const helper = createHelper("transaction", this.origin.route.resource, this.#loan.helper);
+    // Without an earlier `connect`, this call may be the first step of a concurrent task, and share its context with other tasks.
+    if (this.#connection && !transaction.isSave) continueNested(helper, Promise.resolve());
     try {
       await this.connect();
       await this.#broadcaster.broadcast("BeforeTransactionStart");
       if (!transaction.isSave) transaction.block = await this.origin.route.begin(isolation);
     } catch (error) {
       this.#transaction = undefined;
+      endHelper(helper);
       throw error;
     }
-    this.#loan.beginTransaction();
+    this.#loan.beginTransaction(helper);
     this.runner.transactionDepth = 1;
     this.#deferEvents(transaction);
     await this.#broadcaster.broadcast("AfterTransactionStart");

@@ -173,6 +173,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     const sender = findSender(this.resource, textOf(command) ?? "");
     this.#turns.add({
       sender,
+      parameters: command.parameters,
       scan: () => (this.#turns.concerns(sender) ? new ScannedText(textOf(command) ?? "", this.#dialect) : undefined),
       run: () => onSettled(this.#executeCommand(command, borrowers), release),
     });

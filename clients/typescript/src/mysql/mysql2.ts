@@ -28,6 +28,8 @@ export type Callback = (error: DriverError | null, ...results: unknown[]) => voi
 export interface Command extends EventEmitter {
   readonly sql?: string;
   readonly statement?: { readonly query: string };
+  /** The values of a prepared statement. The text of any other command includes its values. */
+  readonly parameters?: unknown;
   /** The text of a command that only prepares. */
   readonly query?: string;
   /** Without it, the command emits its rows and its error. */

@@ -30,6 +30,9 @@ const outOfRange = 1690;
 const assignsAll = /^\s*(?:CALL|EXECUTE|BEGIN|LOAD)\b/i;
 const assignsWithEquals = /^\s*(?:SET|GET)\b/i;
 const identifier = String.raw`(?:\x60[^\x60]{1,64}\x60|[\w$\u0080-\uffff]{1,64})`;
+// A default, trigger or procedure can draw from a sequence. The group is the table or procedure.
+const hiddenDraw = new RegExp(
+  String.raw`^\s*(?:INSERT|REPLACE|CALL)\s+(?:(?:\w+_PRIORITY|IGNORE|INTO)\s+){0,3}(?:${identifier}\.)?(${identifier})`, "i");
 const event = new RegExp([
   String.raw`(?<!@)@(?<quote>['"\x60]?)(?<variable>[\w$.\u0080-\uffff]{1,64})\k<quote>\s*(?<operator>:?=)?`,
   String.raw`\b(?<count>${rowCount}|${foundRows})\s*\(`,
@@ -96,6 +99,8 @@ export class SessionVariables {
     const unassigned = [...reads].find((name) => name.startsWith("@") && !this.#current.has(name));
     // The procedure of another borrower may have assigned the variable.
     if (unassigned && isReplaced(hiddenVariables)) return unassigned;
+    const undrawn = [...reads].find((name) => name.startsWith("LASTVAL(") && !this.#current.has(name));
+    if (undrawn && [...this.#current.keys()].some((name) => name.startsWith("DRAW ") && isReplaced(name))) return undrawn;
     const replaced = [...reads].find(isReplaced);
     return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;
   }
@@ -200,6 +205,8 @@ function scanStatement(statement: string, reads: Set<string>, writes: Set<string
   record(warnings, !readsWarnings.test(statement));
   const [, executes, prepared] = preparedName.exec(statement) ?? [];
   if (prepared) record(`EXECUTE ${prepared.toLowerCase()}`, !executes);
+  const [, target] = hiddenDraw.exec(statement) ?? [];
+  if (target) writes.add(`DRAW ${target.replaceAll("`", "")}`);
   for (const { groups = {} } of matchOutsideQuotes(statement, event, findToken)) {
     const { variable, operator = "", count, draws, sequence, into, setsId } = groups;
     isTarget ||= into !== undefined;

@@ -599,7 +599,7 @@ export class Branch implements Delegate, Owner {
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
   async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
     const statement = textOf(query, this.guard?.client) ?? "";
-    if (this.#state.policy.joinsByContext && !this.#state.failure && this.#session.status !== "E") await this.#checkSequences(statement);
+    if (this.#state.policy.joinsByContext && !this.#state.failure && this.#session.status !== "E") await this.#checkSequences(statement, query);
     const refusal = this.#state.refuseIfFailed(statement);
     if (refusal) {
       this.guard?.refuse(query, refusal);
@@ -626,9 +626,9 @@ export class Branch implements Delegate, Owner {
     await this.#checkReport(query, report).catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 
-  async #checkSequences(statement: string): Promise<void> {
+  async #checkSequences(statement: string, query: Query): Promise<void> {
     try {
-      const replaced = await this.#sequences.record(statement, listBorrowers(), this.#settings.findCurrent("search_path"));
+      const replaced = await this.#sequences.record(statement, parametersOf(query), listBorrowers(), this.#settings.findCurrent("search_path"));
       if (replaced) this.#state.failByReplacedValue(this.resource, `${replaced}()`);
     } catch (error) {
       this.#state.failAt(this.resource, error);

@@ -65,7 +65,7 @@ export class Helpers {
       const watched = scanned?.has("sets") ? this.#catalog.listWatched(statement, parameters) : undefined;
       await execute(this.settings.describeUsage(statement, parameters, owners, watched));
     };
-    this.turns.add({ sender, scan, run });
+    this.turns.add({ sender, parameters, scan, run });
   }
 
   async #scan(statement: string, parameters: readonly unknown[], isHelper: boolean): Promise<ScannedText> {

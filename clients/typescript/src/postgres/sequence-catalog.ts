@@ -3,7 +3,7 @@ import { sqlstate } from "../base/errors.js";
 import type { Report } from "./session.js";
 import { fillText } from "./statements.js";
 
-/** A table, view or sequence, as a statement has named it. */
+/** A table, view, sequence or function, as a statement has named it. */
 export interface Relation {
   /** It is "" if the statement relies on the search path. */
   readonly schema: string;
@@ -23,13 +23,17 @@ export interface Source {
 const catalog = (name: string) => `'pg_catalog.${name}'::pg_catalog.regclass`;
 const joinDependencies = (kind: string, oid: string, referenced = "pg_class") =>
   `JOIN pg_catalog.pg_depend d ON d.classid = ${catalog(kind)} AND d.objid = ${oid} AND d.refclassid = ${catalog(referenced)}`;
-// Takes a schema and a name. The targets are that relation, and the relations of its view or its rules. The sources are a target
-// itself, and the sequences that its columns own or use. A function's body has no dependencies, so its text is searched.
+const usedInBody = `(?:(?:INSERT|MERGE)[[:space:]]+INTO[[:space:]]+|nextval[[:space:](]+'')(?:[[:alnum:]_"]+[.])?"?([[:alnum:]_]+)`;
+// Takes a schema and a name. The targets are that relation, the relations that a function of that name uses, and the relations of
+// their views or rules. The sources are a target itself, and the sequences that its columns own or use. A function's body has no
+// dependencies, so its text is searched.
 const listSources = `
   WITH RECURSIVE target (oid, is_named) AS (
     SELECT c.oid, true FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relname = $2::pg_catalog.name AND CASE $1::text WHEN '' THEN pg_catalog.pg_table_is_visible(c.oid)
       WHEN 'pg_temp' THEN n.oid = pg_catalog.pg_my_temp_schema() ELSE n.nspname = $1::pg_catalog.name END
+    UNION SELECT c.oid, false FROM pg_catalog.pg_proc p, pg_catalog.regexp_matches(p.prosrc, '${usedInBody}', 'gi') AS m, pg_catalog.pg_class c
+    WHERE p.proname = $2::pg_catalog.name AND c.relname IN (m[1]::pg_catalog.name, pg_catalog.lower(m[1])::pg_catalog.name)
     UNION SELECT d.refobjid, false FROM target t JOIN pg_catalog.pg_rewrite r ON r.ev_class = t.oid
       ${joinDependencies("pg_rewrite", "r.oid")} AND d.refobjid <> t.oid
   ), routine (oid) AS (

@@ -16,15 +16,17 @@ const query = String.raw`(?:VALUES|SELECT|WITH|TABLE)\b`;
 const event = new RegExp([
   String.raw`\b(?:INSERT|MERGE)\s+INTO\s+(?<table>${qualified})(?:\s+AS\s+${identifier})?` +
     String.raw`(?:\s*\((?!\s*${query})(?<columns>[^()]{1,4096})\)|\s+(?<positional>${query}))?`,
-  String.raw`\b(?<call>nextval|currval)\s*\(\s*(?:(?:pg_catalog\.)?pg_get_serial_sequence\s*\(\s*)?'(?<argument>${qualified})` +
-    String.raw`(?:'\s*,\s*'(?<column>[^']{1,63}))?`,
+  String.raw`\b(?<call>nextval|currval)\s*\(\s*(?:(?:pg_catalog\.)?pg_get_serial_sequence\s*\(\s*)?` +
+    String.raw`(?:(?:'(?<argument>${qualified})'|\$(?<argumentAt>\d+))(?=(?:::\w+)*\s*[,)])` +
+    String.raw`(?:(?:::\w+)*\s*,\s*(?:'(?<column>[^']{1,63})|\$(?<columnAt>\d+)))?)?`,
+  String.raw`\b(?:SELECT|CALL|FROM)\s+(?!(?:pg_catalog\.)?(?:next|curr|last)val\b)(?<routine>${qualified})\(`,
   String.raw`\b(?<lastval>lastval)\s*\(`,
   String.raw`\b(?<defaults>DEFAULT|OVERRIDING\s+USER)\b`,
   String.raw`\bRETURNING\b|;`,
 ].join("|"), "gi");
 const identifiers = new RegExp(identifier, "g");
 
-/** An INSERT, or a call of nextval or currval. Its JSON is the name of a `Value`. */
+/** An INSERT, or a call of a function such as nextval. Its JSON is the name of a `Value`. */
 interface Use {
   readonly relation: string;
   readonly path?: string | undefined;
@@ -45,9 +47,10 @@ export class SequenceTracker {
   constructor(private readonly run: TryStatements, private readonly findOuterPath?: () => string | undefined) {}
 
   /** Records a text before it is sent. Returns the name of a function that would return another borrower's value. */
-  async record(text: string, borrowers: readonly Borrower[], path?: string): Promise<string | undefined> {
+  async record(text: string, parameters: readonly unknown[], borrowers: readonly Borrower[], path?: string): Promise<string | undefined> {
     const record = (use: Use) => this.#values.record(JSON.stringify(use), borrowers);
-    // An INSERT evaluates its values before its defaults, so it counts only at RETURNING or at its end.
+    const findParameter = (at: string | undefined) => [parameters[Number(at) - 1]].find((value) => typeof value === "string");
+    // An INSERT evaluates its values before its defaults, so it counts only at RETURNING or at its end. So does a function.
     let inserts: Use[] = [];
     // With the keyword DEFAULT, a listed column may take its default.
     let hasDefaults = false;
@@ -57,8 +60,10 @@ export class SequenceTracker {
     };
     let isLastChecked = false;
     for (const { groups = {} } of matchOutsideQuotes(text, event, findToken)) {
-      const { table, columns, positional, call, argument = "", column, lastval, defaults } = groups;
+      const { table, columns, positional, call, routine, lastval, defaults } = groups;
+      const [argument, column] = [groups.argument ?? findParameter(groups.argumentAt) ?? "", groups.column ?? findParameter(groups.columnAt)];
       if (table) inserts.push({ relation: table, path, columns, isPositional: positional !== undefined });
+      else if (routine) inserts.push({ relation: routine, path });
       else if (defaults) hasDefaults = true;
       else if (call?.toLowerCase() === "nextval") record({ relation: argument, path, column });
       else if (call && (await this.#isCurrentReplaced({ relation: argument, path, column }, borrowers))) return "currval";
@@ -72,9 +77,13 @@ export class SequenceTracker {
 
   async #isCurrentReplaced(read: Use, borrowers: readonly Borrower[]): Promise<boolean> {
     if (!this.#hasOtherUsers(borrowers)) return false;
-    const wanted = await this.#listSequences(read);
-    const { later } = await this.#findLaterUses(borrowers, (oid) => wanted.includes(oid));
-    return later.length > 0;
+    // A computed argument can name any sequence.
+    for (const use of read.relation ? [read] : this.#values.listLatest().map(({ name }) => JSON.parse(name) as Use)) {
+      for (const wanted of await this.#listSequences(use)) {
+        if ((await this.#findLaterUses(borrowers, (oid) => oid === wanted)).later.length > 0) return true;
+      }
+    }
+    return false;
   }
 
   /** A later INSERT may have used none of its sequences, so the server's values decide. */
