@@ -43,8 +43,9 @@ type Text struct {
 	IsRead bool
 
 	effects []Effect
-	// words has the position after the last occurrence of each name and keyword in Code.
-	words map[string]int
+	// words has the names and keywords in Code. excerpt has the code around the searches' keywords.
+	words   map[string]bool
+	excerpt string
 	// calls has the words before a parenthesis. tables has the tables that the text writes.
 	calls, tables []string
 }
@@ -52,7 +53,7 @@ type Text struct {
 func compileSearch(pattern string) *regexp.Regexp { return regexp.MustCompile(`(?i)` + pattern) }
 
 // search is a pattern, with the words of which each match has one. Go's regular expressions are
-// slow, so only the code up to the last of those words, and a little more, is searched.
+// slow, so only the code around such words is searched.
 type search struct {
 	pattern  *regexp.Regexp
 	keywords []string
@@ -61,7 +62,13 @@ type search struct {
 // searchMargin is longer than the rest of any match, except for a temporary table's definition.
 const searchMargin = 1024
 
+// searchKeywords has the keywords of all searches. It is complete after initialization.
+var searchKeywords = map[string]bool{}
+
 func newSearch(pattern, keywords string) search {
+	for keyword := range strings.FieldsSeq(keywords) {
+		searchKeywords[keyword] = true
+	}
 	return search{compileSearch(pattern), strings.Fields(keywords)}
 }
 
@@ -83,27 +90,27 @@ var (
 )
 
 // readOnlyCalls has keywords that precede a parenthesis, and common functions that write nothing.
-var readOnlyCalls = strings.Fields(`abs all and any array array_agg as avg between bool_and bool_or
-	by case cast char coalesce concat concat_ws convert count current_schemas current_setting
-	date_trunc decimal distinct else except exists extract filter from generate_series greatest
-	group_concat having if ifnull in intersect join json_agg json_build_object jsonb_agg
-	jsonb_build_object lateral least length like limit lower materialized max min not now nullif
-	numeric on or over pg_sleep round row row_number select set_config sleep string_agg substring
-	sum then to_char to_json to_jsonb trim union unnest upper using values varchar when where`)
+var readOnlyCalls = strings.Fields(`abs age all and any array array_agg array_length as avg
+	between bool_and bool_or by cardinality case cast ceil char char_length coalesce concat
+	concat_ws convert count current_schemas current_setting date date_add date_format date_part
+	date_sub date_trunc decimal dense_rank distinct else except exists extract filter floor from
+	gen_random_uuid generate_series greatest group_concat having if ifnull ilike in intersect join
+	json_agg json_build_object json_extract jsonb_agg jsonb_build_object lag lateral lead least
+	left length like limit lower materialized max min not now nullif numeric on or over pg_sleep
+	plainto_tsquery position random rank replace right round row row_number select set_config
+	sleep split_part string_agg substr substring sum then timestamp to_char to_date to_json
+	to_jsonb to_timestamp to_tsquery to_tsvector trim union unnest upper using values varchar
+	version websearch_to_tsquery when where`)
 
 func (t *Text) findAll(s search) [][]string {
-	end := 0
-	for _, keyword := range s.keywords {
-		end = max(end, t.words[keyword])
-	}
-	if end == 0 {
+	if !slices.ContainsFunc(s.keywords, t.Mentions) {
 		return nil
 	}
-	return s.pattern.FindAllStringSubmatch(t.Code[:min(end+searchMargin, len(t.Code))], -1)
+	return s.pattern.FindAllStringSubmatch(t.excerpt, -1)
 }
 
 // Mentions reports whether the code has a word, which must be in lower case.
-func (t *Text) Mentions(word string) bool { return t.words[word] > 0 }
+func (t *Text) Mentions(word string) bool { return t.words[word] }
 
 // Writes reports whether the text names the table as the target of a write.
 func (t *Text) Writes(table string) bool { return slices.Contains(t.tables, table) }
@@ -130,8 +137,10 @@ func scanText(text string, d Dialect) *Text {
 }
 
 func newText(code string) *Text {
-	t := &Text{Code: code, words: map[string]int{}}
+	t := &Text{Code: code, words: map[string]bool{}}
 	isCalled := map[string]bool{}
+	var excerpt strings.Builder
+	copied := 0
 	for at := 0; at < len(code); {
 		n := measureName(code[at:])
 		if n == 0 || isDigit(code[at]) || code[at] == '$' {
@@ -139,13 +148,23 @@ func newText(code string) *Text {
 			continue
 		}
 		word := toKey(code[at : at+n])
+		if searchKeywords[word] {
+			if start := at - searchMargin; start > copied {
+				excerpt.WriteString(" _") // The rest of a word must not match.
+				copied = start
+			}
+			end := min(at+searchMargin, len(code))
+			excerpt.WriteString(code[copied:end])
+			copied = end
+		}
 		at += n
-		t.words[word] = at
+		t.words[word] = true
 		if strings.HasPrefix(strings.TrimLeft(code[at:], " \t\r\n"), "(") && !isCalled[word] {
 			isCalled[word] = true
 			t.calls = append(t.calls, word)
 		}
 	}
+	t.excerpt = excerpt.String()
 	return t
 }
 

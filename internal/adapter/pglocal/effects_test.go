@@ -54,6 +54,19 @@ func TestOnlyPlainQueriesAreReads(t *testing.T) {
 	}
 }
 
+func TestLongTextsAreSearchedAroundKeywords(t *testing.T) {
+	t.Parallel()
+	filler := strings.Repeat("(1, todo), ", 10_000)
+	text := scanText("INSERT INTO a VALUES "+filler+"(1) ON CONFLICT (id) DO UPDATE SET n = 1; "+
+		"CREATE TEMP TABLE b ("+filler+") ON COMMIT DROP", PostgreSQL)
+	if want := []Effect{{Changes, "a"}, {Drops, "b"}}; !slices.Equal(text.effects, want) {
+		t.Errorf("effects %v, want %v", text.effects, want)
+	}
+	if len(text.excerpt) > len(filler)/10 {
+		t.Errorf("%d bytes were searched", len(text.excerpt))
+	}
+}
+
 func TestUnfinishedTextsAreScanned(t *testing.T) {
 	t.Parallel()
 	const text = "UPDATE a SET b = E'\\'', \"c\" = $x$ $1 $x$ /*M!1 `d` */ -- e\n# f"
