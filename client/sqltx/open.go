@@ -34,7 +34,7 @@ import (
 //	open rows                  block other statements, as with a DB. If the function returns nil,
 //	                           their statement runs to its end before the commit
 //	goroutines                 take turns where their locks would wait. Once a helper has run, a
-//	                           statement also waits for the open rows of another goroutine
+//	                           statement also waits for open rows, until they are idle for 5 s
 //
 // If the context has no transaction, a call returns client.ErrNoTransaction, or autocommits if db
 // has the option [AllowAutocommit]. This includes methods that take no context, such as Exec. Their
@@ -196,11 +196,11 @@ func (c *conn) QueryContext(
 	if err != nil {
 		return nil, err
 	}
-	r, err := target.QueryContext(ctx, query, toQueryArgs(args)...)
-	if err != nil {
-		return nil, translateError(target, err)
+	r := &rows{target: target}
+	if err := r.open(ctx, query, toQueryArgs(args)); err != nil {
+		return nil, r.translate(err)
 	}
-	return newRows(r, target)
+	return r, nil
 }
 
 // toQueryArgs converts driver arguments back to the form that the application passed.

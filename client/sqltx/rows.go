@@ -2,6 +2,7 @@ package sqltx
 
 import (
 	"cmp"
+	"context"
 	"database/sql"
 	"database/sql/driver"
 	"io"
@@ -38,16 +39,25 @@ var (
 	_ driver.RowsColumnTypeScanType         = (*rows)(nil)
 )
 
-func newRows(inner *sql.Rows, target runner) (driver.Rows, error) {
-	r := &rows{Rows: inner, target: target}
-	if err := r.loadColumns(); err != nil {
-		_ = inner.Close()
-		return nil, r.translate(err)
+// open runs the query, and reads the columns before another goroutine can use the connection. An
+// empty result frees the connection at once, and pgx keeps only the columns of its last query.
+func (r *rows) open(ctx context.Context, query string, args []any) (err error) {
+	load := func(inner *sql.Rows) error {
+		r.Rows = inner
+		return r.loadColumns()
 	}
-	if b, ok := target.(sender); ok {
-		b.lastRows.Store(r)
+	s, isBranch := r.target.(sender)
+	if isBranch {
+		_, err = s.query(ctx, query, args, load)
+	} else if r.Rows, err = r.target.QueryContext(ctx, query, args...); err == nil {
+		err = r.loadColumns()
 	}
-	return r, nil
+	if err != nil && r.Rows != nil {
+		_ = r.Rows.Close()
+	} else if err == nil && isBranch {
+		s.lastRows.Store(r)
+	}
+	return err
 }
 
 func (r *rows) translate(err error) error { return translateError(r.target, err) }

@@ -31,12 +31,19 @@ func (s sender) ExecContext(
 }
 
 // QueryContext runs a statement with rows.
-func (s sender) QueryContext(
-	ctx context.Context, query string, args ...any,
+func (s sender) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+	return s.query(ctx, query, args, func(*sql.Rows) error { return nil })
+}
+
+// query calls inspect with the new rows, while it holds the connection.
+func (s sender) query(
+	ctx context.Context, query string, args []any, inspect func(*sql.Rows) error,
 ) (rows *sql.Rows, err error) {
 	err = s.run(ctx, query, args, true, func() (err error) {
-		rows, err = s.session.QueryContext(s.rowsContext(ctx), query, args...)
-		return err
+		if rows, err = s.session.QueryContext(s.rowsContext(ctx), query, args...); err != nil {
+			return err
+		}
+		return inspect(rows)
 	})
 	if err != nil {
 		return nil, err
