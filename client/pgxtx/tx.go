@@ -204,7 +204,7 @@ func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	for i, q := range b.QueuedQueries {
 		texts[i], args[i] = q.SQL, q.Arguments
 	}
-	st := &helpers.Statement{Texts: texts, Args: args, HasRows: true}
+	st := &helpers.Statement{Texts: texts, Args: args, HasRows: true, HasCallbacks: true}
 	if err := t.acquire(ctx, st); err != nil {
 		return pgx.FailedBatchResults(b, err)
 	}
@@ -232,7 +232,7 @@ func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 func (t *tx) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, src pgx.CopyFromSource,
 ) (n int64, err error) {
-	st := &helpers.Statement{Texts: []string{"COPY " + table.Sanitize()}, HasRows: true}
+	st := &helpers.Statement{Texts: []string{"COPY " + table.Sanitize()}, HasCallbacks: true}
 	if err = t.acquire(ctx, st); err != nil {
 		return 0, err
 	}

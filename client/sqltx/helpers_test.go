@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -176,6 +177,19 @@ var helperScripts = map[string]struct{ script, refusal string }{
 		a: INSERT INTO seat VALUES (DEFAULT)
 		conn: RESET app.x
 		a: rollback`},
+	"job of an open Tx": {refusal: "with the same statement", script: `
+		a: SELECT id FROM acct LIMIT 1 FOR UPDATE SKIP LOCKED => alice
+		b: SELECT id FROM acct LIMIT 1 FOR UPDATE SKIP LOCKED
+		b: commit
+		a: commit`},
+	"lock of an open Conn": {refusal: "with the same statement", script: `
+		conn1: SELECT pg_try_advisory_lock(1) => true
+		conn2: SELECT pg_try_advisory_lock(1) => false`},
+	"other and released locks": {script: `
+		conn1: SELECT pg_try_advisory_lock(2) => true
+		conn2: SELECT pg_try_advisory_lock(3) => true
+		conn1: SELECT pg_advisory_unlock(2) => true
+		conn2: SELECT pg_try_advisory_lock(2) => true`},
 	"value of another write": {refusal: "another helper's write", script: `
 		a: INSERT INTO seat VALUES (DEFAULT)
 		db: INSERT INTO seat VALUES (DEFAULT)
@@ -210,6 +224,51 @@ func TestObjectsEndWithTheirTx(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestReadingTxLeavesNoSavepoints, each of which would keep a lock in the server's shared memory.
+func TestReadingTxLeavesNoSavepoints(t *testing.T) {
+	o := openedPostgres(t)
+	o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+		long := o.begin(ctx)
+		for range 10 {
+			o.run(ctx, long, o.get)
+			short := o.begin(ctx)
+			o.plus(ctx, o, 1)
+			o.ok(short.Rollback())
+		}
+		return errors.Join(runLine(ctx, o, `SELECT count(*) FROM pg_locks
+			WHERE locktype = 'transactionid' AND pid = pg_backend_pid() => 2`), long.Commit())
+	}))
+	o.want(110)
+}
+
+// TestEmptyResultsKeepTheirColumns while other goroutines use the connection.
+func TestEmptyResultsKeepTheirColumns(t *testing.T) {
+	o := openedPostgres(t)
+	query := func(ctx context.Context, name string) error {
+		rows, err := o.QueryContext(ctx, "SELECT 1 AS "+name+" WHERE false")
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		if columns, _ := rows.Columns(); !slices.Equal(columns, []string{name}) {
+			return fmt.Errorf("the query of %s has the columns %q", name, columns)
+		}
+		return rows.Err()
+	}
+	o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+		var all sync.WaitGroup
+		for _, name := range []string{"a", "b", "c", "d"} {
+			all.Go(func() {
+				for range 50 {
+					o.ok(query(ctx, name))
+				}
+			})
+		}
+		all.Wait()
+		return nil
+	}))
 }
 
 // TestConsequentErrorPreventsCommit: without gavel, the second statement would have succeeded.

@@ -75,6 +75,14 @@ var helperMutants = []mutant{{
 		{"S4", "TestChangesOfFunctionsTakeTurns", `got "102"`},
 	},
 }, {
+	name:  "GO_REPEATS_LOCK_ATTEMPT",
+	fault: "gives a job or a lock to two open helpers of one goroutine",
+	edits: []edit{{"client/internal/turns/turns.go", `case h.Kind == Attempt &&`,
+		`case h.Kind == Attempt && !mutant.On() &&`}},
+	tests: []test{
+		{"S4", "TestObjectsEndWithTheirTx/job of an open Tx", "with the same statement"},
+	},
+}, {
 	name:  "GO_UNDOES_OTHER_WORK",
 	fault: "commits after a Tx's rollback has undone the work of others",
 	edits: []edit{{"client/internal/helpers/savepoints.go", `case worker == t:`,

@@ -55,8 +55,10 @@ type Session struct {
 	gate chan struct{}
 	// isShared is true after the first statement of a helper or of a nested InTx.
 	isShared atomic.Bool
-	// reader is the goroutine that has opened the last rows, if it is known.
-	reader atomic.Pointer[string]
+	// caller is the goroutine of the last statement, if that statement has callbacks.
+	caller atomic.Pointer[string]
+	// hasIdleRows is true if a statement has waited in vain for the end of the last rows.
+	hasIdleRows atomic.Bool
 	// refusal is the first refusal. Later ones are often its consequences.
 	refusal atomic.Pointer[error]
 
@@ -89,6 +91,7 @@ func (s *Session) Enter(ctx context.Context, st *Statement) error {
 	if st.blocks = turns.ListBlocks(ctx); st.blocks != nil || st.Sender.Loan != nil {
 		s.isShared.Store(true)
 	}
+	defer st.request.LeaveQueue()
 	for {
 		if err := s.acquireConn(ctx, st); err != nil {
 			return err
@@ -149,7 +152,8 @@ func (s *Session) acquireConn(ctx context.Context, st *Statement) error {
 	}
 	err := b.Enter(s.config.Controls, st.listSent()...)
 	if err == nil {
-		s.reader.Store(nil)
+		s.caller.Store(nil)
+		s.hasIdleRows.Store(false)
 	}
 	return err
 }
@@ -161,14 +165,12 @@ func (s *Session) giveUp(ctx context.Context, st *Statement) error {
 	return err
 }
 
-// anyGoroutine is the reader of rows for which a statement has already waited in vain.
-var anyGoroutine = new(string)
-
 // Rows of database/sql do not report their end, so a statement polls at growing intervals.
 const firstPoll, longestPoll = 50 * time.Microsecond, 10 * time.Millisecond
 
 // awaitConn waits while the connection is busy for another goroutine. It returns false if ctx ends.
-// If waiting is futile, it returns true, and the branch then refuses the statement.
+// If waiting is futile, it returns true, and the branch then refuses the statement. A goroutine
+// also waits for its own rows, because identifying the goroutine would double the cost of a query.
 func (s *Session) awaitConn(ctx context.Context, st *Statement) bool {
 	var idleSince time.Time
 	for poll := firstPoll; ; poll = min(2*poll, longestPoll) {
@@ -181,14 +183,14 @@ func (s *Session) awaitConn(ctx context.Context, st *Statement) bool {
 		if released == nil && (!mayHaveRows || !s.config.HasOpenRows()) {
 			return true
 		}
-		if r := s.reader.Load(); r != nil && (r == anyGoroutine && !isRunning ||
-			*r == st.request.Goroutine() && (!isRunning || s.config.HasOpenRows == nil)) {
+		if caller := s.caller.Load(); caller != nil && *caller == st.request.Goroutine() ||
+			s.hasIdleRows.Load() && !isRunning {
 			return true
 		}
 		if isRunning || idleSince.IsZero() {
 			idleSince = time.Now()
 		} else if time.Since(idleSince) > turns.IdleLimit {
-			s.reader.Store(anyGoroutine)
+			s.hasIdleRows.Store(true)
 			return true
 		}
 		select {

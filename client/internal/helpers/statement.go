@@ -53,8 +53,9 @@ type Statement struct {
 	Texts  []string
 	// Args has the arguments of each text, or is nil.
 	Args [][]any
-	// HasRows is true if the application runs while the statement has the connection.
-	HasRows bool
+	// HasRows is true if the application reads a result. HasCallbacks is true if the driver calls
+	// the application while the statement runs.
+	HasRows, HasCallbacks bool
 	// IsCommand is true if Texts only describe a savepoint command. IsPrepare is true if the server
 	// only parses them.
 	IsCommand, IsPrepare bool
@@ -88,8 +89,11 @@ func (st *Statement) has(kinds ...pglocal.Kind) bool {
 	return pglocal.HasKind(st.effects, kinds...)
 }
 
-func (st *Statement) mentions(word string) bool {
-	return slices.ContainsFunc(st.parts, func(p part) bool { return p.Mentions(word) })
+// mentions reports whether a text has one of the words.
+func (st *Statement) mentions(words ...string) bool {
+	return slices.ContainsFunc(st.parts, func(p part) bool {
+		return slices.ContainsFunc(words, p.Mentions)
+	})
 }
 
 // mayWrite reports whether the statement may change more than settings and savepoints.
@@ -128,6 +132,11 @@ func (s *Session) scan(st *Statement, texts []string) {
 func (s *Session) admit(ctx context.Context, st *Statement) (*turns.Wait, error) {
 	state := s.noteState()
 	s.last, st.request.Chain = st, st.listChain()
+	if t := st.Sender.Tx; len(st.blocks) > 0 {
+		st.request.Block = st.blocks[0]
+	} else if t != nil && len(t.blocks) > 0 {
+		st.request.Block = t.blocks[0]
+	}
 	texts := st.Texts
 	if s.config.Postgres != nil {
 		texts = s.config.Postgres.ResolveNames(texts...)
@@ -148,8 +157,8 @@ func (s *Session) admit(ctx context.Context, st *Statement) (*turns.Wait, error)
 		return wait, nil
 	}
 	s.takeTurns(st)
-	if st.HasRows {
-		s.reader.Store(new(st.request.Goroutine()))
+	if st.HasCallbacks {
+		s.caller.Store(new(st.request.Goroutine()))
 	}
 	if s.failure != nil && s.config.Postgres != nil {
 		s.failure.hasVictim = s.failure.hasVictim || !st.isRollback && st.Sender != s.failure.sender

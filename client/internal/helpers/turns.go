@@ -2,6 +2,7 @@ package helpers
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
@@ -35,6 +36,8 @@ func (s *Session) needs(st *Statement, turn turns.Turn) bool {
 		return !st.isTxCommand
 	case turns.Recovery:
 		return s.failure != nil
+	case turns.Attempt:
+		return turn.Name == st.identifyAttempt()
 	case turns.Claim:
 	}
 	if turn.Name == anyTable {
@@ -51,6 +54,32 @@ const anyTable = ""
 func (p part) hidesTable() bool {
 	return slices.Contains(p.effects, pglocal.Effect{Kind: pglocal.Changes, Name: anyTable}) ||
 		pglocal.HasKind(p.effects, pglocal.Locks) && !p.Mentions("for") && !p.Mentions("lock")
+}
+
+// identifyAttempt returns the name of the statement's turn of the kind Attempt, or "". A statement
+// that changes the rows which it locks usually finds other rows the next time.
+func (st *Statement) identifyAttempt() string {
+	switch {
+	case st.has(pglocal.Locks) && !st.has(pglocal.Changes) && st.mentions("locked", "nowait"):
+		return st.request.Code
+	case st.has(pglocal.Advises) &&
+		st.mentions("pg_try_advisory_lock", "pg_try_advisory_xact_lock", "get_lock"):
+		return fmt.Sprint(st.Texts, st.Args)
+	}
+	return ""
+}
+
+// noteAttempt gives the statement's Attempt to its innermost helper, until the lock is released.
+func (s *Session) noteAttempt(st *Statement) {
+	if st.Sender.Loan == nil {
+		return
+	}
+	holder := st.request.Chain[0]
+	if name := st.identifyAttempt(); name != "" {
+		s.turns.Take(&st.request, holder, turns.Turn{Kind: turns.Attempt, Name: name})
+	} else if st.mentions("pg_advisory_unlock", "pg_advisory_unlock_all", "release_lock") {
+		s.turns.Free(holder, turns.Attempt)
+	}
 }
 
 func (s *Session) takeTurns(st *Statement) {
@@ -86,6 +115,7 @@ func (s *Session) takeTurns(st *Statement) {
 			s.turns.Take(&st.request, holder, turn)
 		}
 	}
+	s.noteAttempt(st)
 }
 
 func (s *Session) checkClaims(st *Statement) error {

@@ -125,6 +125,12 @@ func (t *Tx) renewSavepoint(ctx context.Context) error {
 	if i >= 0 && (!s.hasOtherWork(i, t) || slices.ContainsFunc(s.savepoints[i+1:], isNeeded)) {
 		return nil
 	}
+	// PostgreSQL keeps a lock for each open savepoint with a write, and has room for some thousands.
+	if i >= 0 && i == len(s.savepoints)-1 {
+		if err := t.release(ctx); err != nil {
+			return err
+		}
+	}
 	t.savepoint.isOrphan = true
 	return t.setSavepoint(ctx)
 }
@@ -147,7 +153,12 @@ func (t *Tx) Commit(ctx context.Context) error {
 			isCleanupError = true
 			return err
 		}
-		return t.release(ctx)
+		if err := t.release(ctx); err != nil {
+			return err
+		}
+		t.isCommitted = true
+		t.end()
+		return nil
 	})
 	if isCleanupError {
 		if rollbackErr := t.Rollback(ctx); rollbackErr != nil {
@@ -173,6 +184,7 @@ func (t *Tx) cleanUp(ctx context.Context) error {
 	})
 }
 
+// release ends the savepoint of the Tx, unless another Tx has a later savepoint.
 func (t *Tx) release(ctx context.Context) error {
 	s := t.session
 	i := slices.Index(s.savepoints, t.savepoint)
@@ -188,8 +200,6 @@ func (t *Tx) release(ctx context.Context) error {
 		}
 		s.dropSavepoints(i, false)
 	}
-	t.isCommitted = true
-	t.end()
 	return nil
 }
 
@@ -205,6 +215,10 @@ func (t *Tx) Rollback(ctx context.Context) error {
 		case i < 0:
 		case t.hasWork || s.failure != nil || !s.hasOtherWork(i, t) && !s.hasOtherOwner(i, t):
 			if err := t.undo(ctx, i); err != nil {
+				return err
+			}
+		case i == len(s.savepoints)-1:
+			if err := t.release(ctx); err != nil {
 				return err
 			}
 		}

@@ -27,7 +27,8 @@ const (
 // Turn is something that one helper at a time may use.
 type Turn struct {
 	Kind Kind
-	// Name is the table or cursor of a Claim. It is empty if the table is unknown.
+	// Name is the table or cursor of a Claim, or empty if the table is unknown. For an Attempt, Name
+	// identifies the statement.
 	Name string
 }
 
@@ -46,18 +47,34 @@ const (
 	// Claim stands for the rows that a change has locked. It lapses, because most changes of one
 	// table concern different rows.
 	Claim
+	// Attempt stands for a lock request that does not wait, such as SKIP LOCKED. Nested work cannot
+	// repeat the request, because the session would get the same lock again.
+	Attempt
 )
 
 // Request is a statement that may need turns. It belongs to one goroutine.
 type Request struct {
 	// Chain has the helpers to which the statement belongs.
 	Chain []*Holder
+	// Block is the innermost nested block of Chain, or nil.
+	Block *Holder
 	// Code names the statement in errors.
 	Code string
 
 	// passed has the holders outside Chain in which the statement is nested.
 	passed    []*Holder
 	goroutine string
+	// queue is the queue whose head the request is, and queuedAt the time of its arrival there.
+	queue    chan struct{}
+	queuedAt time.Time
+}
+
+// LeaveQueue must be called after the last [Wait.Await] of the request.
+func (r *Request) LeaveQueue() {
+	if r.queue != nil {
+		<-r.queue
+		r.queue = nil
+	}
 }
 
 // Goroutine identifies the goroutine of the statement, which must be the first caller.
@@ -94,7 +111,29 @@ type hold struct {
 func (h *hold) hasMoved(r *Request) bool { return h.hasYielded && h.goroutine != r.Goroutine() }
 
 // Table has the turns of one branch. It belongs to the goroutine that holds the connection.
-type Table struct{ holds []*hold }
+type Table struct {
+	holds []*hold
+	// queues has a value in a channel while its queue has a head. Only the head asks for the turn
+	// again, because the end of each holder would otherwise wake all requests.
+	queues map[queueKey]chan struct{}
+}
+
+// queueKey groups the requests that pass the same holders, so a head never delays nested work.
+type queueKey struct {
+	turn  Turn
+	block *Holder
+}
+
+func (t *Table) newWait(r *Request, h *hold) *Wait {
+	key := queueKey{h.Turn, r.Block}
+	if t.queues == nil {
+		t.queues = map[queueKey]chan struct{}{}
+	}
+	if t.queues[key] == nil {
+		t.queues[key] = make(chan struct{}, 1)
+	}
+	return &Wait{h, r, t.queues[key]}
+}
 
 // Find returns a wait for a turn that the request needs and another helper holds, or nil.
 func (t *Table) Find(r *Request, needs func(Turn) bool) (*Wait, error) {
@@ -112,11 +151,14 @@ func (t *Table) Find(r *Request, needs func(Turn) bool) (*Wait, error) {
 		case h.hasLapsed.Load():
 		case h.goroutine != r.Goroutine():
 			if needs(h.Turn) {
-				return &Wait{h, r.Code}, nil
+				return t.newWait(r, h), nil
 			}
 		case h.Kind == Session && needs(h.Turn):
 			return nil, fmt.Errorf("%.80q would run with the session state of the helper that "+
 				"has sent %.80q; end that helper first", r.Code, h.code)
+		case h.Kind == Attempt && needs(h.Turn):
+			return nil, fmt.Errorf("%.80q would get the locks that another open helper has taken "+
+				"with the same statement; end that helper first", r.Code)
 		default:
 			r.passed = append(r.passed, h.holder)
 			yielded = append(yielded, h)
@@ -139,6 +181,13 @@ func (t *Table) Take(r *Request, holder *Holder, turn Turn) {
 		&hold{Turn: turn, holder: holder, code: r.Code, goroutine: r.Goroutine()})
 }
 
+// Free takes the turns of one kind from a holder.
+func (t *Table) Free(holder *Holder, kind Kind) {
+	t.holds = slices.DeleteFunc(t.holds, func(h *hold) bool {
+		return h.holder == holder && h.Kind == kind
+	})
+}
+
 // CheckClaims returns an error if the request relies on a claim that has lapsed. use reports
 // whether the statement has a name, and whether it reads the rows of that name.
 func (t *Table) CheckClaims(r *Request, use func(name string) (hasName, reads bool)) error {
@@ -159,28 +208,45 @@ func (t *Table) CheckClaims(r *Request, use func(name string) (hasName, reads bo
 
 // Wait is a statement's wait for a turn.
 type Wait struct {
-	hold *hold
-	code string
+	hold    *hold
+	request *Request
+	queue   chan struct{}
+}
+
+func (w *Wait) explainCancellation(ctx context.Context) error {
+	return fmt.Errorf("%.80q was waiting for the helper that has sent %.80q: %w", w.request.Code,
+		w.hold.code, ctx.Err())
 }
 
 // Await returns nil when the statement can ask again. The caller must not hold the connection.
 func (w *Wait) Await(ctx context.Context) error {
-	h, limit := w.hold, IdleLimit
+	h, r, limit := w.hold, w.request, IdleLimit
 	if h.Kind == Claim {
 		limit = claimLimit
 	}
-	start, timer := time.Now(), time.NewTimer(limit)
+	if r.queue != w.queue {
+		r.LeaveQueue()
+		r.queuedAt = time.Now()
+		select {
+		case w.queue <- struct{}{}:
+			r.queue = w.queue
+		case <-ctx.Done():
+			return w.explainCancellation(ctx)
+		}
+	}
+	timer := time.NewTimer(limit - time.Since(r.queuedAt))
 	defer timer.Stop()
 	for {
 		select {
 		case <-h.holder.ended:
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("%.80q was waiting for the helper that has sent %.80q: %w", w.code,
-				h.code, ctx.Err())
+			return w.explainCancellation(ctx)
 		case <-timer.C:
 		}
-		switch idle := h.holder.measureIdleTime(start); {
+		switch idle := h.holder.measureIdleTime(r.queuedAt); {
+		case h.holder.HasEnded():
+			return nil
 		case idle < limit:
 			timer.Reset(limit - idle)
 		case h.Kind == Claim:
@@ -189,7 +255,7 @@ func (w *Wait) Await(ctx context.Context) error {
 		default:
 			return fmt.Errorf("%.80q was waiting for the helper that has sent %.80q, and that "+
 				"helper has been idle for %v; run the statement on the helper's Tx, or after it",
-				w.code, h.code, limit)
+				r.Code, h.code, limit)
 		}
 	}
 }

@@ -45,6 +45,32 @@ func TestWaitFailsOnlyIfTheHolderIsIdle(t *testing.T) {
 	})
 }
 
+func TestEndOfAHolderWakesOneRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table, holder := &Table{}, NewHolder()
+		table.Take(newRequest("a", holder), holder, Turn{Kind: Rows})
+		woken := make(chan *Request, 3)
+		requests := []*Request{newRequest("b"), newRequest("c"), newRequest("d")}
+		for _, r := range requests {
+			wait := findWait(t, table, r)
+			go func() {
+				if err := wait.Await(t.Context()); err != nil {
+					t.Error(err)
+				}
+				woken <- r
+			}()
+			synctest.Wait()
+		}
+		holder.End()
+		for _, r := range requests {
+			if synctest.Wait(); len(woken) != 1 || <-woken != r {
+				t.Errorf("%s is not the only one to continue", r.Code)
+			}
+			r.LeaveQueue()
+		}
+	})
+}
+
 func TestNestedWorkPasses(t *testing.T) {
 	table := &Table{}
 	ctx, outer := Nest(t.Context())
