@@ -33,7 +33,7 @@ linters:
         linters: [depguard, godoclint, sloglint]
       - path-except: _test\.go$
         linters: [forbidigo]
-      - path: ^integration/libraries/
+      - path: ^integration/libraries/|^internal/adapter/pglocal/branch_sql\.go$
         linters: [lll]
       # A single word, such as a URL, cannot be wrapped.
       - source: ^\s*(//)?\s*\S+$

@@ -120,7 +120,7 @@ func TestWaitForAnIdleHelperFailsTheTransaction(t *testing.T) {
 		other.Wait()
 		return tx.Commit()
 	})
-	if wantAborted(t, err); !strings.Contains(err.Error(), "FOR UPDATE") {
+	if !strings.Contains(wantAborted(t, err).Error(), "FOR UPDATE") {
 		t.Errorf("the error does not name the holder: %v", err)
 	}
 	o.want(100)
@@ -280,7 +280,7 @@ func TestConsequentErrorPreventsCommit(t *testing.T) {
 		_, _ = o.ExecContext(ctx, o.add, 1)
 		return tx.Rollback()
 	})
-	if wantAborted(t, err); !strings.Contains(err.Error(), "failed only because") {
+	if !strings.Contains(wantAborted(t, err).Error(), "failed only because") {
 		t.Error(err)
 	}
 }

@@ -125,7 +125,7 @@ func (t *Tx) renewSavepoint(ctx context.Context) error {
 	if i >= 0 && (!s.hasOtherWork(i, t) || slices.ContainsFunc(s.savepoints[i+1:], isNeeded)) {
 		return nil
 	}
-	// PostgreSQL keeps a lock for each open savepoint with a write, and has room for some thousands.
+	// PostgreSQL keeps a lock for each open savepoint with a write, in limited shared memory.
 	if i >= 0 && i == len(s.savepoints)-1 {
 		if err := t.release(ctx); err != nil {
 			return err

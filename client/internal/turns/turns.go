@@ -27,8 +27,8 @@ const (
 // Turn is something that one helper at a time may use.
 type Turn struct {
 	Kind Kind
-	// Name is the table or cursor of a Claim, or empty if the table is unknown. For an Attempt, Name
-	// identifies the statement.
+	// Name is the table or cursor of a Claim, or empty if the table is unknown. For an Attempt,
+	// Name identifies the statement.
 	Name string
 }
 
