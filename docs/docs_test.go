@@ -24,7 +24,7 @@ var (
 func TestLinksHaveTargets(t *testing.T) {
 	count := 0
 	for _, page := range glob(t, "*.md", "docs/*.md", "docs/*/*.md", "clients/*/README.md",
-		"examples/README.md", "txlog/*.md", "deploy/prometheus/*.rules.yaml") {
+		"clients/*.md", "examples/README.md", "txlog/*.md", "deploy/prometheus/*.rules.yaml") {
 		for _, target := range listLinks(t, page) {
 			count++
 			file, anchor, _ := strings.Cut(target, "#")

@@ -29,7 +29,7 @@ func nodeSettingsMutants() []mutant {
 		m("a failed setting", settings, "local?.set(name, value);", ";", differs),
 		m("before a lock", branch, "this.#restart?.push(...statements);", "", lacksTable),
 		m("restored timeout", settings, "timeoutSetting.test(name)", "false", "the timeout is 0"),
-		m("read of the catalog", "postgres/catalog", " liftTimeout,", "", "statement timeout"),
+		m("read of the catalog", "postgres/catalog", " text.LIFT_TIMEOUT,", "", "statement timeout"),
 		m("deferred triggers", branch, "await this.#settings.enterTriggers();", "", differs),
 		m("deferred triggers", branch, "{ helper: this.#settings.triggers }", "{}",
 			"Missing expected"),

@@ -7,7 +7,7 @@
 //
 // Package turns orders the helpers, and package pglocal keeps their settings and temporary tables
 // apart. This package decides what a statement needs of both, and makes each [Tx] a savepoint.
-// docs/internals/helpers.md has the algorithms.
+// clients/DESIGN.md has the algorithms.
 package helpers
 
 import (

@@ -1,5 +1,5 @@
 // Package turns makes the helpers of a branch wait for each other, as their locks would without
-// gavel. A session never waits for its own locks. "Turns" in docs/internals/helpers.md has the
+// gavel. A session never waits for its own locks. "Turns" in clients/DESIGN.md has the
 // rules.
 //
 // Work that is nested in a holder must pass, because the holder waits for it. A context shows a

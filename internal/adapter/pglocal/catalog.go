@@ -136,8 +136,7 @@ func (c *Catalog) Refresh(ctx context.Context, conn *pgconn.PgConn) error {
 		known = &storedCode{}
 	}
 	code := &storedCode{effects: map[string][]Effect{}}
-	// A helper's timeout is meant for its own statements.
-	rows, err := queryGuarded(ctx, conn, prepareCatalogRead, formatWrite("statement_timeout", "0"),
+	rows, err := queryGuarded(ctx, conn, prepareCatalogRead, liftTimeout,
 		bindLiteral(readCatalog, known.version))
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == sqlStateForbidden {
 		code.effects[anyText] = []Effect{{Kind: Sets}}

@@ -19,7 +19,7 @@ type Effect struct {
 // Kind is the kind of an effect, as the catalog query spells it.
 type Kind string
 
-// "Effects" in docs/internals/helpers.md lists the causes of each kind.
+// "Effects" in clients/DESIGN.md lists the causes of each kind.
 const (
 	Locks       Kind = "locks"
 	Advises     Kind = "advises"

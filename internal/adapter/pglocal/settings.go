@@ -3,7 +3,7 @@
 // A helper would have a separate transaction or connection without gavel, but shares the session of
 // its branch. The server would keep its SET LOCAL and its temporary tables until the end of the
 // branch. So this package finds the effects of the texts, gives each statement the settings of its
-// own helper, and cleans up after an inner transaction. docs/internals/helpers.md has the
+// own helper, and cleans up after an inner transaction. clients/DESIGN.md has the
 // algorithms.
 //
 // A branch of the Go SDK sets its idle timeout with BEGIN. The values that this package restores

@@ -1,4 +1,4 @@
-"""What a text does that matters to other helpers. docs/internals/helpers.md lists the effects."""
+"""What a text does that matters to other helpers. clients/DESIGN.md lists the effects."""
 
 from __future__ import annotations
 

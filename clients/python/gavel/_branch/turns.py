@@ -1,6 +1,6 @@
 """Makes concurrent helpers wait for each other. The database cannot, because a session never waits for its own locks.
 
-docs/internals/helpers.md has the rules. A statement never waits for a helper that its own task or thread has begun, or
+clients/DESIGN.md has the rules. A statement never waits for a helper that its own task or thread has begun, or
 that its context shows around it.
 """
 

@@ -696,6 +696,11 @@ PREPARE_CATALOG_READ = (
     "SET LOCAL jit = off"
 )
 
+#: Precedes READ_CATALOG too. A helper's timeout is meant for its own statements.
+LIFT_TIMEOUT = (
+    "SET LOCAL statement_timeout = 0"
+)
+
 #: Takes the last version. Returns key, effect and argument; only the version if it is the same.
 READ_CATALOG = (
     "WITH RECURSIVE temporary AS (SELECT DISTINCT pg_catalog.lower(relname) AS key FROM "

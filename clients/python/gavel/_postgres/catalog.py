@@ -50,7 +50,7 @@ class Catalog:
 
     async def refresh(self, driver: PostgresDriver) -> None:
         """It takes the snapshot. No other statement may run on the connection meanwhile."""
-        first, known = [sql.BEGIN_READ, sql.PREPARE_CATALOG_READ], self._version
+        first, known = [sql.BEGIN_READ, sql.PREPARE_CATALOG_READ, sql.LIFT_TIMEOUT], self._version
         try:
             self._store(await fetch_rows(driver, first, fill(sql.READ_CATALOG, known), 3), known)
         except Exception as error:

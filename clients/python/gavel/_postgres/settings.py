@@ -1,7 +1,7 @@
 """Ends a local setting with its own transaction, although that transaction shares the session with others.
 
 Before each statement, the session gets the values that the statement's transaction expects. "Settings" in
-docs/internals/helpers.md has the algorithm. A connection may be busy after a text, so the values that a text has left
+clients/DESIGN.md has the algorithm. A connection may be busy after a text, so the values that a text has left
 are read before the next statement. No statement of this module takes the snapshot before the program would.
 """
 

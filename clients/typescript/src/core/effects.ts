@@ -1,4 +1,4 @@
-// Finds what a text does to the state that helpers share. "Effects" in docs/internals/helpers.md lists the effects.
+// Finds what a text does to the state that helpers share. "Effects" in clients/DESIGN.md lists the effects.
 import type { Tokenizer } from "../base/scanner.js";
 
 export interface Effect {

@@ -1,5 +1,5 @@
 // A helper is code that would have its own connection or transaction without gavel. This file tracks which helper sends a
-// statement, and which helpers are around that helper. docs/internals/helpers.md has the algorithms that use these facts.
+// statement, and which helpers are around that helper. clients/DESIGN.md has the algorithms that use these facts.
 import { continueWith, currentContext, runWith } from "./context.js";
 import type { Helper } from "./context.js";
 

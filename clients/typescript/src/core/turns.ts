@@ -1,5 +1,5 @@
 // A session never waits for its own locks, so the helpers that share a session take turns instead. "Turns" in
-// docs/internals/helpers.md has the rules. A statement is checked when it reaches the front of the session's queue. If it must
+// clients/DESIGN.md has the rules. A statement is checked when it reaches the front of the session's queue. If it must
 // wait, it leaves the queue together with the later statements of its sender.
 import { AsyncResource } from "node:async_hooks";
 import { inspect } from "node:util";

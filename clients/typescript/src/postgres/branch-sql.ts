@@ -573,6 +573,10 @@ export const QUOTED_NAME_PATTERN =
 export const PREPARE_CATALOG_READ =
   "SET LOCAL jit = off";
 
+/** Precedes READ_CATALOG too. A helper's timeout is meant for its own statements. */
+export const LIFT_TIMEOUT =
+  "SET LOCAL statement_timeout = 0";
+
 /** Takes the last version. Returns key, effect and argument; only the version if it is the same. */
 export const READ_CATALOG =
   "WITH RECURSIVE temporary AS (SELECT DISTINCT pg_catalog.lower(relname) AS key FROM " +

@@ -7,8 +7,6 @@ import { fillText } from "./statements.js";
 
 // The catalog is read at most once in this many milliseconds.
 const refreshInterval = 1000;
-// A helper's timeout is meant for its own statements. The transaction's timeout still applies.
-const liftTimeout = "SET LOCAL statement_timeout = 0";
 const insufficientPrivilege = "42501";
 // A program can compute any number of names.
 const maxReadNames = 1000;
@@ -43,7 +41,7 @@ export class Catalog {
     // Other branches use the previous result meanwhile, if there is one.
     if (this.#version) this.#readAt = performance.now();
     const [known, undo] = [this.#version, [text.UNDO_READ, text.END_READ]];
-    const { rows, error } = await run(text.BEGIN_READ, text.PREPARE_CATALOG_READ, liftTimeout, fillText(text.READ_CATALOG, known), ...undo);
+    const { rows, error } = await run(text.BEGIN_READ, text.PREPARE_CATALOG_READ, text.LIFT_TIMEOUT, fillText(text.READ_CATALOG, known), ...undo);
     if (error) {
       const failure = sqlstate(error) === insufficientPrivilege ? (await run(...undo)).error : error;
       if (failure) throw failure;

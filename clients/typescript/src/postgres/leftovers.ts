@@ -1,5 +1,5 @@
 // A COMMIT closes cursors, resets the modes of constraints, and drops or empties temporary tables. An inner transaction sends no
-// COMMIT, so this module does that work. "The end of an inner transaction" in docs/internals/helpers.md has the rules.
+// COMMIT, so this module does that work. "The end of an inner transaction" in clients/DESIGN.md has the rules.
 import type { Helper } from "../core/context.js";
 import type { Effect, ScannedText } from "../core/effects.js";
 import { quote } from "../core/turns.js";

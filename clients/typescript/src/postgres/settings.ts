@@ -1,5 +1,5 @@
 // Helpers share their branch's session, so a setting would reach the others. Before each statement, the session therefore gets
-// the values that the statement's own helper expects. "Settings" in docs/internals/helpers.md has the algorithm.
+// the values that the statement's own helper expects. "Settings" in clients/DESIGN.md has the algorithm.
 import { sqlstate } from "../base/errors.js";
 import type { Helper } from "../core/context.js";
 import { createHelper } from "../core/helpers.js";

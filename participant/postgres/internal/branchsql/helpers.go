@@ -30,7 +30,7 @@ const (
 )
 
 // Helpers returns the patterns and statements that keep the helpers of a branch apart.
-// docs/internals/helpers.md has the algorithms, and clients/testdata/effects.json has examples.
+// clients/DESIGN.md has the algorithms, and clients/testdata/effects.json has examples.
 //
 // The patterns follow the rules of [Settings], and ignore case. They search the code of a text,
 // which has no comments and only empty literals, unless they say otherwise. The clients compare
@@ -70,6 +70,8 @@ func Helpers() []Constant {
 
 		{Name: "PREPARE_CATALOG_READ", Text: `SET LOCAL jit = off`,
 			Doc: "Precedes READ_CATALOG, after BEGIN_READ. UNDO_READ and END_READ follow."},
+		{Name: "LIFT_TIMEOUT", Text: `SET LOCAL statement_timeout = 0`,
+			Doc: "Precedes READ_CATALOG too. A helper's timeout is meant for its own statements."},
 		{Name: "READ_CATALOG", Text: oneLine(readCatalog),
 			Doc: "Takes the last version. Returns key, effect and argument; only the version if it is the same."},
 		{Name: "READ_SETTINGS", Doc: "Takes names with spaces between them. Returns names and values.",

@@ -10,7 +10,7 @@ const (
 )
 
 // Settings returns the patterns and statements that end a local setting with its inner transaction.
-// docs/internals/helpers.md has the algorithm.
+// clients/DESIGN.md has the algorithm.
 //
 // The patterns follow the rules of [Patterns], and also work in Go. A pattern that "finds" is
 // searched, and a pattern that "matches" is anchored at the start. No statement takes the snapshot.

@@ -7,7 +7,7 @@ import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** What a text does to a session that helpers share. docs/internals/helpers.md lists the kinds. */
+/** What a text does to a session that helpers share. clients/DESIGN.md lists the kinds. */
 final class Effects {
   enum Kind {
     LOCKS, ADVISES, CHANGES, DROPS, EMPTIES, KEEPS, FILLS, CURSOR, CONSTRAINTS, SETS, CONFIGURES,

@@ -6,7 +6,7 @@ import java.util.regex.Pattern;
 
 /**
  * Keeps the helpers of a branch apart, although they share one session. It is idle until a helper
- * sends a statement. docs/internals/helpers.md has the algorithms.
+ * sends a statement. clients/DESIGN.md has the algorithms.
  */
 final class Helpers {
   private static final Pattern MAY_CONFIGURE = Effects.compile("\\s*(?:SET|USE)\\b");

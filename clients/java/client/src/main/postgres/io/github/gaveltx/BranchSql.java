@@ -570,6 +570,10 @@ final class BranchSql {
   static final String PREPARE_CATALOG_READ =
       "SET LOCAL jit = off";
 
+  /** Precedes READ_CATALOG too. A helper's timeout is meant for its own statements. */
+  static final String LIFT_TIMEOUT =
+      "SET LOCAL statement_timeout = 0";
+
   /** Takes the last version. Returns key, effect and argument; only the version if it is the same. */
   static final String READ_CATALOG =
       "WITH RECURSIVE temporary AS (SELECT DISTINCT pg_catalog.lower(relname) AS key FROM "

@@ -60,7 +60,7 @@ final class Catalog {
     }
     List<List<String>> rows;
     try {
-      rows = session.queryAndUndo(List.of(BranchSql.PREPARE_CATALOG_READ,
+      rows = session.queryAndUndo(List.of(BranchSql.PREPARE_CATALOG_READ, BranchSql.LIFT_TIMEOUT,
           Sql.inlineArgs(BranchSql.READ_CATALOG, last.number)));
     } catch (SQLException e) {
       if (!NO_PRIVILEGE.equals(e.getSQLState())) {

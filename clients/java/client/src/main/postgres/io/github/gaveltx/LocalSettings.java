@@ -19,7 +19,7 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Gives each helper its own settings, although all helpers share one session. "Settings" in
- * docs/internals/helpers.md has the algorithm and the maps.
+ * clients/DESIGN.md has the algorithm and the maps.
  */
 final class LocalSettings {
   /** These determine who may change the other settings. The first one resets the second. */
