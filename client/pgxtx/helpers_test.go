@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
 func expectTenant(
@@ -63,13 +63,15 @@ func TestLocalSettingEndsWithItsInnerTransaction(t *testing.T) {
 // TestConcurrentInnerTransactionsKeepTheirLocks has three that withdraw, and one that then fails.
 func TestConcurrentInnerTransactionsKeepTheirLocks(t *testing.T) {
 	bk := newBank(t)
-	errLate := errors.New("too late")
+	errLate, meeting := errors.New("too late"), &banktest.Meeting{Size: 4}
 	withdraw := func(ctx context.Context, tx pgx.Tx, result error) error {
 		var balance int
 		if err := tx.QueryRow(ctx, `SELECT bal FROM acct FOR UPDATE`).Scan(&balance); err != nil {
 			return err
 		}
-		time.Sleep(20 * time.Millisecond) // The others would now read the same value.
+		if err := meeting.Arrive(); err != nil {
+			return err
+		}
 		if _, err := tx.Exec(ctx, `UPDATE acct SET bal = $1`, balance-10); err != nil {
 			return err
 		}

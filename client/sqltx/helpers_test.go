@@ -11,18 +11,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// withdraw reads the number under a lock, and writes the new value.
-func (o *opened) withdraw(ctx context.Context, on rowQuerier) error {
+// withdraw reads the number under a lock, meets the other helpers, and writes the new value.
+func (o *opened) withdraw(ctx context.Context, on rowQuerier, meeting *banktest.Meeting) error {
 	var n int
 	if err := on.QueryRowContext(ctx, o.get+" FOR UPDATE").Scan(&n); err != nil {
 		return err
 	}
-	time.Sleep(20 * time.Millisecond) // The others would now read the same value.
+	if err := meeting.Arrive(); err != nil {
+		return err
+	}
 	update, _, _ := strings.Cut(o.add, "=")
 	_, err := on.ExecContext(ctx, fmt.Sprint(update, "= ", n-10))
 	return err
@@ -33,10 +34,11 @@ func TestConcurrentHelpersKeepTheirLocks(t *testing.T) {
 	eachOpened(t, func(t *testing.T, o *opened) {
 		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
 			var all sync.WaitGroup
-			for i := range 4 {
+			meeting := &banktest.Meeting{Size: 4}
+			for i := range meeting.Size {
 				tx := o.begin(ctx)
 				all.Go(func() {
-					if o.ok(o.withdraw(ctx, tx)); i == 1 {
+					if o.ok(o.withdraw(ctx, tx, meeting)); i == 1 {
 						o.fails(ctx, tx)
 						o.ok(tx.Rollback())
 					} else {
@@ -55,10 +57,11 @@ func TestConcurrentNestedBlocksKeepTheirLocks(t *testing.T) {
 	eachOpened(t, func(t *testing.T, o *opened) {
 		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
 			var all sync.WaitGroup
-			for range 3 {
+			meeting := &banktest.Meeting{Size: 3}
+			for range meeting.Size {
 				all.Go(func() {
 					o.ok(o.client.InTx(ctx, func(ctx context.Context) error {
-						return o.withdraw(ctx, o.resource)
+						return o.withdraw(ctx, o.resource, meeting)
 					}))
 				})
 			}
@@ -81,12 +84,14 @@ func TestChangesOfFunctionsTakeTurns(t *testing.T) {
 			first, second := o.begin(ctx), o.begin(ctx)
 			o.run(ctx, first, texts[0])
 			var other sync.WaitGroup
+			meeting := &banktest.Meeting{Size: 2}
 			other.Go(func() {
 				o.run(ctx, second, texts[1])
+				o.ok(meeting.Arrive())
 				o.ok(second.Commit())
 			})
 			defer other.Wait()
-			time.Sleep(20 * time.Millisecond) // The other change would now run.
+			o.ok(meeting.Arrive())
 			return errors.Join(runLine(ctx, first, fmt.Sprint(o.get, " => ", 101+2*i)),
 				first.Commit())
 		}))
@@ -99,7 +104,7 @@ func TestGoroutineWithALockCanUseThePool(t *testing.T) {
 	eachOpened(t, func(t *testing.T, o *opened) {
 		o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
 			tx := o.begin(ctx)
-			o.ok(o.withdraw(ctx, tx))
+			o.ok(o.withdraw(ctx, tx, &banktest.Meeting{Size: 1}))
 			o.plus(ctx, o, 1)
 			second := o.begin(ctx)
 			o.plus(ctx, second, 2)
@@ -114,7 +119,7 @@ func TestWaitForAnIdleHelperFailsTheTransaction(t *testing.T) {
 	o := openedPostgres(t)
 	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
 		tx := o.begin(ctx)
-		o.ok(o.withdraw(ctx, tx))
+		o.ok(o.withdraw(ctx, tx, &banktest.Meeting{Size: 1}))
 		var other sync.WaitGroup
 		other.Go(func() { _, _ = o.ExecContext(ctx, o.add, 1) })
 		other.Wait()
