@@ -110,8 +110,8 @@
 // # Helpers
 //
 // Each language has a second driver for generated programs of helpers. It speaks the same protocol,
-// and uses the entry points and defaults of the guides. With the setting "control", the program runs
-// on separate pools without gavel.
+// and uses the entry points and defaults of the guides. With the setting "control", the program
+// runs on separate pools without gavel.
 //
 //	transaction  gavel's block over both databases. The control only runs its steps
 //	helper       the library's own transaction at one database. Directly inside a connection step
@@ -120,7 +120,7 @@
 //	connection   holds a connection of the pool without a transaction. With key, listeners for the
 //	             pool's events set app.tenant at the start, and reset it at the end
 //	sql          runs text on the innermost helper or connection at that database, or else on the
-//	             pool. The driver first replaces each {NAME} with the message of that outcome. With
+//	             pool. Each {NAME} in the text stands for the message of that outcome. With
 //	             name, the text returns one value, which becomes the message of an outcome
 //	savepoint    the library's savepoint in the innermost helper
 //	parallel     runs each of its steps concurrently, waits for all, and throws the first error

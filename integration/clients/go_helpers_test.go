@@ -18,17 +18,14 @@ var _ = registerHelpers(&helperLanguage{name: "go", command: goHelperCommand,
 		{name: "sql", has: []trait{hasConnections, hasConcurrency, lacksTaskContext, hasMySQL}},
 		{name: "gorm", has: []trait{hasConnections, hasConcurrency, lacksTaskContext, hasMySQL}},
 		{name: "bun", has: []trait{hasConnections, hasConcurrency, lacksTaskContext}},
-		{name: "pgx", has: []trait{hasConcurrency, lacksTaskContext}},
+		{name: "pgx", has: []trait{hasConcurrency, lacksTaskContext, isUnreleased}},
 	}})
 
 // goHelperDrivers maps a test and a tree to the driver that was built for them.
 var goHelperDrivers sync.Map
 
 // goHelperCommand builds the driver once for the test, with the SDK of the tree.
-func goHelperCommand(t *testing.T, tree, library string) []string {
-	if library == "pgx" && tree != root {
-		t.Skip("pgxtx has no Begin in 0.8.0")
-	}
+func goHelperCommand(t *testing.T, tree, _ string) []string {
 	key := [2]any{t, tree}
 	if program, ok := goHelperDrivers.Load(key); ok {
 		return []string{program.(string)}

@@ -64,8 +64,8 @@ type action struct {
 	isFragile bool
 }
 
-// allActions returns the actions in the order in which a helper runs them. So all helpers take their
-// locks in one order, and the control cannot deadlock.
+// allActions returns the actions in the order in which a helper runs them. So all helpers take
+// their locks in one order, and the control cannot deadlock.
 func allActions() []action {
 	return []action{
 		{name: "begin-event", topic: events, places: atPostgres, needs: hasBeginEvents,
@@ -78,19 +78,24 @@ func allActions() []action {
 		setLocally("set-local", `SET LOCAL app.tenant = '%s'`),
 		setLocally("set-function", `SELECT public.set_tenant('%s')`),
 		setLocally("set-block", `DO $$ BEGIN PERFORM set_config('app.tenant', '%s', true); END $$`),
-		setLocally("set-json", `SELECT set_config(e ->> 0, e ->> 1, true) FROM json_array_elements(`+
-			`'[["app.tenant", "%[1]s"], ["app.claim", "%[1]s"], ["search_path", "%[1]s"]]') AS e`),
+		setLocally("set-json",
+			`SELECT set_config(e ->> 0, e ->> 1, true) FROM json_array_elements(`+
+				`'[["app.tenant", "%[1]s"], ["app.claim", "%[1]s"], `+
+				`["search_path", "%[1]s"]]') AS e`),
 		{name: "extension", topic: lifetime, places: atPostgres, add: func(h *helperBuilder) {
 			h.run(`SET LOCAL pg_trgm.similarity_threshold = 0.%d`, 4+h.rand.IntN(5))
 			h.observe(`public.show_limit()`)
 		}},
 
-		{name: "advisory-lock", topic: concurrency, places: atPostgres, add: func(h *helperBuilder) {
-			if h.depth == 0 { // The turn for these locks would be taken after the turn for rows.
-				h.run(`SELECT 1 AS v FROM pg_advisory_xact_lock(hashtext('%s'))`, h.row())
-				h.withdraw("pot", fmt.Sprintf(`FROM %s WHERE id = '%s'`, h.table("pot"), h.row()))
-			}
-		}},
+		{name: "advisory-lock", topic: concurrency, places: atPostgres,
+			add: func(h *helperBuilder) {
+				// A nested helper would take the turn for these locks after the turn for rows.
+				if h.depth == 0 {
+					h.run(`SELECT 1 AS v FROM pg_advisory_xact_lock(hashtext('%s'))`, h.row())
+					h.withdraw("pot",
+						fmt.Sprintf(`FROM %s WHERE id = '%s'`, h.table("pot"), h.row()))
+				}
+			}},
 		{name: "counter", topic: concurrency, places: anywhere, isFragile: true,
 			add: func(h *helperBuilder) {
 				h.increment("counter")
@@ -101,16 +106,20 @@ func allActions() []action {
 			h.withdraw("wallet",
 				fmt.Sprintf(`FROM %s WHERE id = '%s' FOR UPDATE`, h.table("wallet"), h.row()))
 		}},
-		{name: "lock-function", topic: concurrency, places: atPostgres, add: func(h *helperBuilder) {
-			h.withdraw("wallet", fmt.Sprintf(`FROM public.lock_wallet('%s') AS bal`, h.row()))
-		}},
+		{name: "lock-function", topic: concurrency, places: atPostgres,
+			add: func(h *helperBuilder) {
+				h.withdraw("wallet", fmt.Sprintf(`FROM public.lock_wallet('%s') AS bal`, h.row()))
+			}},
 
 		stageRows("table-drop", "dropped", "DROP"),
 		stageRows("table-delete", "emptied", "DELETE ROWS"),
 		{name: "table-function", topic: lifetime, places: atDelegate, isExclusive: true,
-			add: func(h *helperBuilder) { h.observe(fmt.Sprintf(`public.stage(%d)`, h.pickAmount())) }},
+			add: func(h *helperBuilder) {
+				h.observe(fmt.Sprintf(`public.stage(%d)`, h.pickAmount()))
+			}},
 		// The duplicate is accepted only while the constraint has its initial mode.
-		{name: "constraints", topic: lifetime, places: atPostgres, isExclusive: true, isFragile: true,
+		{name: "constraints", topic: lifetime, places: atPostgres, isExclusive: true,
+			isFragile: true,
 			add: func(h *helperBuilder) {
 				seat := runID + h.newName("")
 				h.run(`INSERT INTO public.seat VALUES ('%[1]s'), ('%[1]s')`, seat)
@@ -167,8 +176,8 @@ func useSavepoint(h *helperBuilder) {
 	h.steps = nil
 	h.increment("wallet")
 	if h.place != atMySQL {
-		h.run([]string{`SET LOCAL app.tenant = '%s'`, `SELECT public.set_tenant('%s')`}[h.rand.IntN(2)],
-			h.pickTenant())
+		forms := []string{`SET LOCAL app.tenant = '%s'`, `SELECT public.set_tenant('%s')`}
+		h.run(forms[h.rand.IntN(len(forms))], h.pickTenant())
 	}
 	if h.rand.IntN(3) > 0 {
 		h.steps = append(h.steps, fail)

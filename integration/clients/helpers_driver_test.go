@@ -18,6 +18,7 @@ const (
 	hasAcquireEvents trait = "events when a connection is taken and released"
 	hasConcurrency   trait = "concurrent helpers"
 	hasMySQL         trait = "helpers at MySQL"
+	isUnreleased     trait = "helpers that 0.8.0 lacks"
 	// A library with lacksTaskContext cannot tell that a task was started inside a helper. Such a
 	// task waits for the helper's turns, so gavel may refuse the program.
 	lacksTaskContext trait = "no context that shows the helper around a task"

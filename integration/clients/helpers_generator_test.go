@@ -45,7 +45,8 @@ type generator struct {
 // listActions returns the actions that the library can run at one of the places.
 func (g *generator) listActions(places place) []action {
 	return slices.DeleteFunc(allActions(), func(a action) bool {
-		return a.places&places == 0 || !g.library.can(a.needs) || g.topic != "" && a.topic != g.topic
+		return a.places&places == 0 || !g.library.can(a.needs) ||
+			g.topic != "" && a.topic != g.topic
 	})
 }
 
@@ -120,7 +121,8 @@ func (g *generator) probe(at string) step {
 	if g.places[at] == atMySQL {
 		text = `SELECT concat(1 / 3, '') AS v`
 	}
-	return step{Do: "sql", At: at, Name: g.newName(""), Text: strings.Join(strings.Fields(text), " ")}
+	return step{Do: "sql", At: at, Name: g.newName(""),
+		Text: strings.Join(strings.Fields(text), " ")}
 }
 
 // loan is a connection that a helper holds around its transaction.
@@ -157,7 +159,8 @@ func (h *helperBuilder) build(focus string) step {
 	available := h.listActions(h.place)
 	for _, a := range available {
 		// Failures are rare, because most clients then refuse the whole program.
-		isRandom := h.rand.IntN(max(len(available), 4)) < 2 && (a.name != "failure" || h.rand.IntN(8) == 0)
+		isRandom := h.rand.IntN(max(len(available), 4)) < 2 &&
+			(a.name != "failure" || h.rand.IntN(8) == 0)
 		if a.name != focus && (h.isPlain || !isRandom) {
 			continue
 		}
@@ -224,7 +227,9 @@ func (h *helperBuilder) table(name string) string {
 	return "public." + name
 }
 
-func (h *helperBuilder) run(format string, args ...any) { h.store("", fmt.Sprintf(format, args...)) }
+func (h *helperBuilder) run(format string, args ...any) {
+	h.store("", fmt.Sprintf(format, args...))
+}
 
 func (h *helperBuilder) store(name, text string) {
 	h.steps = append(h.steps, step{Do: "sql", At: h.at, Name: name, Text: text})

@@ -29,7 +29,8 @@ func testHelpers(t *testing.T, rounds int) {
 	drivers := &helperDrivers{t: t, tree: root, running: map[string]*testproc.Process{}}
 	for _, product := range []string{"postgres", "mariadb"} {
 		t.Run(product, func(t *testing.T) {
-			newHelperWorld(t, product).forEachLibrary(t, drivers, func(t *testing.T, r *helperRunner) {
+			w := newHelperWorld(t, product)
+			w.forEachLibrary(t, drivers, func(t *testing.T, r *helperRunner) {
 				r.expectControlResults(t, rounds)
 			})
 		})
@@ -86,7 +87,7 @@ func (w helperWorld) forEachLibrary(
 ) {
 	for _, language := range helperLanguages {
 		for _, l := range language.libraries {
-			if len(w.mysql) > 0 && !l.can(hasMySQL) {
+			if len(w.mysql) > 0 && !l.can(hasMySQL) || drivers.tree != root && l.can(isUnreleased) {
 				continue
 			}
 			t.Run(language.name+"/"+l.name, func(t *testing.T) {
@@ -122,8 +123,8 @@ func (r *helperRunner) check(t *testing.T, p helperProgram) (isRefused bool, fau
 	got := r.run(t, p.steps, false)
 	if got.block.Kind != ok {
 		if got.changes > 0 {
-			return true, fmt.Sprintf("the block failed with %q, and committed %v", got.block.Message,
-				got.values)
+			return true, fmt.Sprintf("the block failed with %q, and committed %v",
+				got.block.Message, got.values)
 		}
 		if !p.mayBeRefused {
 			return true, fmt.Sprintf("gavel refused an ordinary program: %+v", got.block)

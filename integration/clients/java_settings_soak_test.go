@@ -27,7 +27,8 @@ func TestJavaWithIncompatibleHibernate(t *testing.T) {
 			const check = "--select-method=checks.LocalSettingChecks#"
 			out, _ := s.run(t, append([]string{classes}, path...), append(junit(),
 				check+"secondJpaManagerKeepsItsSettings", check+"ownSessionEndsItsSettings")...)
-			want := map[string]string{"builder": "gavel cannot see", "session": "gavel cannot follow"}
+			want := map[string]string{"builder": "gavel cannot see",
+				"session": "gavel cannot follow"}
 			if !joinsManager.MatchString(out) || !strings.Contains(out, want[name]) {
 				t.Errorf("the manager must join, and the session must get %q\n%s", want[name], out)
 			}
@@ -55,9 +56,11 @@ func TestJavaSettingMutants(t *testing.T) {
 		{"SettingStatements", " && deadline.isStarted()", " && false",
 			"restoredTimeoutKeepsTheLimit"},
 		{"Opening", "statements.addAll(sent);", "", "lockStillPrecedesTheSnapshot"},
-		{"LocalSettings", "undoChanges(past, session, name, value);", "", "jdbiSavepointRestoresSettings"},
+		{"LocalSettings", "undoChanges(past, session, name, value);", "",
+			"jdbiSavepointRestoresSettings"},
 		{"LocalSettings", "switchTo(latest);", "", "deferredTriggerKeepsTheLastSettings"},
-		{"LocalSettings", "!blockNames.contains(name)", "true", helpers + "wrapperSetsEachTenant"},
+		{"LocalSettings", "!blockNames.contains(name)", "true",
+			helpers + "wrapperSetsEachTenant"},
 		{"jta/Connections", "!PoolHooks.arePresent(source.pool)", "true",
 			helpers + "wrapperSetsEachTenant"},
 		{"LocalSettings", "!old.equals(value)", "false", helpers + "sessionSettingIsPrivate"},
@@ -75,10 +78,12 @@ func TestJavaSettingMutants(t *testing.T) {
 		{"Loan", "helper.calls.isEmpty()", "true", helpers + "rollbackDependsOnTheFunctions"},
 		{"Helpers", "loan.isReadOnly", "loan.isReadOnly && false",
 			helpers + "readOnlyEndsWithTheHelper"},
-		{"jta/PoolHooks", "listTargetFields(owner)", "List.of()", helpers + "wrapperSetsEachTenant"},
+		{"jta/PoolHooks", "listTargetFields(owner)", "List.of()", helpers +
+			"wrapperSetsEachTenant"},
 		{"PoolGate", "pool.hasSpare && outermost", "false && outermost",
 			helpers + "tenantPoolServesMoreCallersThanItHasConnections"},
-		{"Interference", "mark.foreignWrite != null", "false", helpers + "savepointCannotUndoOthers"},
+		{"Interference", "mark.foreignWrite != null", "false",
+			helpers + "savepointCannotUndoOthers"},
 		{"Interference", "effects.has(Kind.RECALLS)", "false", helpers + "foreignValueIsRefused"},
 		{"Turns", "(needsTurn || holder.excludesAll)", "false", helpers + "idleHolderFailsTheWait"},
 	} {

@@ -16,7 +16,7 @@ func TestPythonLocalSettings(t *testing.T) {
 	languages.Output(t, append(w.setUpSessionTests(t, dir, "3"), "--verbose", "local_settings")...)
 }
 
-// TestPythonHelpers covers turns, the end of a session's transaction, and the events of each session.
+// TestPythonHelpers covers turns, the end of a session's transaction, and each session's events.
 func TestPythonHelpers(t *testing.T) {
 	t.Parallel()
 	w, dir := newWorld(t), copyClient(t, t.TempDir(), pythonClient)

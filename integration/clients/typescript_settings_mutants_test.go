@@ -10,7 +10,8 @@ import (
 // nodeSettingsMutants name a test of TestTypeScriptSettings in place of a behaviour.
 func nodeSettingsMutants() []mutant {
 	const settings, branch, differs = "postgres/settings", "postgres/branch", "deep-equal"
-	const prisma, typeorm, denied = "libraries/prisma", "libraries/typeorm-runner", "permission denied"
+	const prisma, typeorm, denied = "libraries/prisma", "libraries/typeorm-runner",
+		"permission denied"
 	// The search path of another transaction applies.
 	const lacksTable = `"acct" does not exist`
 	m := nodeMutant
@@ -22,14 +23,16 @@ func nodeSettingsMutants() []mutant {
 			differs),
 		m("^pg: a test's", "testing", "isInFixture = true", "isInFixture = false", "has seen"),
 		m("each kind", settings, "listSetting.test(name)", "false", differs),
-		m("starts with the values", settings, `scope === "session" ? wide`, "false ? wide", differs),
+		m("starts with the values", settings, `scope === "session" ? wide`, "false ? wide",
+			differs),
 		m("undoes a session-wide", settings, "undoChanges(list, name, value);", "", differs),
 		m("the role that may", settings, "setter ? [setter] : []", "[]", denied),
 		m("session's user", settings, `this.#current.delete("role")`, "void 0", differs),
 		m("a failed setting", settings, "local?.set(name, value);", ";", differs),
 		m("before a lock", branch, "this.#restart?.push(...statements);", "", lacksTable),
 		m("restored timeout", settings, "timeoutSetting.test(name)", "false", "the timeout is 0"),
-		m("read of the catalog", "postgres/catalog", " text.LIFT_TIMEOUT,", "", "statement timeout"),
+		m("read of the catalog", "postgres/catalog", " text.LIFT_TIMEOUT,", "",
+			"statement timeout"),
 		m("deferred triggers", branch, "await this.#settings.enterTriggers();", "", differs),
 		m("deferred triggers", branch, "{ helper: this.#settings.triggers }", "{}",
 			"Missing expected"),
@@ -39,7 +42,8 @@ func nodeSettingsMutants() []mutant {
 		m("useCLS", "libraries/sequelize", "inner.run(sendJoined)", "sendJoined()", differs),
 		m("does not show", settings, "await this.#recordHidden(usage);", "", differs),
 		m("does not show", "postgres/helpers", "this.#catalog.addEffects(scanned);", "", differs),
-		m("function of the block", "postgres/helpers", "this.settings.isTracking", "false", differs),
+		m("function of the block", "postgres/helpers", "this.settings.isTracking", "false",
+			differs),
 		m("extension's", settings, `value === "" &&`, "false &&", "requires a Boolean"),
 		m("is private until", settings, "kept.set(name, previous);", ";", differs),
 		m("is dropped by", "postgres/leftovers", "await this.host.enterRole(role);", "",

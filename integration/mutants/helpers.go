@@ -88,7 +88,8 @@ var helperMutants = []mutant{{
 	edits: []edit{{"client/internal/helpers/savepoints.go", `case worker == t:`,
 		`case worker == t || mutant.On():`}},
 	tests: []test{
-		{"S4", "TestTxIsASavepoint/PostgreSQL/rolled back around work of others", "want an AbortedError"},
+		{"S4", "TestTxIsASavepoint/PostgreSQL/rolled back around work of others",
+			"want an AbortedError"},
 	},
 }, {
 	name:  "GO_COMMITS_AFTER_CONSEQUENT_ERROR",

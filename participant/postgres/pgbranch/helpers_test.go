@@ -88,7 +88,8 @@ func TestCleanupEndsWhatCommitEnds(t *testing.T) {
 		["empties", "emptied"], ["fills", "filled"], ["fills", "unused"], ["cursor", "c"],
 		["cursor", "held"], ["cursor", "closed"], ["constraints", ""]]`))
 	got := s.listRows(strings.Join(cleanup, ";") + `; TABLE emptied; SELECT name FROM pg_cursors;
-		SELECT relname FROM pg_class WHERE relname ILIKE 'dropped'; INSERT INTO late VALUES (1), (1)`)
+		SELECT relname FROM pg_class WHERE relname ILIKE 'dropped';
+		INSERT INTO late VALUES (1), (1)`)
 	if want := []string{"filled", "held", "dropped"}; !slices.Equal(got, want) {
 		t.Errorf("%q left %q, want %q", cleanup, got, want)
 	}

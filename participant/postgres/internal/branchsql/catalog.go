@@ -76,7 +76,8 @@ var readCatalog = `
 		UNION SELECT key, 'advises', CASE WHEN m[1] IS NULL THEN 'session' ELSE '' END
 			FROM code, ` + findAll(advisoryPattern) + `
 		UNION SELECT key, 'changes', '' FROM code, ` + findAll(writePattern) + ` WHERE m[1] IS NULL
-		UNION SELECT key, 'changes', '' FROM code WHERE source ~* ` + toServerPattern(upsertPattern) + `
+		UNION SELECT key, 'changes', '' FROM code
+			WHERE source ~* ` + toServerPattern(upsertPattern) + `
 		UNION SELECT key, CASE pg_catalog.upper(m[2]) WHEN 'DROP' THEN 'drops'
 			WHEN 'DELETE' THEN 'empties' ELSE 'keeps' END, ` + toKey("m[1]") + `
 			FROM code, ` + findAll(temporaryPattern) + `
@@ -89,7 +90,8 @@ var readCatalog = `
 	setting (name) AS (
 		SELECT pg_catalog.lower(coalesce(m[1], m[2])) COLLATE "C"
 			FROM code, ` + findAll(settingNamePattern) + `
-		UNION SELECT pg_catalog.lower(pg_catalog.string_agg(pg_catalog.chr(byte::int), '' ORDER BY i))
+		UNION SELECT pg_catalog.lower(pg_catalog.string_agg(pg_catalog.chr(byte::int), ''
+				ORDER BY i))
 			FROM (SELECT DISTINCT m[1] AS bytes FROM tree, ` +
 	findAll(`:funcid (?:2077|2078|3294) [^[]*\[(?: -?\d+){4} ([-\d ]*) \]`) + `) AS literal,
 			pg_catalog.unnest(pg_catalog.string_to_array(bytes, ' ')) WITH ORDINALITY AS b (byte, i)
