@@ -66,6 +66,8 @@ type action struct {
 
 // allActions returns the actions in the order in which a helper runs them. So all helpers take
 // their locks in one order, and the control cannot deadlock.
+//
+//nolint:funlen // a table
 func allActions() []action {
 	return []action{
 		{name: "begin-event", topic: events, places: atPostgres, needs: hasBeginEvents,

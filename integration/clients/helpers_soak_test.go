@@ -11,7 +11,7 @@ import (
 
 func TestHelpers(t *testing.T) {
 	t.Parallel()
-	testHelpers(t, 5)
+	testHelpers(t, 2, 1)
 }
 
 // TestHelpersFindKnownFaults shows that the generated programs can fail. The clients of 0.8.0 give

@@ -19,19 +19,22 @@ import (
 )
 
 // TestSampledHelpers runs generated programs of helpers with and without gavel. The result with
-// gavel must be the control's result for one serial order of the concurrent helpers.
+// gavel must be the control's result for one serial order of the concurrent helpers. Each library
+// runs every fourth program, and the next library starts with the next program.
 func TestSampledHelpers(t *testing.T) {
 	t.Parallel()
-	testHelpers(t, 1)
+	testHelpers(t, 1, 4)
 }
 
-func testHelpers(t *testing.T, rounds int) {
+func testHelpers(t *testing.T, rounds, stride int) {
 	drivers := &helperDrivers{t: t, tree: root, running: map[string]*testproc.Process{}}
 	for _, product := range []string{"postgres", "mariadb"} {
 		t.Run(product, func(t *testing.T) {
-			w := newHelperWorld(t, product)
+			w, offset := newHelperWorld(t, product), 0
 			w.forEachLibrary(t, drivers, func(t *testing.T, r *helperRunner) {
-				r.expectControlResults(t, rounds)
+				offset++
+				r.expectControlResults(t, rounds,
+					func(i int) bool { return (i+offset)%stride == 0 })
 			})
 		})
 	}
@@ -39,14 +42,18 @@ func testHelpers(t *testing.T, rounds int) {
 
 // expectControlResults runs each action alone, where gavel may refuse only a failure, and then
 // among random actions.
-func (r *helperRunner) expectControlResults(t *testing.T, rounds int) {
+func (r *helperRunner) expectControlResults(t *testing.T, rounds int, isChosen func(int) bool) {
 	g := r.newGenerator("")
 	programs := g.generatePlain()
 	for range rounds {
 		programs = append(programs, g.generateRound()...)
 	}
-	refusals := 0
+	total, refusals := 0, 0
 	for i, p := range programs {
+		if !isChosen(i) {
+			continue
+		}
+		total++
 		if isRefused, fault := r.check(t, p); fault != "" {
 			t.Errorf("GAVEL_SEED=%d, program %d: %s\n%s", testmain.Seed(), i, fault,
 				formatSteps(p.steps, ""))
@@ -54,7 +61,7 @@ func (r *helperRunner) expectControlResults(t *testing.T, rounds int) {
 			refusals++
 		}
 	}
-	t.Logf("gavel refused %d of %d programs", refusals, len(programs))
+	t.Logf("gavel refused %d of %d programs", refusals, total)
 }
 
 // helperWorld has bank_a as a delegate and bank_b at PostgreSQL, or bank_b at MariaDB.

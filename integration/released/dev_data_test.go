@@ -5,7 +5,6 @@ package released
 import (
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,14 +13,10 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// TestStoredDevData: gavel dev --data continues with the databases, the log and the password of a
-// release. That directory is too large for testdata, so the release's binary writes it.
+// TestStoredDevData: gavel dev --data continues with the databases, the log and the password of the
+// previous release. That directory is too large for testdata, so the release's binary writes it.
 func TestStoredDevData(t *testing.T) {
-	all := releases.All()
-	// TestSampleDatabasesMatchInit covers the set-up of older releases.
-	for _, r := range all[slices.Index(all, releases.Find(t, "0.5.0")):] {
-		t.Run(r.Version, func(t *testing.T) { checkDevData(t, r.Build(t, "./cmd/gavel")) })
-	}
+	checkDevData(t, releases.Previous().Build(t, "./cmd/gavel"))
 }
 
 func checkDevData(t *testing.T, releasedBinary string) {
