@@ -86,7 +86,7 @@ RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./pr
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,kv mysql postgres remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
-SLOW    := $(addprefix ./integration/,clients released faults system guides mutants) \
+SLOW    := $(addprefix ./integration/,clients faults system guides mutants released) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
 # The soak of this package must sustain a fixed rate, so test-release runs it alone.
 ALONE   := ./txlog/pglog
