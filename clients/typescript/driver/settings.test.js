@@ -95,14 +95,17 @@ test("pg: each kind of setting is restored", async (t) => {
 });
 
 test("pg: names and is_local can be parameters, and a client can run several transactions", async (t) => {
-  const { compare, db, see } = await open(t, "pg");
+  const { compare, db, local, see } = await open(t, "pg");
   await compare(async () => {
     const client = await db.connect();
     const set = (tenant) => ["SELECT set_config($1, $2, $3)", ["App.Tenant", tenant, true]];
     // No statement waits for the one before.
     const texts = [["BEGIN"], set("ann"), [see("first")], ["COMMIT"], [see("between")], ["BEGIN"], [see("second")], ["COMMIT"]];
     await Promise.all(texts.map((args) => client.query(...args))).finally(() => client.release());
-  }, { first: "ann", between: "", second: "" });
+    // The catalog lacks this name, so only the parameter shows it.
+    await local((own) => own.query("SELECT set_config($1, 'ann', true)", ["app.unlisted"]));
+    await db.query(see("unlisted", "coalesce(current_setting('app.unlisted', true), '')"));
+  }, { first: "ann", between: "", second: "", unlisted: "" });
 });
 
 test("pg: an inner transaction starts with the values of the block and the session, and restores them", async (t) => {
