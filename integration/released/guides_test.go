@@ -49,9 +49,22 @@ func assembleUserTree(t *testing.T) string {
 		`tar -c --null --ignore-failed-read -T - clients/typescript/dist | tar -x -C "$0"`, tree)
 	tar.Dir, tar.Stdin = top, strings.NewReader(output(t, top, 0, "git", list...))
 	testproc.MustRun(t, tar)
+	applyUpgradeSteps(t, tree)
 	// A user upgrades by raising gavel's version in pom.xml or in a lock file.
 	output(t, tree, 0, "go", "run", "./cmd/gavel/internal/packaging/release", "write")
 	return tree
+}
+
+// applyUpgradeSteps changes the user's files as the upgrade steps of the changelog say.
+func applyUpgradeSteps(t *testing.T, tree string) {
+	t.Helper()
+	patches, err := filepath.Glob("testdata/upgrade/*.patch")
+	must(t, err)
+	for _, patch := range patches {
+		patch, err := filepath.Abs(patch)
+		must(t, err)
+		output(t, tree, 0, "git", "apply", patch)
+	}
 }
 
 // runReleasedTests compiles the tests of a package in the previous release's own source, so they
