@@ -42,6 +42,10 @@ func TestLocalSettingEndsWithItsInnerTransaction(t *testing.T) {
 			batch.Queue(set, "a")
 			return tx.SendBatch(ctx, &batch).Close()
 		},
+		"Conn": func(ctx context.Context, tx pgx.Tx) error {
+			_, err := tx.Conn().Exec(ctx, set, "a")
+			return err
+		},
 		"savepoint": func(ctx context.Context, tx pgx.Tx) error {
 			return pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
 				return tx.QueryRow(ctx, set, "a").Scan(new(string))

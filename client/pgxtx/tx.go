@@ -280,13 +280,13 @@ func (t *tx) Conn() *pgx.Conn {
 }
 
 // exposeConn also gives the session the settings of t, if the branch has helpers. Statements on the
-// raw connection may write, so they count as a write of t.
+// raw connection may write and change settings, so they count as a DO block of t.
 func (t *tx) exposeConn() {
 	if released, _ := t.b.WatchUse(); released == nil && t.b.helpers.IsShared() {
 		ctx, cancel := context.WithTimeout(context.Background(), t.b.beginOpts.IdleTimeout)
 		defer cancel()
 		// After an error, the Tx has ended or the branch has recorded the error.
-		if t.acquire(ctx, &helpers.Statement{IsCommand: true, Texts: []string{"CALL"}}) == nil {
+		if t.acquire(ctx, &helpers.Statement{IsCommand: true, Texts: []string{"DO $$$$"}}) == nil {
 			t.b.releaseConn(readOnlyTag(), nil)
 		}
 	}

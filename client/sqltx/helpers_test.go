@@ -182,12 +182,27 @@ var helperScripts = map[string]struct{ script, refusal string }{
 		a: INSERT INTO seat VALUES (DEFAULT)
 		conn: RESET app.x
 		a: rollback`},
-	"job of an open Tx": {refusal: "with the same statement", script: `
+	"job of an open Tx": {refusal: "would get the locks", script: `
 		a: SELECT id FROM acct LIMIT 1 FOR UPDATE SKIP LOCKED => alice
 		b: SELECT id FROM acct LIMIT 1 FOR UPDATE SKIP LOCKED
 		b: commit
 		a: commit`},
-	"lock of an open Conn": {refusal: "with the same statement", script: `
+	"job that an open Tx has updated": {refusal: "would get the locks", script: `
+		a: UPDATE acct SET bal = bal
+		b: SELECT count(*) FROM (SELECT FROM acct FOR UPDATE SKIP LOCKED) AS free => 0
+		b: commit
+		a: commit`},
+	"job in another table": {script: `
+		a: SELECT id FROM acct LIMIT 1 FOR UPDATE SKIP LOCKED => alice
+		b: SELECT n FROM seat FOR UPDATE SKIP LOCKED
+		b: commit
+		a: commit`},
+	"lock that an open Tx has awaited": {refusal: "would get the locks", script: `
+		a: SELECT pg_advisory_xact_lock(4)
+		b: SELECT pg_try_advisory_xact_lock(4) => false
+		b: commit
+		a: commit`},
+	"lock of an open Conn": {refusal: "would get the locks", script: `
 		conn1: SELECT pg_try_advisory_lock(1) => true
 		conn2: SELECT pg_try_advisory_lock(1) => false`},
 	"other and released locks": {script: `
@@ -308,6 +323,33 @@ func TestHeldConnectionKeepsItsMySQLVariables(t *testing.T) {
 		return nil
 	})
 	o.ok(err)
+}
+
+func TestHeldConnectionKeepsItsUserVariables(t *testing.T) {
+	o := openedMaria(t)
+	o.ok(o.client.InTx(t.Context(), func(ctx context.Context) error {
+		var all sync.WaitGroup
+		for i, assign := range []string{"SET @n = 0", "SELECT 1 INTO @n", "DO @n := 2"} {
+			all.Go(func() {
+				o.ok(runScript(ctx, o.DB, fmt.Sprintf(`
+					conn: %s
+					conn: DO SLEEP(0.02)
+					conn: SELECT @n => %d`, assign, i)))
+			})
+		}
+		all.Wait()
+		return runScript(ctx, o.DB, `
+			conn1: SET @n = 1
+			conn2: SET @other = 2
+			conn1: SELECT @n => 1`)
+	}))
+	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
+		_ = runScript(ctx, o.DB, "conn1: SET @n = 1\nconn2: SET @N = 2")
+		return nil
+	})
+	if !strings.Contains(wantAborted(t, err).Error(), "session state") {
+		t.Error(err)
+	}
 }
 
 // TestEachMethodOfAConnStartsAHelper depends on the call stacks of database/sql.

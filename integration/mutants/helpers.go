@@ -77,8 +77,8 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_REPEATS_LOCK_ATTEMPT",
 	fault: "gives a job or a lock to two open helpers of one goroutine",
-	edits: []edit{{"client/internal/turns/turns.go", `case h.Kind == Attempt &&`,
-		`case h.Kind == Attempt && !mutant.On() &&`}},
+	edits: []edit{{"client/internal/turns/turns.go", `h.Kind == LockedKey) &&`,
+		`h.Kind == LockedKey) && !mutant.On() &&`}},
 	tests: []test{
 		{"S4", "TestObjectsEndWithTheirTx/job of an open Tx", "with the same statement"},
 	},

@@ -70,6 +70,8 @@ type Statement struct {
 	// effects has the effects of all parts.
 	effects []pglocal.Effect
 	change  *pglocal.Change
+	// key caches the result of findKey.
+	key *string
 }
 
 // part is a text of a statement.

@@ -2,7 +2,6 @@ package helpers
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
@@ -36,8 +35,12 @@ func (s *Session) needs(st *Statement, turn turns.Turn) bool {
 		return !st.isTxCommand
 	case turns.Recovery:
 		return s.failure != nil
-	case turns.Attempt:
-		return turn.Name == st.identifyAttempt()
+	case turns.Variable:
+		return !st.isTxCommand && (turn.Name == anyVariable || st.mentions(turn.Name))
+	case turns.LockedTable:
+		return st.mayTryTable(turn.Name)
+	case turns.LockedKey:
+		return st.mayTryKey(turn.Name)
 	case turns.Claim:
 	}
 	if turn.Name == anyTable {
@@ -50,36 +53,14 @@ func (s *Session) needs(st *Statement, turn turns.Turn) bool {
 // anyTable is the name of a claim for a change whose table is unknown.
 const anyTable = ""
 
+// anyVariable is the name of the turn that every statement needs while a loan has user variables. A
+// trigger can read a variable that the statement does not name.
+const anyVariable = ""
+
 // hidesTable reports whether a function, trigger or procedure changes or locks rows for the text.
 func (p part) hidesTable() bool {
 	return slices.Contains(p.effects, pglocal.Effect{Kind: pglocal.Changes, Name: anyTable}) ||
 		pglocal.HasKind(p.effects, pglocal.Locks) && !p.Mentions("for") && !p.Mentions("lock")
-}
-
-// identifyAttempt returns the name of the statement's turn of the kind Attempt, or "". A statement
-// that changes the rows which it locks usually finds other rows the next time.
-func (st *Statement) identifyAttempt() string {
-	switch {
-	case st.has(pglocal.Locks) && !st.has(pglocal.Changes) && st.mentions("locked", "nowait"):
-		return st.request.Code
-	case st.has(pglocal.Advises) &&
-		st.mentions("pg_try_advisory_lock", "pg_try_advisory_xact_lock", "get_lock"):
-		return fmt.Sprint(st.Texts, st.Args)
-	}
-	return ""
-}
-
-// noteAttempt gives the statement's Attempt to its innermost helper, until the lock is released.
-func (s *Session) noteAttempt(st *Statement) {
-	if st.Sender.Loan == nil {
-		return
-	}
-	holder := st.request.Chain[0]
-	if name := st.identifyAttempt(); name != "" {
-		s.turns.Take(&st.request, holder, turns.Turn{Kind: turns.Attempt, Name: name})
-	} else if st.mentions("pg_advisory_unlock", "pg_advisory_unlock_all", "release_lock") {
-		s.turns.Free(holder, turns.Attempt)
-	}
 }
 
 func (s *Session) takeTurns(st *Statement) {
@@ -115,7 +96,22 @@ func (s *Session) takeTurns(st *Statement) {
 			s.turns.Take(&st.request, holder, turn)
 		}
 	}
-	s.noteAttempt(st)
+	s.recordLocks(st)
+	if st.Sender.Loan != nil {
+		s.takeVariables(st)
+	}
+}
+
+func (s *Session) takeVariables(st *Statement) {
+	for _, p := range st.parts {
+		if len(p.Assigned) == 0 {
+			continue
+		}
+		for _, name := range append([]string{anyVariable}, p.Assigned...) {
+			s.turns.Take(&st.request, st.Sender.Loan.holder,
+				turns.Turn{Kind: turns.Variable, Name: name})
+		}
+	}
 }
 
 func (s *Session) checkClaims(st *Statement) error {

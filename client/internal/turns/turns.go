@@ -27,8 +27,7 @@ const (
 // Turn is something that one helper at a time may use.
 type Turn struct {
 	Kind Kind
-	// Name is the table or cursor of a Claim, or empty if the table is unknown. For an Attempt,
-	// Name identifies the statement.
+	// Name is a table, cursor, variable or key. It is empty if that is unknown.
 	Name string
 }
 
@@ -47,9 +46,12 @@ const (
 	// Claim stands for the rows that a change has locked. It lapses, because most changes of one
 	// table concern different rows.
 	Claim
-	// Attempt stands for a lock request that does not wait, such as SKIP LOCKED. Nested work cannot
-	// repeat the request, because the session would get the same lock again.
-	Attempt
+	// Variable stands for a user variable of MySQL. Nested work cannot use that name.
+	Variable
+	// LockedTable and LockedKey stand for row locks and for an advisory lock. Nested work cannot
+	// request them without waiting, as with SKIP LOCKED, because the request would succeed.
+	LockedTable
+	LockedKey
 )
 
 // Request is a statement that may need turns. It belongs to one goroutine.
@@ -153,12 +155,12 @@ func (t *Table) Find(r *Request, needs func(Turn) bool) (*Wait, error) {
 			if needs(h.Turn) {
 				return t.newWait(r, h), nil
 			}
-		case h.Kind == Session && needs(h.Turn):
+		case (h.Kind == Session || h.Kind == Variable && h.Name != "") && needs(h.Turn):
 			return nil, fmt.Errorf("%.80q would run with the session state of the helper that "+
 				"has sent %.80q; end that helper first", r.Code, h.code)
-		case h.Kind == Attempt && needs(h.Turn):
+		case (h.Kind == LockedTable || h.Kind == LockedKey) && needs(h.Turn):
 			return nil, fmt.Errorf("%.80q would get the locks that another open helper has taken "+
-				"with the same statement; end that helper first", r.Code)
+				"with %.80q; end that helper first", r.Code, h.code)
 		default:
 			r.passed = append(r.passed, h.holder)
 			yielded = append(yielded, h)
@@ -181,10 +183,10 @@ func (t *Table) Take(r *Request, holder *Holder, turn Turn) {
 		&hold{Turn: turn, holder: holder, code: r.Code, goroutine: r.Goroutine()})
 }
 
-// Free takes the turns of one kind from a holder.
-func (t *Table) Free(holder *Holder, kind Kind) {
+// Free takes the matching turns from a holder.
+func (t *Table) Free(holder *Holder, matches func(Turn) bool) {
 	t.holds = slices.DeleteFunc(t.holds, func(h *hold) bool {
-		return h.holder == holder && h.Kind == kind
+		return h.holder == holder && matches(h.Turn)
 	})
 }
 

@@ -139,7 +139,10 @@ func (c *Catalog) Refresh(ctx context.Context, conn *pgconn.PgConn) error {
 	rows, err := queryGuarded(ctx, conn, prepareCatalogRead, liftTimeout,
 		bindLiteral(readCatalog, known.version))
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == sqlStateForbidden {
-		code.effects[anyText] = []Effect{{Kind: Sets}}
+		// Only the current role may lack the permission, so the earlier result stays.
+		maps.Copy(code.effects, known.effects)
+		code.names = known.names
+		code.effects[anyText] = addEffects(slices.Clone(known.effects[anyText]), Effect{Kind: Sets})
 		_, err = send(ctx, conn, undoRead, endRead)
 	}
 	if err != nil {

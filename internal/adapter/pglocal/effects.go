@@ -41,6 +41,8 @@ type Text struct {
 	Code string
 	// IsRead is true if the text certainly writes nothing.
 	IsRead bool
+	// Assigned has the user variables of MySQL that the text may assign, each with its "@".
+	Assigned []string
 
 	effects []Effect
 	// words has the names and keywords in Code. excerpt has the code around the searches' keywords.
@@ -230,9 +232,31 @@ func (t *Text) findSessionState(d Dialect) {
 	if d == PostgreSQL {
 		return
 	}
+	t.findVariables()
 	for _, match := range t.findAll(configureSearch) {
 		if toKey(match[1]) != "autocommit" {
 			t.add(Configures, "")
 		}
+	}
+}
+
+var (
+	userVariable = regexp.MustCompile("(?:^|[^@\\w'`])@`?([\\w$.]+)")
+	// mayAssign matches a text that may assign any of its user variables.
+	mayAssign = compileSearch(`(?:^|;) ?(?:SET|CALL|GET)\b|:=|\bINTO ?@`)
+)
+
+// findVariables adds the user variables to the words, each with its "@".
+func (t *Text) findVariables() {
+	if !strings.Contains(t.Code, "@") {
+		return
+	}
+	assigns := mayAssign.MatchString(t.Code)
+	for _, match := range userVariable.FindAllStringSubmatch(t.Code, -1) {
+		name := "@" + toKey(match[1])
+		if assigns && !t.words[name] {
+			t.Assigned = append(t.Assigned, name)
+		}
+		t.words[name] = true
 	}
 }
