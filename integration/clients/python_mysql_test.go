@@ -180,7 +180,7 @@ func pythonMarkerMutants() []mutant {
 		m(guard, "self.continue_text(delegate.check_calls)", "pass", "test_deadlock_after"),
 		m(ordinary, "self.check_calls()\n        self._", "self._", "test_deadlock_after"),
 		m(guard, "self.driver.is_autocommit()", "False", "test_autocommit_of_a_procedure"),
-		m(guard, "READS_DIAGNOSTICS.search", "END.match", "test_check_of_a_call"),
+		m(guard, "(READS_DIAGNOSTICS.search", "(END.match", "test_check_of_a_call"),
 		m("_scope", "claim.may_keep_changes()", "False", "test_lone_failure"),
 		m(guard, "self.delegate or any(map(BEGIN", "any(map(BEGIN", "test_text_that_commits"),
 		m(commit, "list(self._enlistments), False", "list(self._enlistments), True",

@@ -11,7 +11,7 @@ import (
 
 const (
 	pythonSettingsFile = "gavel/_postgres/settings.py"
-	pythonViewsFile    = "gavel/_libraries/sqlalchemy/views.py"
+	pythonLendingFile  = "gavel/_libraries/sqlalchemy/lending.py"
 	pythonSessionFile  = "gavel/_libraries/sqlalchemy/session.py"
 )
 
@@ -21,8 +21,8 @@ var pythonSettingsMutants = []mutant{
 		old: "if self.settings and _uses_settings(kind, lead)", new: "if False"},
 	{behaviour: "Sessions.test_seeded_programs_match_plain_sessions", file: pythonSettingsFile,
 		old: `if scope == "rollback" or key`, new: `if scope != "rollback" and key`},
-	{behaviour: "Sessions.test_kept_connections_have_their_own_values", file: pythonViewsFile,
-		old: "connection._gavel_sender.lend_driver()", new: "pass"},
+	{behaviour: "Sessions.test_kept_connections_have_their_own_values", file: pythonLendingFile,
+		old: "user._gavel_sender.lend_driver()", new: "pass"},
 	{behaviour: "Sessions.test_session_wide_value_wins_and_outlives_the_block",
 		file: pythonSettingsFile, old: "if committed and (sender", new: "if False and (sender"},
 	{behaviour: "Sessions.test_savepoint_undoes_a_session_wide_value", file: pythonSettingsFile,
@@ -79,6 +79,8 @@ func listPythonHelperMutants() []mutant {
 			"elif False"),
 		m("Turns.test_claim_lapses_unless_its_holder_reads_the_table", turns,
 			"if table in holding.lapsed and", "if False and"),
+		m("Turns.test_read_after_the_lapse_of_a_function_is_refused", turns,
+			"self._record_overtaking(request)", "pass"),
 		m("Turns.test_value_of_another_writer_is_refused", turns, `effects.has("recalls")`,
 			"False"),
 		m("Turns.test_savepoint_cannot_release_the_lock_of_another_session", session,
@@ -95,7 +97,9 @@ func listPythonHelperMutants() []mutant {
 			"self._fix_values(sender.lasting, others)", "pass"),
 		m("Lifetimes.test_session_wide_value_of_a_closed_session_does_not_outlive_the_block",
 			settings, "has_stray_settings = True", "has_stray_settings = False"),
-		m("Lifetimes.test_cursor_returns_to_its_session", settings, "(*earlier, self)", "(self,)"),
+		m("Lifetimes.test_driver_returns_to_its_session", settings, "(*earlier, self)", "(self,)"),
+		m("Lifetimes.test_kept_cursors_have_the_values_of_their_sessions",
+			"_libraries/sqlalchemy/lending", "    lend_driver(user)", "    pass"),
 		m("Lifetimes.test_switch_waits_for_a_call_that_the_guard_cannot_see", "_postgres/branch",
 			"and not may_continue", "and False"),
 		m("Lifetimes.test_temporary_table_ends_with_its_session", settings,

@@ -45,6 +45,8 @@ func (w *world) createTenantTables(t *testing.T) {
 			$$SELECT set_config('app.tenant', name, true)$$;
 		CREATE FUNCTION lock_order() RETURNS int LANGUAGE plpgsql AS
 			$$BEGIN RETURN (SELECT code FROM session_order WHERE id = 1 FOR UPDATE); END$$;
+		CREATE FUNCTION increment_order() RETURNS void LANGUAGE plpgsql AS
+			$$BEGIN UPDATE session_order SET code = code + 1; END$$;
 		CREATE SCHEMA tenant AUTHORIZATION app;
 		CREATE TABLE tenant.session_order (id int, code int);
 		GRANT ALL ON tenant.session_order TO app`)

@@ -44,6 +44,5 @@ async def admit_statement(
                 await turns.wait(request)
         stack.enter_context(await lock())
         turns.start(request)
-        if session:
-            branch.check_session(session, text)
+        branch.check_session(session, text)
         return stack.pop_all()

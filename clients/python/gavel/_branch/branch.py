@@ -141,7 +141,7 @@ class Branch(Claim, abc.ABC):
     async def refresh_catalog(self, text: str) -> None:
         """Reads the effects of the code in the database, unless that must not precede the text."""
 
-    def check_session(self, session: Helper, text: str) -> None:
+    def check_session(self, session: Helper | None, text: str) -> None:
         """Runs just before a session's text. Raises if another session has changed the state of the connection."""
 
     async def publish(self, statement: str) -> None:

@@ -38,6 +38,8 @@ class _Holding:
     #: The tables that the helper has read after its change, and the tables whose claims have lapsed.
     read: set[str] = field(default_factory=set)
     lapsed: set[str] = field(default_factory=set)
+    #: After a function's claim has lapsed, another helper's function has changed unknown tables.
+    is_overtaken: bool = False
     #: The statements with which a session has configured a connection to MySQL.
     configuration: tuple[str, ...] = ()
     has_written: bool = False
@@ -120,6 +122,7 @@ class Turns:
             for taker in request.takers:
                 if holding := self._holdings.get(taker):
                     self._check_claims(holding, request)
+            self._record_overtaking(request)
             self._check_configuration(request)
             self._check_attempt(request)
             own = self._holdings.get(sender)
@@ -202,16 +205,24 @@ class Turns:
         if has_lapsed:
             self._grant_waiting()
 
+    def _record_overtaking(self, request: Request) -> None:
+        """A function's claim names no table, so the changes after its lapse show which tables it has lost."""
+        for holder, holding in self._holdings.items():
+            if "" in holding.lapsed and not request.passes(holder):
+                tables = request.effects.list_names("changes")
+                holding.lapsed |= tables
+                holding.is_overtaken |= "" in tables
+
     def _check_claims(self, holding: _Holding, request: Request) -> None:
         effects = request.effects
-        for table in effects.words & {*holding.lapsed, *(t.name for t in holding.turns if t.kind == "changes")}:
+        if holding.is_overtaken and ("from" in effects.words or effects.written & holding.read):
+            raise self._fail_stale_read(request, "rows")
+        claimed = {*holding.lapsed, *(turn.name for turn in holding.turns if turn.kind == "changes")}
+        for table in effects.words if "" in claimed else effects.words & claimed:
             if table not in effects.written:
                 holding.read.add(table)
             if table in holding.lapsed and table in holding.read:
-                raise self._fail(
-                    f"{_quote(request.text)} may depend on rows of {table} that another helper has changed while this "
-                    "helper was idle: lock the rows with SELECT … FOR UPDATE first"
-                )
+                raise self._fail_stale_read(request, f"rows of {table}")
             if "returning" in effects.words:
                 holding.read.add(table)
 
@@ -235,6 +246,12 @@ class Turns:
                         f"{_quote(request.text)} would not notice the locks of another open session, because all "
                         "sessions share one connection: end that session first, or send the statement through it"
                     )
+
+    def _fail_stale_read(self, request: Request, rows: str) -> Exception:
+        return self._fail(
+            f"{_quote(request.text)} may depend on {rows} that another helper has changed while this helper was idle: "
+            "lock the rows with SELECT … FOR UPDATE first"
+        )
 
     def _fail(self, why: str) -> Exception:
         return self._scope.fail(why, resource=self._resource)

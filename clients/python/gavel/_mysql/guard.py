@@ -61,6 +61,10 @@ _REPLACED_COUNT = (
     "gavel's check before the first CALL would replace ROW_COUNT() and FOUND_ROWS(): save the value with SET, and "
     "pass the variable"
 )
+_OTHER_STATEMENT = (
+    "ROW_COUNT(), FOUND_ROWS() or the warnings would describe a statement of another session, because all sessions "
+    "share one connection: read them before another session uses this database"
+)
 _LATE_MODE = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options"
 
 
@@ -87,6 +91,8 @@ class Guard(Branch):
         self.statement_hooks: dict[object, Callable[[], None]] = {}
         self.bulk = BulkInserts(driver)
         self._variables = Variables()
+        # The session that has sent the last statement. None stands for the block's other code.
+        self._last_session: Helper | None = None
         self._last_statements: list[str] = []
         self._has_called = False
         # With XA, the result of _count_ends before the first stored program.
@@ -106,7 +112,7 @@ class Guard(Branch):
 
     def run_text(self, send: Callable[[], T], text: str) -> T:
         """Sends statements of the program."""
-        if not self.scope.helpers:
+        if not (self.scope.helpers or self._last_session):
             return self._run_admitted(send, text)
         with run_blocking(admit_statement(self, get_borrower(self), text, is_within_driver=True)):
             return self._run_admitted(send, text)
@@ -114,12 +120,20 @@ class Guard(Branch):
     def find_effects(self, text: str) -> Effects:
         return self.scan_code(strip_text(text, bool(self.driver.is_mariadb())))
 
-    def check_session(self, session: Helper, text: str) -> None:
-        if changed := self._variables.admit(session, split_text(text, self.driver.is_mariadb()), self._read_value):
+    def check_session(self, session: Helper | None, text: str) -> None:
+        statements = split_text(text, self.driver.is_mariadb())
+        previous, self._last_session = self._last_session, session
+        if previous is not session and self._reads_last_statement(text):
+            raise self.fail(_OTHER_STATEMENT)
+        if changed := self._variables.admit(session, statements, self._read_value):
             raise self.fail(
                 f"another session has changed {changed} while this session was open, and all sessions share one "
                 "connection: restore the value before that session ends, or set it again in this session"
             )
+
+    def _reads_last_statement(self, text: str) -> bool:
+        first = strip_text(text, bool(self.driver.is_mariadb())).partition(";")[0]
+        return bool(READS_COUNT.search(first) or READS_DIAGNOSTICS.search(first))
 
     def _read_value(self, expression: str) -> str:
         with self.call_mutex:

@@ -1,4 +1,4 @@
-"""Notices when a session's SET or USE has changed the connection of another open session.
+"""Notices when a statement has changed the variables or the database of another open session.
 
 The server's values decide, so a session may change a variable and restore it. A lone session sends nothing more.
 """
@@ -14,6 +14,8 @@ from .text import SET
 
 _ASSIGNMENT = re.compile(r"(?:^SET|,)\s*(?:SESSION\s+|LOCAL\s+|@@(?:SESSION\.|LOCAL\.)?)?(@?\w+)\s*:?=", re.I | re.A)
 _USER_VARIABLE = re.compile(r"(?<!@)@\w+", re.A)
+# A query can assign a user variable, and so can a procedure with an OUT parameter.
+_MAY_ASSIGN = re.compile(r":=|\bINTO\s*@|^(?:CALL|EXECUTE|GET|LOAD)\b", re.I)
 # The statements without an assignment, each with an expression for the value that it changes.
 _OTHER_FORMS = (
     (re.compile(r"USE\b", re.I), "DATABASE()"),
@@ -36,13 +38,13 @@ class Variables:
     def __init__(self) -> None:
         self._sessions: dict[Helper, _Session] = {}
 
-    def admit(self, session: Helper, statements: list[str], read_value: Callable[[str], str]) -> str | None:
-        """Records a session's text before it is sent. Returns an expression that another session has changed, if any.
+    def admit(self, session: Helper | None, statements: list[str], read_value: Callable[[str], str]) -> str | None:
+        """Records a text before it is sent. Returns an expression that other code has changed for its session, if any.
 
         A user variable counts only if the session has set or names it, because most are temporary values.
         """
         self._sessions = {helper: state for helper, state in self._sessions.items() if helper.scope}
-        own = self._sessions.setdefault(session, _Session())
+        own = self._sessions.setdefault(session, _Session()) if session else _Session()
         assigned = [expression for statement in statements for expression in _list_assigned(statement)]
         named = _USER_VARIABLE.findall(";".join(statements).lower()) if own.expected else []
         for expression, value in list(own.expected.items()):
@@ -53,7 +55,8 @@ class Variables:
                     return expression
                 del own.expected[expression]
         own.assigned.update(assigned)
-        for expression in assigned:
+        hidden = _USER_VARIABLE.findall(";".join(filter(_MAY_ASSIGN.search, statements)).lower())
+        for expression in *assigned, *hidden:
             if others := [s for s in self._sessions.values() if s is not own and expression not in s.expected]:
                 value = read_value(expression)
                 for other in others:

@@ -115,12 +115,17 @@ class Sessions(Shop):
         checks = "SET foreign_key_checks = 0", "SET foreign_key_checks = 1"
         self.assertEqual(read_after("DO 0", [*checks, "SET @row = 0"], "SELECT @@foreign_key_checks"), 1)
         self.assertEqual(read_after("SET @tenant = 1", ["SET @tenant = 2"], "SET @tenant = 1", "SELECT @tenant"), 1)
+        self.assertEqual(read_after("SELECT @row := 1", ["SELECT @row := 2"], "SELECT 3"), 3)
+        for query in "SELECT FOUND_ROWS()", "SELECT ROW_COUNT()", "SHOW WARNINGS":
+            self.assertRaisesRegex(gavel.Aborted, "statement of another session", read_after, "DO 0", ["DO 1"], query)
         for own, other, query in (
             ("DO 0", "SET @row = 1, SESSION time_zone = '+03:00'", "SELECT NOW()"),
             ("DO 0", "SET NAMES latin1", "SELECT 1"),
             ("DO 0", "USE information_schema", "SELECT 1"),
             ("SET @tenant = 1", "SET @tenant = 2", "SELECT 1"),
             ("DO 0", "SET @tenant = 3", "SELECT @tenant"),
+            ("SELECT @tenant := 4", "SELECT @tenant := 5", "SELECT @tenant"),
+            ("SELECT 6 INTO @tenant", "SELECT 0, 7 INTO @row, @tenant", "SELECT @tenant"),
         ):
             self.assertRaisesRegex(gavel.Aborted, "another session has changed", read_after, own, [other], query)
             self.engines[0].dispose()

@@ -227,6 +227,17 @@ class Turns(Flows):
         self.assertEqual(read_rows()[0], [(1, 1003)])
 
     @with_each_driver
+    def test_read_after_the_lapse_of_a_function_is_refused(self) -> None:
+        call = "SELECT increment_order()"
+        store_balance()
+        with mock.patch.object(turns, "CLAIM_LIMIT", 0.1):
+            self.interleave([call], INCREMENT, [call, COUNT])
+            for first, other in (call, INCREMENT), (call, call), (INCREMENT, call):
+                with self.assertRaisesRegex(gavel.Aborted, "another helper has changed"):
+                    self.interleave([first], other, [READ])
+        self.assertEqual(read_rows()[0], [(1, 1003)])
+
+    @with_each_driver
     def test_value_of_another_writer_is_refused(self) -> None:
         add = "INSERT INTO session_order VALUES (nextval('note_number'))"
         with self.assertRaisesRegex(gavel.Aborted, "value of another helper"), self.open_block():
@@ -318,7 +329,7 @@ class Lifetimes(Flows):
             self.assertEqual(self.run_helper(COUNT), [(0,)])
 
     @with_each_driver
-    def test_cursor_returns_to_its_session(self) -> None:
+    def test_driver_returns_to_its_session(self) -> None:
         def read(cursor: Any) -> object:
             cursor.execute(f"SELECT ({COUNT}) FROM session_order FOR UPDATE NOWAIT")
             return cursor.fetchone()[0]
@@ -326,10 +337,28 @@ class Lifetimes(Flows):
         store_balance()
         with self.open_block(), self.open_session() as first, first.begin():
             send(first, "SET LOCAL app.tenant = 'south'", LOCK)
-            cursor = first.connection().connection.cursor()
+            driver: Any = first.connection().connection.dbapi_connection
+            cursor = driver.cursor()
             with self.open_session() as second, second.begin():
                 second.connection().connection.cursor().execute("SET LOCAL app.tenant = 'north'")
             self.assertEqual(read(cursor), 2)
+
+    @with_each_driver
+    def test_kept_cursors_have_the_values_of_their_sessions(self) -> None:
+        def read(cursor: Any) -> object:
+            cursor.execute(COUNT)
+            return cursor.fetchone()[0]
+
+        with self.open_block(), self.open_session() as first, self.open_session() as second:
+            cursors = [self.join().connection.cursor()]
+            pooled = [session.connection().connection for session in (first, second)]
+            cursors += [connection.cursor() for connection in pooled]
+            cursors[1].execute("SET LOCAL app.tenant = 'south'")
+            cursors[2].execute("SET LOCAL app.tenant = 'north'")
+            self.assertEqual([*map(read, cursors), count(first), count(second)], [0, 2, 1, 2, 1])
+            self.assertEqual([read(connection.cursor()) for connection in pooled], [2, 1])
+            first.commit()
+            second.commit()
 
     def test_switch_waits_for_a_call_that_the_guard_cannot_see(self) -> None:
         self.connect("psycopg2")

@@ -33,7 +33,7 @@ from .listeners import Users
 from .patches import discard_at_close, replace_method, screen_methods
 from .pools import admit_session, run_from_library
 from .statements import watch_dialect
-from .views import get_original
+from .views import get_original, watch_senders
 
 T = TypeVar("T")
 
@@ -209,6 +209,7 @@ class ConnectionAdapter(BaseAdapter):
                 self._deferred_events.clear()
         else:
             self._join_outer_block(connection)
+        watch_senders(connection)
         branch = self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
         if not (self._is_enclosed or hasattr(connection, "_gavel_lacks_outer")):
             connection._gavel_users.add(connection, connection.engine, has_checked_out=True)

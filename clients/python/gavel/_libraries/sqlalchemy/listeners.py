@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from . import private_names
+from .lending import Proxy
 from .patches import ignore_ends
 from .pools import enter_from_library
 from .views import hold_connection
@@ -78,15 +79,8 @@ def _list_listeners(*events: Iterable[Callable[..., object]]) -> list[Callable[.
     return [listener for listener in listeners if not str(getattr(listener, "__module__", "")).startswith(_OWN_MODULES)]
 
 
-class _SharedConnection:
+class _SharedConnection(Proxy):
     """A driver's connection for a listener. Only the block's end may commit, so its transaction methods do nothing."""
-
-    def __init__(self, target: Any) -> None:
-        vars(self)["_gavel_target"] = target
-
-    @property  # type: ignore[misc]
-    def __class__(self) -> Any:
-        return self._gavel_target.__class__
 
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._gavel_target, name)
@@ -95,12 +89,6 @@ class _SharedConnection:
     def __setattr__(self, name: str, value: object) -> None:
         if name != "autocommit":
             setattr(self._gavel_target, name, value)
-
-    def __eq__(self, other: object) -> bool:
-        return getattr(other, "_gavel_target", other) is self._gavel_target
-
-    def __hash__(self) -> int:
-        return hash(self._gavel_target)
 
 
 def _do_nothing(*_: object) -> None:

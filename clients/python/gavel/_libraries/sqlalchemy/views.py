@@ -18,11 +18,12 @@ from typing import Any
 from sqlalchemy import util
 from sqlalchemy.engine import Connection, CursorResult
 
-from ..._branch.helpers import Helper, set_borrower
+from ..._branch.helpers import Helper
 from ..._branch.mutex import ConnectionMutex
 from ..branches import Sender
 from ..compatibility import is_called_by_program
 from . import private_names
+from .lending import LentConnection, lend_driver
 from .pools import enter_from_library, run_from_library
 
 # Each statement reads `connection` several times from this module of the library.
@@ -66,9 +67,14 @@ def hold_connection(connection: Any) -> contextlib.AbstractContextManager[None]:
 
 
 def set_outer(connection: Any, outer: Sender | None) -> None:
-    if not hasattr(connection, "_gavel_sender"):
-        connection.__class__ = _derive_sending_class(connection.__class__)
+    watch_senders(connection)
     connection._gavel_sender = outer
+
+
+def watch_senders(connection: Any) -> None:
+    """Must come before the program gets a connection that sessions may share."""
+    if not hasattr(connection, "_gavel_sender"):
+        connection.__class__, connection._gavel_sender = _derive_sending_class(connection.__class__), None
 
 
 def get_original(bind: Any) -> Any:
@@ -136,11 +142,11 @@ def _derive_sending_class(base: Any) -> Any:
 
     def get_pooled(connection: Any) -> Any:
         caller = sys._getframe().f_back
-        if not (caller and caller.f_globals is _ENGINE_GLOBALS) and is_called_by_program(caller):
-            set_borrower(getattr(connection, "_gavel_branch", None), getattr(connection, "_gavel_helper", None))
-            if connection._gavel_sender:
-                connection._gavel_sender.lend_driver()
-        return base.connection.fget(connection)
+        if (caller and caller.f_globals is _ENGINE_GLOBALS) or not is_called_by_program(caller):
+            return base.connection.fget(connection)
+        lend_driver(connection)
+        pooled = base.connection.fget(connection)
+        return LentConnection(pooled, connection) if getattr(connection, "_gavel_branch", None) else pooled
 
     methods = {name: identify_sender(name) for name in ("execute", "exec_driver_sql", "scalar")}
     return type(base.__name__, (base,), {"__module__": base.__module__, "connection": property(get_pooled), **methods})
