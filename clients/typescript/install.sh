@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Installs the locked packages of the client's tools (tools), its driver (driver), further libraries (orms), Vitest
-# (runners), the tracers (soak) or the NestJS example (stock) below build/_clients, unless they are there, and prints the
-# path of their node_modules.
+# Installs the locked packages of the client's tools (tools), its driver (driver), further libraries (orms), their newest
+# versions (newest), Vitest (runners), the tracers (soak) or the NestJS example (stock) below build/_clients, unless they
+# are there, and prints the path of their node_modules.
 set -euo pipefail
 cd "$(dirname "$0")"
 case ${1-} in
 tools) files=(package.json package-lock.json) ;;
 driver) files=(driver/package.json driver/package-lock.json driver/schema.prisma) ;;
-orms | runners | soak) files=(driver/"$1"/package{,-lock}.json) ;;
+orms | newest | runners | soak) files=(driver/"$1"/package{,-lock}.json) ;;
 stock) files=(../../examples/shop/stock/package{,-lock}.json) ;;
 *)
-  echo "usage: $0 tools|driver|orms|runners|soak|stock" >&2
+  echo "usage: $0 tools|driver|orms|newest|runners|soak|stock" >&2
   exit 2
   ;;
 esac

@@ -17,6 +17,7 @@ var _ = registerHelpers(&helperLanguage{name: "typescript", command: nodeHelpers
 		{"pg", []trait{hasConcurrency, hasMySQL, hasConnections, hasAcquireEvents}},
 		{"knex", []trait{hasConcurrency, hasMySQL}},
 		{"kysely", []trait{hasConcurrency, hasMySQL, hasConnections}},
+		{"kysely-0.29", []trait{hasConcurrency, hasMySQL, hasConnections}},
 		{"drizzle", []trait{hasConcurrency, hasMySQL}},
 		{"typeorm",
 			[]trait{hasConcurrency, hasMySQL, hasConnections, hasAcquireEvents, hasBeginEvents}},
@@ -24,6 +25,7 @@ var _ = registerHelpers(&helperLanguage{name: "typescript", command: nodeHelpers
 		{"sequelize", []trait{hasConcurrency, hasMySQL}},
 		{"prisma", []trait{hasConcurrency}},
 		{"mikro-orm", []trait{hasConcurrency, hasBeginEvents}},
+		{"mikro-orm-7", []trait{hasConcurrency, hasBeginEvents}},
 	}})
 
 // nodeHelperDrivers has the folder of each test's driver. All libraries share its process.
@@ -44,5 +46,6 @@ func nodeHelpersCommand(t *testing.T, tree, _ string) []string {
 		dir, _ = nodeHelperDrivers.LoadOrStore(t, copied)
 	}
 	return []string{"env", "ORM_MODULES=" + languages.NodeModules(t, root, "orms"),
+		"NEWEST_MODULES=" + languages.NodeModules(t, root, "newest"),
 		"node", dir.(string) + "/driver/helpers/main.js"}
 }

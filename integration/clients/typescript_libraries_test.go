@@ -26,7 +26,7 @@ func TestTypeScriptMistakes(t *testing.T) {
 	t.Parallel()
 	w, dir, certs := newWorld(t), copyClient(t, t.TempDir(), typeScript), t.TempDir()
 	languages.LinkNodeLibraries(t, root, dir)
-	languages.Output(t, w.Gavel, "certs", "dev", certs)
+	languages.Output(t, w.Gavel, "init", "certs", certs)
 	t.Log(w.runProgram(t, "CERTS="+certs,
 		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
 }

@@ -58,6 +58,7 @@ func nodeSettingsMutants() []mutant {
 		m("each save", typeorm, "this.#deferEvents(transaction);", "", differs),
 		m("caught error", typeorm, "if (!transaction.isSave)\n                transaction.block",
 			"transaction.block", "has rolled back"),
+		m("after a write", typeorm, "transaction.writes > 0", "false", "Missing expected"),
 		m("a copy of", "core/helpers", `line.kind = "loan"`, "void 0", differs),
 	}
 }
@@ -79,9 +80,10 @@ func nodeTurnMutants() []mutant {
 		m("are unknown", turns, "text.hidesTables || ", "", "relies on the locks"),
 		m("are unknown", turns, `name === "" || `, "", "did not match"),
 		m("nested in its advisory", "libraries/route", "sessionLock.test(text)", "false", waits),
-		m("nested in its advisory", turns, "work.parameters", "0", waits),
+		m("nested in its advisory", "core/held-locks", "parameters ?? []", "[]", waits),
 		m("its query runner", "libraries/typeorm-runner", "this.#connection && !", "!", differs),
-		m("one flow|cannot try", turns, "keys.includes(key)", "false", commits),
+		m("one flow|cannot try", turns, "locks.isTriedBy(text, parameters)", "false", commits),
+		m("one flow|an idle helper", turns, "!canLapse(hold) &&", "false &&", "its timeout"),
 		m("keep their order", turns, "queue.length === 0", "true", differs),
 		m("one flow|different rows", turns, "!hold.hasRead ||", "true ||", commits),
 	}
@@ -113,6 +115,7 @@ func nodeSequenceMutants() []mutant {
 		m("a function that inserts", sequences, "if (routine)", "if (false)", commits),
 		m("parameters name", sequences, "findParameter(groups.argumentAt)", "undefined", commits),
 		m("computed sequence", sequences, "read.relation ?", "true ?", commits),
+		m("another function calls", sequences, "unknownUses.add(name);", ";", commits),
 		m("another value", sequences, "if (!isSuspect)", "if (true)", commits),
 	}
 }

@@ -164,6 +164,14 @@ if (atMysql) {
     }
   });
 
+  test("a variable that no statement has assigned fails if another borrower may have run a trigger", async (t) => {
+    const { transaction, runLocal, addPurchase } = await openShop(t, "pg");
+    const buy = (wait, first = "DO 0") => runLocal(first, addPurchase("x"), wait, "DO @id");
+    await assert.rejects(transaction(() => buy(() => runLocal(addPurchase("y")))), replaced);
+    await transaction(() => buy("DO 0").then(() => buy(() => runLocal("DO 0"))));
+    await transaction(() => buy(() => runLocal(addPurchase("y")), "SET @id = @id"));
+  });
+
   test("warnings and prepared statements are right, or their statement fails", async (t) => {
     const { transaction, runLocal } = await openShop(t, "pg");
     for (const [first, second] of [["DO 1 / 0", "SHOW WARNINGS"], ["PREPARE s FROM 'DO 1'", "EXECUTE s"]]) {
@@ -184,7 +192,12 @@ if (atMysql) {
     await run(`ALTER TABLE ${purchase} MODIFY id int DEFAULT NEXTVAL(${own})`);
     const buyByDefault = (nested) => runLocal(addPurchase("x"), () => runLocal(nested), addItem(`LASTVAL(${own})`, "x"));
     await assert.rejects(transaction(() => buyByDefault(addPurchase("other"))), replaced);
-    await transaction(() => buyByDefault(audit.addPurchase("other")));
+    await audit.run(`ALTER TABLE ${audit.purchase} MODIFY id int DEFAULT NEXTVAL(${own})`);
+    await assert.rejects(transaction(() => buyByDefault(audit.addPurchase("other"))), replaced);
+    await run(`CREATE VIEW ${own}_draw AS SELECT NEXTVAL(${own}) AS id`);
+    await assert.rejects(transaction(() => runLocal(`DO NEXTVAL(${own})`, () => runLocal(`SELECT id FROM ${own}_draw`), `DO LASTVAL(${own})`)), replaced);
+    await transaction(() => runLocal(addPurchase("y"), () => runLocal(audit.addPurchase("other")), `DO NEXTVAL(${own})`, `DO LASTVAL(${own})`));
+    await transaction(() => buyByDefault("DO 0"));
     assert.deepEqual(await listItems(), ["xx", "xx", "xx"]);
   });
 

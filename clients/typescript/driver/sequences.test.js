@@ -22,6 +22,11 @@ const objects = `
   CREATE FUNCTION draw() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.id = nextval('invoice_number_seq'); RETURN NEW; END $$;
   CREATE FUNCTION buy() RETURNS void LANGUAGE sql AS $$ INSERT INTO purchase DEFAULT VALUES $$;
   CREATE FUNCTION count_purchases() RETURNS bigint LANGUAGE sql AS $$ SELECT count(*) FROM purchase $$;
+  CREATE FUNCTION buy_indirectly() RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM buy(); END $$;
+  CREATE FUNCTION reorder() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'INSERT INTO ' || 'purchase DEFAULT VALUES'; RETURN NULL; END $$;
+  CREATE TABLE stock (id int); CREATE TRIGGER reorder AFTER INSERT OR UPDATE ON stock EXECUTE FUNCTION reorder();
+  CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.note = now(); RETURN NEW; END $$;
+  CREATE TRIGGER touch BEFORE UPDATE ON buyer FOR EACH ROW EXECUTE FUNCTION touch();
   CREATE TABLE bill (id int); CREATE TRIGGER draw BEFORE INSERT ON bill FOR EACH ROW EXECUTE FUNCTION draw()`;
 const [purchase, invoice] = ["INSERT INTO purchase DEFAULT VALUES", "SELECT nextval('invoice_number_seq')"];
 const [purchaseId, invoiceId] = ["currval('purchase_id_seq')", "currval('invoice_number_seq')"];
@@ -32,6 +37,8 @@ const [passedId, passedDraw] = [["currval(pg_get_serial_sequence($1, $2))", "pur
 // Each row has a borrower's statement, the statements of a second borrower, and what the first borrower reads then.
 const right = {
   "a function that only reads": [purchase, "SELECT count_purchases()", purchaseId],
+  "a trigger that uses no sequence": [purchase, "UPDATE buyer SET note = lower(note)", purchaseId],
+  "the borrower's own trigger": [`${purchase}; UPDATE stock SET id = 1`, "SELECT count_purchases()", purchaseId],
   "another sequence than the parameters name": [purchase, invoice, passedId],
   "another sequence than the computed one": [purchase, invoice, computedId],
   "a sequence that only starts with a table's name": [invoice, "INSERT INTO invoice VALUES (1)", invoiceId],
@@ -44,6 +51,12 @@ const right = {
 };
 const replaced = {
   "a function that inserts": [purchase, "SELECT buy()", purchaseId],
+  "a function that another function calls": [purchase, "SELECT buy_indirectly()", purchaseId],
+  "a function in an expression": [purchase, "SELECT 1, buy() IS NULL", "lastval()"],
+  "a trigger that does not name the sequence": [purchase, "INSERT INTO stock VALUES (1)", purchaseId],
+  "the trigger of an update": [purchase, "UPDATE stock SET id = 1", "lastval()"],
+  "a use that follows the borrower's indirect use": ["SELECT buy_indirectly()", purchase, purchaseId],
+  "a last use that follows the borrower's indirect use": ["SELECT buy_indirectly()", purchase, "lastval()"],
   "two calls of a function": ["SELECT buy()", "SELECT * FROM buy()", "lastval()"],
   "a use of the sequence that the parameters name": [purchase, passedDraw, passedId],
   "a use of the computed sequence": [purchase, purchase, computedId],

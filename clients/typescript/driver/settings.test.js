@@ -382,6 +382,14 @@ test("typeorm: the block continues after a caught error of save", async (t) => {
   await compare(() => assert.rejects(db.manager.save("acct", { id: randomUUID(), bal: 0 }), RangeError).then(() => db.query(see("after"))), { after: "" });
 });
 
+test("typeorm: a save that fails after a write commits nothing", async (t) => {
+  const [{ transaction, db, run }, id] = [await open(t, "typeorm"), randomUUID()];
+  db.subscribers.push({ afterInsert: fail });
+  await assert.rejects(transaction(() => assert.rejects(db.manager.save("acct", { id, bal: 0 }), RangeError)), /failed after it had written rows/);
+  await assert.rejects(transaction(() => db.manager.save("acct", { id, bal: 0 })), RangeError);
+  assert.deepEqual(await run(`SELECT FROM acct WHERE id = '${id}'`), []);
+});
+
 test("typeorm: a copy of the data source creates its own runners", async (t) => {
   const { compare, db, see } = await open(t, "typeorm");
   const copyFor = (tenant) => Object.assign(Object.create(Object.getPrototypeOf(db)), db, { driver: Object.assign(Object.create(db.driver), {

@@ -177,6 +177,33 @@ describe("one flow", { concurrency: true }, () => {
     await assert.rejects(transaction(() => local((client) => take(client).then(() => local(take)))), /waits for the helper/);
   });
 
+  const [lock, tryLock] = atMysql ? ["DO GET_LOCK('tried', 9)", "SELECT GET_LOCK('tried', 0)"]
+    : ["SELECT pg_advisory_xact_lock(14)", "SELECT pg_try_advisory_xact_lock(14) AS done"];
+  for (const [name, first, second] of [
+    ["a locked row", "SELECT id FROM acct WHERE id = ? FOR UPDATE", "SELECT bal FROM acct WHERE id = ? FOR UPDATE SKIP LOCKED"],
+    ["a changed row", "UPDATE acct SET bal = 1 WHERE id = ?", "SELECT bal FROM acct WHERE id = ? FOR UPDATE NOWAIT"],
+    ["an advisory lock", lock, tryLock],
+  ]) {
+    test(`cannot try ${name} with another text than the holder's`, async (t) => {
+      const { transaction, local, id } = await open(t, "pg");
+      const send = (text) => (client) => client.query(text.replace("?", `'${id}'`));
+      await assert.rejects(transaction(() => local((client) => send(first)(client).then(() => local(send(second))))), /waits for the helper/);
+    });
+  }
+
+  test("cannot skip the changed rows of an idle helper", async (t) => {
+    const { transaction, db, local, read, increment } = await open(t, "pg");
+    const work = () => begin(db).then((client) => client.query(increment)).then(() => local((client) => read(client, "FOR UPDATE SKIP LOCKED")));
+    await assert.rejects(transaction(work), /waits for the helper that has sent "UPDATE/);
+  });
+
+  test("skips locked rows at another table than the helper around it", async (t) => {
+    const { transaction, local, run, read, id } = await open(t, "pg");
+    const table = `job_${id.slice(0, 8)}`;
+    await run(`CREATE TABLE ${table} (id int PRIMARY KEY)`);
+    await transaction(() => local((client) => client.query(`SELECT id FROM ${table} FOR UPDATE`).then(() => local((own) => read(own, "FOR UPDATE SKIP LOCKED")))));
+  });
+
   test("fails if it waits for its own idle helper", async (t) => {
     const { transaction, db, run, read, increment, expect } = await open(t, "pg");
     const work = () => begin(db).then((client) => read(client, "FOR UPDATE")).then(() => run(increment));

@@ -2,9 +2,9 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { createRequire } from "node:module";
 
-import { sql } from "kysely";
+import * as lockedKysely from "kysely";
 
-import { between, isMysql } from "../libraries/common.js";
+import { between, isMysql, openPool } from "../libraries/common.js";
 import { library as drizzle } from "../libraries/drizzle.js";
 import { library as knex } from "../libraries/knex.js";
 import { library as kysely } from "../libraries/kysely.js";
@@ -17,6 +17,7 @@ import { library as typeorm } from "../libraries/typeorm.js";
 export const [beginKey, acquireKey] = [new AsyncLocalStorage(), new AsyncLocalStorage()];
 const poolSize = 8;
 const loadOrm = (name) => createRequire(`${process.env.ORM_MODULES}/`)(name);
+const importNewest = (name) => import(createRequire(`${process.env.NEWEST_MODULES}/`).resolve(name));
 const setTenant = (key, isLocal) => `SELECT set_config('app.tenant', '${key}', ${isLocal})`;
 const runAtBegin = (run) => beginKey.getStore() && run(setTenant(beginKey.getStore(), true));
 /** Takes the result of pg or mysql2. */
@@ -46,6 +47,36 @@ function describeTypeOrm(open) {
   };
 }
 
+/** `load` returns the module of one version. */
+function describeKysely(load) {
+  const send = async (db, text) => (await load()).sql.raw(text).execute(db);
+  return {
+    async open(url) {
+      const [{ Kysely, MysqlDialect, PostgresDialect }, pool] = [await load(), openPool(url, poolSize)];
+      const dialect = isMysql(url) ? new MysqlDialect({ pool: pool.pool }) : new PostgresDialect({ pool });
+      return Object.assign(new Kysely({ dialect }), { pool: pool.pool });
+    },
+    findSource: kysely.findSource, sql: send, helper: kysely.local, helperOn: kysely.local,
+    read: async (db, text) => (await send(db, text)).rows,
+    connection: (db, run) => db.connection().execute(run),
+    // Only a controlled transaction has methods for savepoints.
+    savepoint: (trx, run, name) => libraries.pg.savepoint({ query: (text) => send(trx, text) }, () => run(trx), name),
+  };
+}
+
+function describeMikroOrm(load) {
+  return {
+    open: async (clientUrl) => (await load("@mikro-orm/postgresql")).MikroORM.init({
+      clientUrl, entities: [], discovery: { warnWhenNoEntities: false }, ensureDatabase: false, pool: { min: 0, max: poolSize },
+      subscribers: [{ afterTransactionStart: ({ em, transaction }) => runAtBegin((text) => em.getConnection().execute(text, [], "all", transaction)) }],
+    }),
+    direct: (orm) => orm.em.fork({ disableContextResolution: true }),
+    sql: (em, text) => em.execute(text), read: (em, text) => em.execute(text),
+    helper: (orm, run) => orm.em.fork({ disableContextResolution: true }).transactional(run),
+    savepoint: (em, run) => em.transactional(run),
+  };
+}
+
 export const libraries = {
   pg: {
     open(url) {
@@ -66,14 +97,8 @@ export const libraries = {
     sql: knex.sql, helper: knex.local, savepoint: knex.nested,
     read: async (db, text) => rowsOf(await db.raw(text)),
   },
-  kysely: {
-    open: (url) => kysely.open(url, poolSize),
-    findSource: kysely.findSource, sql: kysely.sql, helper: kysely.local, helperOn: kysely.local,
-    read: async (db, text) => (await kysely.sql(db, text)).rows,
-    connection: (db, run) => db.connection().execute(run),
-    // Only a controlled transaction has methods for savepoints.
-    savepoint: (trx, run, name) => libraries.pg.savepoint({ query: (text) => sql.raw(text).execute(trx) }, () => run(trx), name),
-  },
+  kysely: describeKysely(() => lockedKysely),
+  "kysely-0.29": describeKysely(() => importNewest("kysely")),
   drizzle: {
     open: (url) => drizzle.open(url, poolSize),
     sql: drizzle.sql, helper: drizzle.local, savepoint: drizzle.nested,
@@ -91,14 +116,6 @@ export const libraries = {
     sql: prisma.sql, helper: prisma.local, savepoint: prisma.nested,
     read: (db, text) => db.$queryRawUnsafe(text),
   },
-  "mikro-orm": {
-    open: (clientUrl) => loadOrm("@mikro-orm/postgresql").MikroORM.init({
-      clientUrl, entities: [], discovery: { warnWhenNoEntities: false }, ensureDatabase: false, pool: { min: 0, max: poolSize },
-      subscribers: [{ afterTransactionStart: ({ em, transaction }) => runAtBegin((text) => em.getConnection().execute(text, [], "all", transaction)) }],
-    }),
-    direct: (orm) => orm.em.fork({ disableContextResolution: true }),
-    sql: (em, text) => em.execute(text), read: (em, text) => em.execute(text),
-    helper: (orm, run) => orm.em.fork({ disableContextResolution: true }).transactional(run),
-    savepoint: (em, run) => em.transactional(run),
-  },
+  "mikro-orm": describeMikroOrm(loadOrm),
+  "mikro-orm-7": describeMikroOrm(importNewest),
 };

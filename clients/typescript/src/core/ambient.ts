@@ -52,6 +52,7 @@ export class Ambient implements Router {
       bind: (wrapper) => attempt.joined(resource).bind?.(wrapper) ?? wrapper,
       isOpen: () => this.isOpen && !attempt.state.failure,
       begin: async (isolation) => await this.begin(isolation, () => join().then(() => attempt.joined(resource).readIsolation?.())),
+      fail: (reason) => void this.fail(new Error(reason, { cause: attempt.statementError() })),
       refuseUnjoined: () => this.refuseUnjoined(resource),
       deferHook: (hook) => this.hasOutcome && this.isOpen && attempt.hooks.push(hook) > 0,
       runSeparately: (work, isolation) => attempt.settings.runSeparately(resource, work, isolation),

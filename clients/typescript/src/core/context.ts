@@ -82,6 +82,8 @@ export interface Route {
   /** Reports whether the transaction takes statements. */
   isOpen(): boolean;
   begin(isolation?: string): Promise<Block>;
+  /** Fails the transaction for work that cannot be undone separately. */
+  fail(reason: string): void;
   /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
   refuseUnjoined(): Error;
   /** Runs a hook at the outcome, and reports whether it will. A test's fixture and an ended transaction take no hooks. */

@@ -7,6 +7,7 @@ import { inspect } from "node:util";
 import type { StepQueue } from "../base/queue.js";
 import type { Helper } from "./context.js";
 import type { ScannedText } from "./effects.js";
+import { HeldLocks, skipsLockedRows } from "./held-locks.js";
 import type { Sender } from "./helpers.js";
 import type { State } from "./state.js";
 
@@ -16,8 +17,8 @@ const checkInterval = 100;
 const maxQuoteLength = 100;
 const temporaryEffects = ["drops", "empties", "keeps", "fills"];
 const rowEffects = ["locks", "constraints", ...temporaryEffects];
-const triesLock = /\bpg_try_advisory(?:_xact)?_lock\b|\bGET_LOCK\b|\bUPDATE\b[^()]{0,256}?\b(?:SKIP\s+LOCKED|NOWAIT)\b/i;
-const lockOptions = /try_|xact_|\s(?:SKIP\s+LOCKED|NOWAIT)\b/gi;
+const turnSubjects = { "rows": "rows", "claim": "rows", "advisory locks": "advisory locks", "session": "settings" };
+const lockOptions = /try_|xact_/gi;
 
 /** A statement of the program. */
 export interface Work {
@@ -47,6 +48,7 @@ interface Hold {
   readonly text: string;
   /** The key of each statement that has taken the turn. See `findKey`. */
   readonly keys: string[];
+  readonly locks: HeldLocks;
   /** The holder has read the claim's table since its change. */
   hasRead?: boolean;
   /** The statement that has stopped waiting for the claim. */
@@ -167,18 +169,20 @@ export class Turns {
     const { work, text } = request;
     if (!work || !text || this.state.failure) return true;
     const key = (request.key ??= findKey(text, work.parameters));
-    const blocking = this.#holds.filter((hold) => this.#isBlocking(hold, work.sender, text, key));
+    const blocking = this.#holds.filter((hold) => this.#isBlocking(hold, work, text, key));
     if (blocking.length > 0 && !this.#endWait(blocking, text, (request.waitsSince ??= performance.now()))) return false;
-    this.#takeTurns(work.sender, text, key);
+    this.#takeTurns(work, text, key);
     this.#checkClaims(work.sender, text);
     return true;
   }
 
-  #isBlocking({ turn, name, holder, keys, lapsedFor }: Hold, { loan, line, chain, transactions }: Sender, text: ScannedText, key: string): boolean {
+  #isBlocking({ turn, name, holder, keys, locks, lapsedFor }: Hold, { sender, parameters }: Work, text: ScannedText, key: string): boolean {
+    const { loan, line, chain, transactions } = sender;
     if (holder === (loan ?? line) || transactions.includes(holder)) return false;
     if (turn === "session") return !chain.includes(holder) || !this.#repeatsSettings(keys, loan, text, key);
-    // Nested work would get a lock that its own session could not get.
-    if (chain.includes(holder)) return key !== "" && (holder.kind === "loan" || triesLock.test(text.text)) && keys.includes(key);
+    // In both cases, the statement would get a lock that its own session could not get.
+    if (locks.isTriedBy(text, parameters)) return true;
+    if (chain.includes(holder)) return holder.kind === "loan" && keys.includes(key);
     if (turn === "rows") return text.has("changes", ...rowEffects);
     if (turn === "advisory locks") return text.has("advises");
     return lapsedFor === undefined && text.has("changes", "cursor", "locks") && (name === "" || text.hidesTables || text.hasWord(name));
@@ -191,37 +195,45 @@ export class Turns {
   }
 
   /** Reports whether a wait is over because its holders have been idle for too long. */
-  #endWait(blocking: Hold[], { text }: ScannedText, since: number): boolean {
+  #endWait(blocking: Hold[], scanned: ScannedText, since: number): boolean {
+    const { text } = scanned;
+    const canLapse = ({ turn }: Hold) => turn === "claim" && !skipsLockedRows(scanned);
     const isIdle = ({ holder }: Hold, patience: number) => holder.running === 0 && performance.now() - Math.max(since, holder.activeAt) >= patience;
-    const stuck = blocking.find((hold) => hold.turn !== "claim" && isIdle(hold, turnPatience));
+    const stuck = blocking.find((hold) => !canLapse(hold) && isIdle(hold, turnPatience));
     if (stuck) {
       this.state.failWithAdvice(
         `${quote(text)} at ${this.resource} waits for the helper that has sent ${quote(stuck.text)}, but that helper has sent nothing for ` +
           `${String(turnPatience / 1000)} seconds. Helpers share one session, so they take turns for its ` +
-          `${stuck.turn === "session" ? "settings" : stuck.turn}; end that helper first, or send the statement through it`,
+          `${turnSubjects[stuck.turn]}; end that helper first, or send the statement through it`,
       );
       return true;
     }
-    if (!blocking.every((hold) => hold.turn === "claim" && isIdle(hold, claimPatience))) return false;
+    if (!blocking.every((hold) => canLapse(hold) && isIdle(hold, claimPatience))) return false;
     for (const hold of blocking) hold.lapsedFor = text;
     return true;
   }
 
-  #takeTurns({ loan, transaction, transactions }: Sender, text: ScannedText, key: string): void {
-    const take = (turn: Hold["turn"], holders: readonly Helper[], name = "") => {
-      for (const holder of holders) {
-        let held = this.#holds.find((hold) => hold.holder === holder && hold.turn === turn && hold.name === name);
-        if (!held) this.#holds.push((held = { turn, name, holder, text: text.text, keys: [] }));
-        if (key && turn !== "claim") held.keys.push(key);
-      }
-    };
+  #takeTurns({ sender: { loan, transaction, transactions }, parameters }: Work, text: ScannedText, key: string): void {
+    const take = (turn: Hold["turn"], holders: readonly Helper[], name = "") => holders.map((holder) => {
+      let held = this.#holds.find((hold) => hold.holder === holder && hold.turn === turn && hold.name === name);
+      if (!held) this.#holds.push((held = { turn, name, holder, text: text.text, keys: [], locks: new HeldLocks() }));
+      if (key && turn !== "claim") held.keys.push(key);
+      return held.locks;
+    });
     const loans = loan ? [loan] : [];
-    for (const { kind, name } of text.effects) {
-      if (rowEffects.includes(kind)) take("rows", transactions);
+    // A text can repeat an effect thousands of times.
+    for (const { kind, name } of new Map(text.effects.map((effect) => [`${effect.kind} ${effect.name}`, effect])).values()) {
+      if (rowEffects.includes(kind)) {
+        for (const locks of take("rows", transactions)) if (kind === "locks") locks.addLockingRead(text);
+      }
       if (temporaryEffects.includes(kind) && !transaction) take("rows", loans);
-      if (kind === "advises") take("advisory locks", name === "session" && loan ? loans : transactions);
+      if (kind === "advises") {
+        for (const locks of take("advisory locks", name === "session" && loan ? loans : transactions)) locks.addAdvisoryLock(text, parameters);
+      }
       if (kind === "configures") take("session", loans);
-      if ((kind === "changes" || kind === "cursor") && (name || text.hidesTables)) take("claim", transactions, name);
+      if ((kind === "changes" || kind === "cursor") && (name || text.hidesTables)) {
+        for (const locks of take("claim", transactions, name)) if (kind === "changes") locks.addTable(name);
+      }
     }
   }
 
@@ -241,9 +253,9 @@ export class Turns {
   }
 }
 
-/** Statements with the same key take the same locks, or assign the same settings. Other statements have the key "". */
+/** Statements with the same key take the same advisory locks, or assign the same settings. Other statements have the key "". */
 function findKey(text: ScannedText, parameters: unknown): string {
-  return text.has("locks", "advises", "configures") ? text.text.replace(lockOptions, "") + inspect(parameters) : "";
+  return text.has("advises", "configures") ? text.text.replace(lockOptions, "") + inspect(parameters) : "";
 }
 
 function countRunning(chain: readonly Helper[] | undefined, change: number): void {

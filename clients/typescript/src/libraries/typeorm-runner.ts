@@ -51,9 +51,11 @@ interface Origin {
 }
 
 interface Transaction {
-  /** The transaction of `save` has no block, so the program can catch its error and continue. */
+  /** The transaction of `save` has no block, so the program can catch its error and continue unless it has written. */
   block?: Block;
   readonly isSave: boolean;
+  /** Counts the writes that have succeeded or are running. */
+  writes: number;
   /** The runner's data at the end of the transaction. */
   data?: object;
   hasReportedRollback?: boolean;
@@ -61,6 +63,8 @@ interface Transaction {
 
 // These methods begin a transaction unless their runner has one.
 const persistMethods = ["save", "remove", "softRemove", "recover"] as const;
+const keepsRows = /^\s*(?:\/\*[^*]*\*\/\s*)?(?:SELECT|SHOW|SET|RESET|SAVEPOINT|RELEASE|ROLLBACK)\b/i;
+const partialSave = "a save or remove of TypeORM has failed after it had written rows, which cannot be undone separately";
 const outcomeEvents = { committed: ["AfterTransactionCommit"], "rolled back": ["BeforeTransactionRollback", "AfterTransactionRollback"], unknown: [] };
 const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 /** Only subscribers may use a runner during its join, and with a spare connection after the transaction. */
@@ -114,8 +118,10 @@ export function borrowRunner(runner: QueryRunner, origin: Origin): QueryRunner {
     broadcaster: { get: () => borrowed.findBroadcaster() },
   });
   const [start, commit, rollBack] = [runner.startTransaction.bind(runner), runner.commitTransaction.bind(runner), runner.rollbackTransaction.bind(runner)];
+  const query = runner.query.bind(runner);
   return Object.assign(runner, {
     connect: () => borrowed.connect(),
+    query: (...args: Parameters<QueryRunner["query"]>) => borrowed.countWrite(args[0], query(...args)),
     // The runner stays usable. After the transaction, the error of `connect` names the cure.
     release: () => new Promise<void>((resolve) => {
       borrowed.release();
@@ -153,7 +159,7 @@ class BorrowedRunner {
   findBroadcaster(): QueryRunner["broadcaster"] {
     if (this.#awaitsOutcome || this.#isSaving) return this.#broadcaster;
     if (Object.keys(this.runner.data).length === 0) return bindCalls(this.origin.shared.broadcaster, (call) => this.#loan.run(call));
-    this.#deferEvents({ isSave: false });
+    this.#deferEvents({ isSave: false, writes: 0 });
     return this.#broadcaster;
   }
 
@@ -168,6 +174,16 @@ class BorrowedRunner {
     return (this.#connection ??= connector.bindLoan(route, this.#loan, pool && connector.findEvents(pool)));
   }
 
+  countWrite(sql: string, result: Promise<unknown>): Promise<unknown> {
+    const transaction = this.#transaction;
+    if (!transaction?.isSave || keepsRows.test(sql)) return result;
+    transaction.writes++;
+    return result.catch((error: unknown) => {
+      transaction.writes--;
+      throw error;
+    });
+  }
+
   release(): void {
     if (this.#connection) this.#connection.release();
     else this.#loan.end();
@@ -175,7 +191,7 @@ class BorrowedRunner {
 
   async begin(isolation: string | undefined): Promise<void> {
     if (this.#transaction) throw new TypeError("the query runner is already starting a transaction");
-    const transaction: Transaction = (this.#transaction = { isSave: this.#isSaving });
+    const transaction: Transaction = (this.#transaction = { isSave: this.#isSaving, writes: 0 });
     const helper = createHelper("transaction", this.origin.route.resource, this.#loan.helper);
     // Without an earlier `connect`, this call may be the first step of a concurrent task, and share its context with other tasks.
     if (this.#connection && !transaction.isSave) continueNested(helper, Promise.resolve());
@@ -205,6 +221,8 @@ class BorrowedRunner {
   async rollBack(): Promise<void> {
     const transaction = this.#requireTransaction();
     await transaction.block?.rollBack();
+    // A savepoint for each save would cost two round trips, and would also cover concurrent work.
+    if (transaction.writes > 0) this.origin.route.fail(partialSave);
     this.#end(transaction);
     if (!transaction.isSave) return;
     // The outer transaction may still commit.

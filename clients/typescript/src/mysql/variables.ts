@@ -4,7 +4,7 @@
 //
 // No statement can set ROW_COUNT(), FOUND_ROWS(), the warnings, a prepared statement or MariaDB's LASTVAL(). A statement that would
 // read such a value after its replacement fails instead. For the count of SQL_CALC_FOUND_ROWS, a saved copy shows whether it was
-// really replaced. A variable that only a procedure names cannot be saved either.
+// really replaced. A variable that only a routine or trigger names cannot be saved either.
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { matchOutsideQuotes } from "../base/scanner.js";
@@ -15,8 +15,6 @@ import { errorNumber } from "./mysql2.js";
 import { findToken, isCall } from "./text.js";
 
 const [insertId, rowCount, foundRows] = ["LAST_INSERT_ID", "ROW_COUNT", "FOUND_ROWS"];
-// It stands for the user variables that only procedures have assigned.
-const hiddenVariables = "CALL";
 const warnings = "SHOW WARNINGS";
 const readsWarnings = /^\s*(?:SHOW\s+(?:COUNT\s*\(\s*\*\s*\)\s*)?(?:WARNINGS|ERRORS)|GET\s+(?:CURRENT\s+)?DIAGNOSTICS)\b/i;
 const preparedName = /^\s*(?:(EXECUTE)(?!\s+IMMEDIATE\b)|(?:(?:DEALLOCATE|DROP)\s+)?PREPARE)\s+`?([\w$]+)/i;
@@ -30,9 +28,8 @@ const outOfRange = 1690;
 const assignsAll = /^\s*(?:CALL|EXECUTE|BEGIN|LOAD)\b/i;
 const assignsWithEquals = /^\s*(?:SET|GET)\b/i;
 const identifier = String.raw`(?:\x60[^\x60]{1,64}\x60|[\w$\u0080-\uffff]{1,64})`;
-// A default, trigger or procedure can draw from a sequence. The group is the table or procedure.
-const hiddenDraw = new RegExp(
-  String.raw`^\s*(?:INSERT|REPLACE|CALL)\s+(?:(?:\w+_PRIORITY|IGNORE|INTO)\s+){0,3}(?:${identifier}\.)?(${identifier})`, "i");
+// A statement can reach a trigger, default or routine only through a table or a call.
+const mayRunCode = /^\s*(?:INSERT|REPLACE|UPDATE|LOAD|CALL|EXECUTE|BEGIN)\b|\bFROM\b|\((?<!NEXTVAL\()/i;
 const event = new RegExp([
   String.raw`(?<!@)@(?<quote>['"\x60]?)(?<variable>[\w$.\u0080-\uffff]{1,64})\k<quote>\s*(?<operator>:?=)?`,
   String.raw`\b(?<count>${rowCount}|${foundRows})\s*\(`,
@@ -52,6 +49,7 @@ export interface Usage {
   /** The command has SQL_CALC_FOUND_ROWS, so the program is going to read FOUND_ROWS(). */
   readonly calculatesRows: boolean;
   readonly isCall: boolean;
+  readonly runsCode: boolean;
 }
 
 /** The variables of one branch's session. */
@@ -62,6 +60,8 @@ export class SessionVariables {
   // The variable that has a copy of each saved value, and the variables that are free again.
   readonly #copies = new Map<Value, string>();
   readonly #spare: string[] = [];
+  // The borrowers that may have run code. Once another borrower has done so too, each has the names that it has assigned since.
+  readonly #codeUsers = new Map<Borrower, Set<string> | undefined>();
   // The latest query has SQL_CALC_FOUND_ROWS.
   #hasCalculatedRows = false;
 
@@ -74,7 +74,7 @@ export class SessionVariables {
     for (const statement of statements) {
       scanStatement(statement, reads, writes);
       // A procedure can assign variables that its call does not name.
-      if (isCall(statement)) for (const name of [insertId, hiddenVariables, ...[...this.#current.keys()].filter(isRestorable)]) writes.add(name);
+      if (isCall(statement)) for (const name of [insertId, ...[...this.#current.keys()].filter(isRestorable)]) writes.add(name);
       isPlainInsert &&= !writes.has(insertId);
       if (insertStart.test(statement)) writes.add(insertId);
       const keepsCount = keepsFoundRows.test(statement) || deletesFromOneTable.test(statement) || (isMariaDb && updatesOneTable.test(statement));
@@ -82,7 +82,8 @@ export class SessionVariables {
       writes.add(rowCount);
     }
     const calculatesRows = writes.has(foundRows) && statements.some((statement) => /\bSQL_CALC_FOUND_ROWS\b/i.test(statement));
-    return { borrowers, reads, writes, isPlainInsert, calculatesRows, isCall: statements.every(isCall) };
+    const runsCode = statements.some((statement) => mayRunCode.test(statement));
+    return { borrowers, reads, writes, isPlainInsert, calculatesRows, isCall: statements.every(isCall), runsCode };
   }
 
   /** Gets the session ready for a command. Returns the expression for a replaced value if the command would read one. */
@@ -96,12 +97,7 @@ export class SessionVariables {
       await this.#switchTo(borrowers);
     }
     const isReplaced = (name: string) => this.#values.findExpected([name], borrowers) !== this.#current.get(name);
-    const unassigned = [...reads].find((name) => name.startsWith("@") && !this.#current.has(name));
-    // The procedure of another borrower may have assigned the variable.
-    if (unassigned && isReplaced(hiddenVariables)) return unassigned;
-    const undrawn = [...reads].find((name) => name.startsWith("LASTVAL(") && !this.#current.has(name));
-    if (undrawn && [...this.#current.keys()].some((name) => name.startsWith("DRAW ") && isReplaced(name))) return undrawn;
-    const replaced = [...reads].find(isReplaced);
+    const replaced = [...reads].find((name) => isReplaced(name) || this.#mayBeReplacedByCode(name, borrowers));
     return replaced === rowCount || replaced === foundRows ? `${replaced}()` : replaced;
   }
 
@@ -113,12 +109,29 @@ export class SessionVariables {
     if (usage.isCall && this.#hasCalculatedRows && !this.#current.has(foundRows)) writes.delete(foundRows);
     if (writes.has(foundRows)) this.#hasCalculatedRows = usage.calculatesRows;
     for (const name of writes) this.#current.set(name, this.#values.record(name, usage.borrowers));
+    this.#recordCodeUse(usage);
   }
 
   /** Records a statement of this package between two statements of the program. */
   recordOwnStatement(kind: "assignment" | "query"): void {
     this.#current.delete(rowCount);
     if (kind === "query") this.#current.delete(foundRows);
+  }
+
+  #recordCodeUse({ borrowers, writes, runsCode }: Usage): void {
+    for (const [user, assigned] of this.#codeUsers) {
+      if (user.holds === 0) this.#codeUsers.delete(user);
+      else if (borrowers.includes(user)) for (const name of writes) assigned?.add(name);
+      else if (runsCode) this.#codeUsers.set(user, new Set());
+    }
+    for (const user of borrowers) if (!this.#codeUsers.has(user) && (runsCode || [...writes].some(isDrawn))) this.#codeUsers.set(user, undefined);
+  }
+
+  /** Reports whether a trigger, default or routine of another borrower may have replaced a value that was not saved. */
+  #mayBeReplacedByCode(name: string, borrowers: readonly Borrower[]): boolean {
+    const user = borrowers.find((borrower) => this.#codeUsers.has(borrower));
+    const assigned = user && this.#codeUsers.get(user);
+    return assigned !== undefined && (isDrawn(name) ? !assigned.has(name) : name.startsWith("@") && !this.#current.has(name));
   }
 
   /** Saves a count that another borrower is going to read. */
@@ -193,6 +206,10 @@ export class SessionVariables {
   }
 }
 
+function isDrawn(name: string): boolean {
+  return name.startsWith("LASTVAL(");
+}
+
 function isRestorable(name: string): boolean {
   return name === insertId || name.startsWith("@");
 }
@@ -205,8 +222,6 @@ function scanStatement(statement: string, reads: Set<string>, writes: Set<string
   record(warnings, !readsWarnings.test(statement));
   const [, executes, prepared] = preparedName.exec(statement) ?? [];
   if (prepared) record(`EXECUTE ${prepared.toLowerCase()}`, !executes);
-  const [, target] = hiddenDraw.exec(statement) ?? [];
-  if (target) writes.add(`DRAW ${target.replaceAll("`", "")}`);
   for (const { groups = {} } of matchOutsideQuotes(statement, event, findToken)) {
     const { variable, operator = "", count, draws, sequence, into, setsId } = groups;
     isTarget ||= into !== undefined;

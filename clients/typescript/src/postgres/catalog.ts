@@ -8,8 +8,10 @@ import { fillText } from "./statements.js";
 // The catalog is read at most once in this many milliseconds.
 const refreshInterval = 1000;
 const insufficientPrivilege = "42501";
-// A program can compute any number of names.
+// A program can compute any number of names, so only the latest ones stay.
 const maxReadNames = 1000;
+// The limit for the names that the prefixes and the words of one text can form.
+const maxComposedNames = 1_000_000;
 const mayReadSetting = /current_setting|\bSHOW\b/i;
 const settingName = new RegExp(text.SETTING_NAME_PATTERN, "gi");
 const quotedName = new RegExp(text.QUOTED_NAME_PATTERN, "gi");
@@ -45,10 +47,13 @@ export class Catalog {
     if (error) {
       const failure = sqlstate(error) === insufficientPrivilege ? (await run(...undo)).error : error;
       if (failure) throw failure;
+      // Only the current role may lack the permission, so the earlier result stays.
+      this.#version = "unreadable";
+      this.#effects.set("*", [{ kind: "sets", name: "" }]);
+    } else {
+      const version = rows.find(([, kind]) => kind === "version")?.[2] ?? "";
+      if (version !== known) this.#load(version, rows);
     }
-    const found = error ? [["", "version", "unreadable"], ["*", "sets", ""]] : rows;
-    const version = found.find(([, kind]) => kind === "version")?.[2] ?? "";
-    if (version !== known) this.#load(version, found);
     this.#readAt = performance.now();
   }
 
@@ -65,19 +70,26 @@ export class Catalog {
   /** Remembers the settings that a statement of the program reads. */
   recordReads(statement: string): void {
     if (!mayReadSetting.test(statement)) return;
-    for (const [, first, second = ""] of statement.matchAll(settingName)) {
-      if (this.#namesInStatements.size < maxReadNames) this.#namesInStatements.add((first ?? second).toLowerCase());
+    const names = this.#namesInStatements;
+    for (const name of listSettingNames(statement)) {
+      names.delete(name);
+      names.add(name);
+    }
+    for (const oldest of names) {
+      if (names.size <= maxReadNames) break;
+      names.delete(oldest);
     }
   }
 
-  /** Returns the settings that matter if a text changes them without showing their names. */
-  listWatched(statement: string, parameters: readonly unknown[]): string[] {
-    const inText = [...statement.matchAll(settingName)].map(([, first, second = ""]) => (first ?? second).toLowerCase());
-    const known = [...this.#namesInCode, ...this.#namesInStatements, ...inText];
+  /** Returns the settings that matter if a text changes them without showing their names, or undefined if they are too many. */
+  listWatched(statement: string, parameters: readonly unknown[]): string[] | undefined {
+    const known = [...this.#namesInCode, ...this.#namesInStatements, ...listSettingNames(statement)];
     const quoted = [statement, ...parameters.flat().filter((value) => typeof value === "string")]
       .flatMap((source) => [...source.matchAll(quotedName)].map(([, word = ""]) => word.toLowerCase()));
-    const words = [...new Set(quoted)].slice(0, maxReadNames);
-    const prefixes = [...known, ...words].filter((name) => name.endsWith("."));
+    const words = [...new Set(quoted)];
+    // In other texts, a word with a final dot is data.
+    const prefixes = [...new Set([...known, ...(/set_config/i.test(statement) ? words : [])])].filter((name) => name.endsWith("."));
+    if (prefixes.length * words.length > maxComposedNames) return undefined;
     const names = [...known, ...words.filter((word) => word.includes(".")), ...prefixes.flatMap((prefix) => words.map((word) => prefix + word))];
     return [...new Set(["role", "search_path", ...names])].filter((name) => validName.test(name) && !ignoredSetting.test(name));
   }
@@ -89,4 +101,8 @@ export class Catalog {
       else if (key) this.#effects.set(key, [...(this.#effects.get(key) ?? []), { kind, name }]);
     }
   }
+}
+
+function listSettingNames(statement: string): string[] {
+  return [...statement.matchAll(settingName)].map(([, first, second = ""]) => (first ?? second).toLowerCase());
 }

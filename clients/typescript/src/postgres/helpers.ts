@@ -6,7 +6,7 @@ import type { Context, Helper } from "../core/context.js";
 import { ScannedText } from "../core/effects.js";
 import { findSender } from "../core/helpers.js";
 import type { State } from "../core/state.js";
-import { Turns } from "../core/turns.js";
+import { quote, Turns } from "../core/turns.js";
 import { findAssignments } from "./assignments.js";
 import * as patterns from "./branch-sql.js";
 import { Catalog } from "./catalog.js";
@@ -62,7 +62,7 @@ export class Helpers {
       const statement = findText();
       if (transaction) this.#contexts.set(transaction, currentContext());
       if (scanned && this.host.isUsable()) await this.#enterLeftovers(scanned, owners);
-      const watched = scanned?.has("sets") ? this.#catalog.listWatched(statement, parameters) : undefined;
+      const watched = scanned?.has("sets") ? () => this.#listWatched(statement, parameters) : undefined;
       await execute(this.settings.describeUsage(statement, parameters, owners, watched));
     };
     this.turns.add({ sender, parameters, scan, run });
@@ -80,6 +80,15 @@ export class Helpers {
     this.#leftovers.applyClauses(scanned);
     if (mayQuery && scanned.has("sets")) await this.host.endOpening();
     return scanned;
+  }
+
+  #listWatched(statement: string, parameters: readonly unknown[]): string[] {
+    const names = this.#catalog.listWatched(statement, parameters);
+    if (names) return names;
+    this.state.failWithAdvice(
+      `${quote(statement)} at ${this.resource} may compose the names of too many settings for gavel to restore; divide the statement`,
+    );
+    return [];
   }
 
   /** After an error here, the branch refuses the statement. */

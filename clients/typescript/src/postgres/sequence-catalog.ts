@@ -20,13 +20,16 @@ export interface Source {
   readonly isFirstColumn: boolean;
 }
 
+/** Stands for the sequences of code that writes, or that runs further code. */
+export const anySequence = "0";
+
 const catalog = (name: string) => `'pg_catalog.${name}'::pg_catalog.regclass`;
 const joinDependencies = (kind: string, oid: string, referenced = "pg_class") =>
   `JOIN pg_catalog.pg_depend d ON d.classid = ${catalog(kind)} AND d.objid = ${oid} AND d.refclassid = ${catalog(referenced)}`;
 const usedInBody = `(?:(?:INSERT|MERGE)[[:space:]]+INTO[[:space:]]+|nextval[[:space:](]+'')(?:[[:alnum:]_"]+[.])?"?([[:alnum:]_]+)`;
 // Takes a schema and a name. The targets are that relation, the relations that a function of that name uses, and the relations of
 // their views or rules. The sources are a target itself, and the sequences that its columns own or use. A function's body has no
-// dependencies, so its text is searched.
+// dependencies, so its text is searched. The source `anySequence` is added if a function or trigger may do more than that shows.
 const listSources = `
   WITH RECURSIVE target (oid, is_named) AS (
     SELECT c.oid, true FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -49,7 +52,15 @@ const listSources = `
       JOIN pg_catalog.pg_class c ON c.relkind = 'S' AND pg_catalog.strpos(p.prosrc, c.relname::text) > 0
   )
   SELECT s.oid, a.attname, a.attnum = 1 FROM source s JOIN pg_catalog.pg_sequence ON seqrelid = s.oid
-  LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = s.owner AND a.attnum = s.attnum AND s.owner IN (SELECT oid FROM target WHERE is_named)`;
+  LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = s.owner AND a.attnum = s.attnum AND s.owner IN (SELECT oid FROM target WHERE is_named)
+  UNION ALL SELECT ${anySequence}, NULL, false FROM pg_catalog.pg_proc p
+  WHERE p.oid >= 16384 AND p.oid IN (
+    SELECT oid FROM routine UNION SELECT oid FROM pg_catalog.pg_proc WHERE proname = $2::pg_catalog.name
+    UNION SELECT g.tgfoid FROM target t JOIN pg_catalog.pg_trigger g ON g.tgrelid = t.oid
+  ) AND ((p.prosqlbody IS NOT NULL AND p.provolatile = 'v') OR p.prosrc ~* '[[:<:]](INSERT|UPDATE|DELETE|MERGE|EXECUTE|nextval)[[:>:]]' OR EXISTS (
+    SELECT FROM pg_catalog.regexp_matches(p.prosrc, '([[:alnum:]_]+)"?[[:space:]]*[(]', 'g') AS m, pg_catalog.pg_proc called
+    WHERE called.oid >= 16384 AND called.provolatile = 'v' AND called.proname IN (m[1]::pg_catalog.name, pg_catalog.lower(m[1])::pg_catalog.name)
+  ))`;
 const setPath = "SELECT WHERE pg_catalog.set_config('search_path', $1, true) IS NULL";
 const compareLast = "SELECT pg_catalog.lastval() = pg_catalog.currval($1::pg_catalog.oid)";
 const savepoint = "SAVEPOINT gavel_sequence";

@@ -7,7 +7,7 @@ import type { Value } from "../core/borrowers.js";
 import type { Borrower } from "../core/context.js";
 import { foldCase } from "./assignments.js";
 import { findToken } from "./opening.js";
-import { findSources, hasLastValue } from "./sequence-catalog.js";
+import { anySequence, findSources, hasLastValue } from "./sequence-catalog.js";
 import type { Relation, Source, TryStatements } from "./sequence-catalog.js";
 
 const identifier = String.raw`(?:"[^"]{1,63}"|[^\s"'.,;()]{1,63})`;
@@ -22,15 +22,17 @@ const event = new RegExp([
   String.raw`\b(?:SELECT|CALL|FROM)\s+(?!(?:pg_catalog\.)?(?:next|curr|last)val\b)(?<routine>${qualified})\(`,
   String.raw`\b(?<lastval>lastval)\s*\(`,
   String.raw`\b(?<defaults>DEFAULT|OVERRIDING\s+USER)\b`,
+  String.raw`\b(?:UPDATE|DELETE\s+FROM)\s+(?:ONLY\s+)?(?<changed>${qualified})`,
   String.raw`\bRETURNING\b|;`,
+  String.raw`\b(?<called>\w{1,63})\s*\(`,
 ].join("|"), "gi");
 const identifiers = new RegExp(identifier, "g");
 
-/** An INSERT, or a call of a function such as nextval. Its JSON is the name of a `Value`. */
+/** A write, or a call of a function such as nextval. Its JSON is the name of a `Value`. */
 interface Use {
   readonly relation: string;
   readonly path?: string | undefined;
-  /** The column for pg_get_serial_sequence. */
+  /** The column for pg_get_serial_sequence. It is "" if only the relation's code can use a sequence. */
   readonly column?: string | undefined;
   /** The list of the columns that take no default. Without a list, `isPositional` tells the same of the first column. */
   readonly columns?: string | undefined;
@@ -55,15 +57,16 @@ export class SequenceTracker {
     // With the keyword DEFAULT, a listed column may take its default.
     let hasDefaults = false;
     const recordInserts = () => {
-      for (const insert of inserts) record(hasDefaults ? { relation: insert.relation, path } : insert);
+      for (const insert of inserts) record(hasDefaults ? { relation: insert.relation, path, column: insert.column } : insert);
       [inserts, hasDefaults] = [[], false];
     };
     let isLastChecked = false;
     for (const { groups = {} } of matchOutsideQuotes(text, event, findToken)) {
-      const { table, columns, positional, call, routine, lastval, defaults } = groups;
+      const { table, columns, positional, call, routine, lastval, defaults, changed, called } = groups;
       const [argument, column] = [groups.argument ?? findParameter(groups.argumentAt) ?? "", groups.column ?? findParameter(groups.columnAt)];
       if (table) inserts.push({ relation: table, path, columns, isPositional: positional !== undefined });
       else if (routine) inserts.push({ relation: routine, path });
+      else if (changed ?? called) inserts.push({ relation: changed ?? called ?? "", path, column: "" });
       else if (defaults) hasDefaults = true;
       else if (call?.toLowerCase() === "nextval") record({ relation: argument, path, column });
       else if (call && (await this.#isCurrentReplaced({ relation: argument, path, column }, borrowers))) return "currval";
@@ -90,12 +93,13 @@ export class SequenceTracker {
   async #isLastReplaced(borrowers: readonly Borrower[]): Promise<boolean> {
     if (!this.#hasOtherUsers(borrowers)) return false;
     const { own, later } = await this.#findLaterUses(borrowers, () => true);
+    if (later.includes(anySequence)) return true;
     let isSuspect = false;
     for (const oid of later) isSuspect ||= await hasLastValue(this.run, oid);
     if (!isSuspect) return false;
     // The value is still right if the borrower's own sequences have the same value.
     for (const oid of own) if (later.includes(oid) || !(await hasLastValue(this.run, oid))) return true;
-    return false;
+    return own.length === 0;
   }
 
   #hasOtherUsers([reader]: readonly Borrower[]): boolean {
@@ -104,15 +108,22 @@ export class SequenceTracker {
 
   /** Returns the sequences of the use whose value the borrowers expect, and the sequences of all later uses. */
   async #findLaterUses(borrowers: readonly Borrower[], isWanted: (oid: string) => boolean): Promise<{ own: string[]; later: string[] }> {
-    const uses = new Map<string, string[]>();
+    const [uses, unknownUses] = [new Map<string, string[]>(), new Set<string>()];
     for (const { name } of this.#values.listLatest()) {
-      const sequences = (await this.#listSequences(JSON.parse(name) as Use)).filter(isWanted);
-      if (sequences.length > 0) uses.set(name, sequences);
+      const sequences = await this.#listSequences(JSON.parse(name) as Use);
+      const wanted = sequences.filter((oid) => oid !== anySequence && isWanted(oid));
+      if (wanted.length > 0) uses.set(name, wanted);
+      if (sequences.includes(anySequence)) unknownUses.add(name);
     }
-    const expected = this.#values.findExpected([...uses.keys()], borrowers);
-    const listOids = (values: Value[]) => [...new Set(values.flatMap(({ name }) => uses.get(name) ?? []))];
-    if (!expected) return { own: [], later: [] };
-    return { own: listOids([expected]), later: listOids(this.#values.listLatest().filter(({ number }) => number > expected.number)) };
+    const findOwner = (value: Value | undefined) => borrowers.find((borrower) => value?.borrowers.includes(borrower));
+    // An unknown use may have used no sequence, so it does not hide the borrower's known use.
+    const known = this.#values.findExpected([...uses.keys()], borrowers);
+    const expected = findOwner(known) ? known : this.#values.findExpected([...uses.keys(), ...unknownUses], borrowers);
+    const owner = findOwner(expected);
+    if (!expected || !owner) return { own: [], later: [] };
+    const listOids = (value: Value) => [...(uses.get(value.name) ?? []), ...(unknownUses.has(value.name) && !value.borrowers.includes(owner) ? [anySequence] : [])];
+    const later = this.#values.listLatest().filter(({ number }) => number > expected.number);
+    return { own: listOids(expected), later: [...new Set(later.flatMap(listOids))] };
   }
 
   /** Returns the OIDs of the sequences that a use may have advanced. */
@@ -126,7 +137,7 @@ export class SequenceTracker {
     const isUsed = (source: Source) => (column === undefined
       ? source.column === null || !(given.includes(source.column) || (isPositional && source.isFirstColumn))
       : source.column === column);
-    return sources.filter(isUsed).map(({ oid }) => oid);
+    return sources.filter((source) => source.oid === anySequence || isUsed(source)).map(({ oid }) => oid);
   }
 }
 

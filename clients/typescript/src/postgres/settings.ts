@@ -104,14 +104,14 @@ export class LocalSettings {
   }
 
   /** Returns undefined if the text needs neither `enter` nor `leave`. `watched` is for a text with the effect sets. */
-  describeUsage(statement: string, parameters: readonly unknown[], sender: SettingsSender, watched?: string[]): SettingsUsage | undefined {
+  describeUsage(statement: string, parameters: readonly unknown[], sender: SettingsSender, watched?: () => string[]): SettingsUsage | undefined {
     const { owns, local, session } = this.#findValues(sender);
     if (this.#base.size === 0 && owns.length === 0) return undefined;
     const assignments = findAssignments(statement, parameters);
     const isPrivate = ({ scope }: Assignment) => scope !== "rollback" && (scope === "local" ? local : session) !== undefined;
     if (this.#base.size === 0 && !watched && !assignments.some(isPrivate)) return undefined;
     const scope = session && !sender.transaction ? "session" : "local";
-    return { owns, local, session, assignments, hidden: watched && { scope, names: owns.length > 0 ? watched : [] } };
+    return { owns, local, session, assignments, hidden: watched && { scope, names: owns.length > 0 ? watched() : [] } };
   }
 
   /** Gets the session ready for a text. The transaction must not be in its failed state. */
