@@ -21,8 +21,9 @@ var djangoMutants = []mutant{
 		old: "separate=separate", new: "separate=True", says: "the balances changed"},
 	{behaviour: "test-mode", library: "django", file: "gavel/_libraries/django.py",
 		old: "= self._is_enclosed, True", new: "= False, True", says: "the test"},
-	{behaviour: "atomic-requests", library: "django", file: "gavel/django/_middleware.py",
-		old: "middleware._wrap_view(view)", new: "view", says: "the balances changed"},
+	{behaviour: "atomic-requests", library: "django-registered",
+		file: "gavel/django/_middleware.py",
+		old:  "middleware._wrap_view(view)", new: "view", says: "the balances changed"},
 	{behaviour: "callee", library: "django", file: "gavel/django/_middleware.py",
 		old: "if part is None:", new: "if True:", says: "the balances changed"},
 }

@@ -104,7 +104,7 @@ var pythonMutants = []mutant{
 		old: "run_blocking(_enlist_manual(self._require_blocking(), resource))\n" +
 			"        return statements.begin_manually()",
 		new: "run_blocking(_enlist_manual(self._require_blocking(), resource))\n" +
-			"        return [statements.mark()]",
+			"        return [statements.set_marker()]",
 		says: "the balances changed by -30 and +0"},
 	{behaviour: "late-statement", library: "asyncpg", file: "gavel/_scope.py", sampled: true,
 		old:  "if own is not None and not own.is_returned():",

@@ -19,7 +19,7 @@ url, a, b, account = sys.argv[1:]
 def debit(tx):
     tx.join("bank_a", psycopg.connect(a)).execute(
         "UPDATE acct SET bal = bal - 30 WHERE id = %s", [account])
-with gavel.Client(url.split(","), connect_timeout=60) as client:
+with gavel.connect(url=url.split(","), connect_timeout=60) as client:
     client.run(debit, "bank_a", "bank_b", retries=0)
     try:
         with client.transaction("bank_a", "bank_b") as tx:

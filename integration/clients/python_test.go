@@ -56,15 +56,15 @@ func pythonLibraries() []*library {
 			driver:   "orm",
 			has:      []trait{hooksBefore, hooksAfter, defersWrites},
 			refusals: map[string]string{"autocommit": autocommit, "unawaited": "has not joined"}},
-		{name: "django", title: "Django",
-			driver: "orm", has: []trait{texts, hooksAfter}, refusals: map[string]string{
-				"connection": "gavel.django.atomic(", "inside_atomic": "the outermost block"}},
+		{name: "django", title: "Django", driver: "orm", has: []trait{texts, hooksAfter},
+			refusals: map[string]string{"autocommit_off": "set_autocommit(True)"}},
 
 		{name: "pymysql", driver: "mysql", has: []trait{texts, onlyMySQL}, refusals: blocking},
 		{name: "mysqlclient", driver: "mysql", has: []trait{texts, onlyMySQL}, refusals: blocking},
 		{name: "psycopg-autocommit", has: []trait{texts}, refusals: blocking},
 		{name: "psycopg-traced", refusals: blocking},
-		{name: "django-raw", driver: "orm", refusals: map[string]string{"twice": twice}},
+		{name: "django-registered", driver: "django", has: []trait{texts, hooksAfter},
+			refusals: map[string]string{"inside_atomic": "the outermost block"}},
 		{name: "debian-psycopg", driver: "debian", has: bare, refusals: blocking},
 		{name: "debian-sqlalchemy", driver: "debian", has: plainSession,
 			refusals: map[string]string{"autocommit": autocommit}},
@@ -73,23 +73,25 @@ func pythonLibraries() []*library {
 
 func addPythonApplicationTraits(libraries []*library) []*library {
 	pool := []trait{ambient, nativeErrors, versionChecks}
-	session := []trait{testMode, beginListeners, outcomeSignals, outerBlocks, takesOver}
+	session := []trait{testMode, beginListeners, outcomeSignals, outerBlocks}
 	service := []trait{callsServices, servesCalls}
+	django := slices.Concat(service,
+		[]trait{testMode, outerBlocks, interrupts, outcomeSignals, atomicRequests})
 	traits := map[string][]trait{
 		"psycopg": slices.Concat(service,
-			[]trait{testMode, outerBlocks, takesOver, interrupts}),
-		"psycopg-asyncio": {testMode, outerBlocks, takesOver},
-		"psycopg2":        {testMode, interrupts},
-		"asyncpg":         slices.Concat(service, []trait{testMode, outerBlocks}),
-		"django": slices.Concat(service,
-			[]trait{testMode, outerBlocks, interrupts, outcomeSignals, atomicRequests}),
+			[]trait{testMode, outerBlocks, interrupts}),
+		"psycopg-asyncio":   {testMode, outerBlocks},
+		"psycopg2":          {testMode, interrupts},
+		"asyncpg":           slices.Concat(service, []trait{testMode, outerBlocks}),
+		"django":            django,
+		"django-registered": django,
 
 		"sqlalchemy-connection":         {testMode, beginListeners, interrupts},
 		"sqlalchemy-session":            slices.Concat(session, service, []trait{interrupts}),
 		"sqlalchemy-binds":              {testMode, beginListeners, outcomeSignals},
 		"sqlalchemy-asyncio-connection": {testMode, beginListeners},
 		"sqlalchemy-asyncio-session":    slices.Concat(session, []trait{servesCalls}),
-		"debian-sqlalchemy":             {beginListeners, outcomeSignals, outerBlocks, takesOver},
+		"debian-sqlalchemy":             {beginListeners, outcomeSignals, outerBlocks},
 	}
 	for _, l := range libraries {
 		if more, ok := traits[l.name]; ok {
@@ -105,7 +107,8 @@ func preparePython(t *testing.T, dir string) map[string][]string {
 	current := languages.PythonEnvironment(t, root)
 	commands := map[string][]string{}
 	for driver, python := range map[string]string{
-		"": current, "orm": current, "mysql": current, "debian": languages.Python(t)} {
+		"": current, "orm": current, "django": current, "mysql": current,
+		"debian": languages.Python(t)} {
 		commands[driver] = []string{"env", "GAVEL_URL=http://" + testmain.RefusingAddr(t),
 			pythonPath(dir), python, "-m", "driver"}
 	}

@@ -93,9 +93,7 @@ poolA, poolB = (ThreadedConnectionPool(1, 1, os.environ[v]) for v in ("BANK_A", 
 def work(a, b):
     a.cursor().execute(DEBIT)
     b.cursor().execute(CREDIT)
-client = gavel.Client()
-client.register("bank_a", poolA)
-client.register("bank_b", poolB)
+client = gavel.connect({"bank_a": poolA, "bank_b": poolB})
 with client.transaction("bank_a", "bank_b") as tx:
     work(tx.join("bank_a"), tx.join("bank_b"))
 `) + fmt.Sprintf("PYTHONPATH=%q %q main.py\n", languages.PythonClient(r, root, python), python)

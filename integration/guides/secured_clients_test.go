@@ -79,7 +79,7 @@ func securedPrograms(t *testing.T) map[string][]string {
 	return map[string][]string{
 		"java": append(languages.JVM(java...), "Secured"),
 		"python": {"env", "PYTHONPATH=" + languages.PythonClient(t, root, python), python, "-c",
-			"import gavel\nwith gavel.transaction('store'): pass"},
+			"import gavel\nwith gavel.connect(plain_commit=False).transaction('store'): pass"},
 		"typescript": {"node", "--input-type=module", "--eval",
 			"import { Gavel } from '" + module + "';\n" +
 				"await new Gavel().transaction(['store'], async () => {});"},

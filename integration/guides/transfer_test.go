@@ -124,7 +124,8 @@ def die(*_):
         WHERE gid ^@ 'gavel1.' AND database = current_database()"""
     print(look.execute(branches).fetchone()[0], flush=True)
     os._exit(9)
-with gavel.transaction("bank_a", timeout=float(sys.argv[1])) as tx:
+client = gavel.connect(plain_commit=False)
+with client.transaction("bank_a", timeout=float(sys.argv[1])) as tx:
     tx.join("bank_a", a).execute("UPDATE acct SET bal = 0")
     gavel._transport.service.TransactionService.commit = die
 `

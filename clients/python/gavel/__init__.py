@@ -17,7 +17,7 @@ import importlib
 from typing import TYPE_CHECKING
 
 from ._branch.enlistment import Isolation
-from ._client import Client, bind_default_client
+from ._client import Client
 from ._client import connect as connect
 from ._core.lock import Lock
 from ._core.options import GlobalIsolation
@@ -41,8 +41,7 @@ from ._transport.credentials import TLS
 __all__ = [
     "TLS", "Aborted", "AlreadyCommitted", "AsyncTransaction", "Client", "Committed", "Error", "Executed",
     "GlobalIsolation", "Heuristic", "InDoubt", "Isolation", "Lock", "LockHeld", "LockLost", "Refused", "Result",
-    "Statement", "Transaction", "Value", "detached", "execute", "lock", "retryable", "run", "run_async", "transaction",
-    "wait",
+    "Statement", "Transaction", "Value", "detached", "retryable",
 ]  # fmt: skip
 
 if not TYPE_CHECKING:  # With it, a type checker would accept any name.
@@ -51,12 +50,5 @@ if not TYPE_CHECKING:  # With it, a type checker would accept any name.
         """Imports the integrations at their first use, because they import their libraries."""
         if name in ("asgi", "django", "httpx", "psycopg2", "requests", "sqlalchemy", "wsgi"):
             return importlib.import_module(f"{__name__}.{name}")
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-transaction = bind_default_client(Client.transaction)
-run = bind_default_client(Client.run)
-run_async = bind_default_client(Client.run_async)
-lock = bind_default_client(Client.lock)
-execute = bind_default_client(Client.execute)
-wait = bind_default_client(Client.wait)
+        advice = f": call {name} on the result of gavel.connect" if name[0] != "_" and name in vars(Client) else ""
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}{advice}")

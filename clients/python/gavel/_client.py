@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
 import os
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from ._branch.enlistment import Isolation
-from ._compat.policy import LegacyPolicy
 from ._core.lock import LocalLock, Lock
 from ._core.options import SNAPSHOT_LEVELS, GlobalIsolation, Options, validate_level
 from ._core.retries import retry, retry_async
@@ -22,7 +20,6 @@ from ._libraries.branches import TEXTS
 from ._libraries.find_adapter import find_adapter
 from ._libraries.mysql import patch_mysql_drivers
 from ._libraries.pools import find_source
-from ._policy import Policy
 from ._scope import current_scope
 from ._tasks import run_blocking
 from ._transport.coordinators import Coordinators
@@ -31,43 +28,23 @@ from ._transport.idempotency import create_key
 from ._transport.prefetch import BeginRequest
 from ._transport.service import TransactionService
 
-if TYPE_CHECKING:  # Python 3.9 lacks these.
-    from typing_extensions import Concatenate, ParamSpec
-
-    P = ParamSpec("P")
-
 T = TypeVar("T")
 
 
 class Client:
     """A client of one coordinator, or of several that share a log. Threads may share it.
 
-    Create it with `gavel.connect`, which documents the arguments. This constructor keeps the defaults of earlier
-    releases: plain commit is off, and an inner block commits separately until the first `register`.
+    Create it with `gavel.connect`.
     """
 
-    def __init__(
-        self,
-        url: str | Sequence[str] | None = None,
-        *,
-        tls: TLS | None = None,
-        token: str | Callable[[], str] | None = None,
-        connect_timeout: float = 10.0,
-        patience: float = 60.0,
-        global_isolation: GlobalIsolation = "none",
-        plain_commit: bool = False,
-    ) -> None:
-        self._global_isolation = validate_level(global_isolation)
-        url = url or os.environ.get("GAVEL_URL") or "http://127.0.0.1:7441"
-        urls = [u.strip() for u in url.split(",")] if isinstance(url, str) else list(url)
-        self._coordinators = Coordinators(
-            urls, tls or os.environ.get("GAVEL_TLS") or None, token or os.environ.get("GAVEL_TOKEN")
-        )
-        self._service = TransactionService(self._coordinators, connect_timeout, patience)
-        self._connect_timeout = connect_timeout
-        self._plain_commit = plain_commit
-        patch_mysql_drivers()
-        self._registry = Registry(find_adapter, TEXTS, LegacyPolicy())
+    _coordinators: Coordinators
+    _service: TransactionService
+    _registry: Registry
+    _global_isolation: GlobalIsolation
+    _plain_commit: bool
+
+    def __init__(self, *_: object, **__: object) -> None:
+        raise TypeError("gavel.Client has no constructor: call gavel.connect(pools, url=…)")
 
     def __enter__(self) -> Client:
         return self
@@ -95,7 +72,6 @@ class Client:
         source = find_source(pool, bind)
         source.resource, source.client = resource, self
         self._registry.sources[resource] = source
-        self._registry.policy = Policy()
 
     def join(self, resource: str) -> Any:
         """Is `Transaction.join(resource)` of the current transaction. With asyncio, await the result."""
@@ -169,7 +145,7 @@ class Client:
         retries, `join` refuses a connection or session that has uncommitted changes. Results are not stored, so a
         committed idempotency key raises AlreadyCommitted here too.
         """
-        if self._registry.policy.is_ambient and (inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work)):
+        if inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work):
             raise TypeError("a generator would run after the transaction: pass a function that returns a list")
         retries = 0 if self._joins_outer(separate) else retries
 
@@ -183,7 +159,7 @@ class Client:
                     result = work(tx)
                 if inspect.iscoroutine(result):
                     result.close()
-                    raise TypeError("run cannot await the work: write `await gavel.run_async(…)`")
+                    raise TypeError("run cannot await the work: write `await client.run_async(…)`")
                 return result
 
         return retry(attempt, retries)
@@ -223,11 +199,10 @@ class Client:
         must wait if this process dies, from 1 to 3600 seconds; it must be longer than a failover of the coordinator.
         The label is for operators.
         """
+        coordinators, connect_timeout = self._coordinators, self._service.connect_timeout
         if self._registry.is_test_mode:
-            return LocalLock(
-                self._coordinators, name, self._registry.local_locks.setdefault(name, threading.Lock()), wait
-            )
-        return Lock(self._coordinators, name, ttl=ttl, wait=wait, label=label, connect_timeout=self._connect_timeout)
+            return LocalLock(coordinators, name, self._registry.local_locks.setdefault(name, threading.Lock()), wait)
+        return Lock(coordinators, name, ttl=ttl, wait=wait, label=label, connect_timeout=connect_timeout)
 
     def execute(
         self,
@@ -269,8 +244,7 @@ class Client:
         self._service.wait(id, patience)
 
     def _joins_outer(self, separate: bool) -> bool:
-        scope = current_scope()
-        return not separate and scope is not None and scope.policy.is_ambient
+        return not separate and current_scope() is not None
 
     def _choose_level(self, level: GlobalIsolation | None) -> GlobalIsolation:
         return self._global_isolation if level is None else validate_level(level)
@@ -307,34 +281,15 @@ def connect(
     """
     if not isinstance(pools, (Mapping, type(None))):
         raise TypeError('pools must map resource names to pools: write gavel.connect({"bank_a": pool}, url=…)')
-    client = Client(
-        url, tls=tls, token=token, connect_timeout=connect_timeout, patience=patience,
-        global_isolation=global_isolation, plain_commit=plain_commit,
-    )  # fmt: skip
-    client._registry.policy = Policy()
+    url = url or os.environ.get("GAVEL_URL") or "http://127.0.0.1:7441"
+    urls = [u.strip() for u in url.split(",")] if isinstance(url, str) else list(url)
+    client = Client.__new__(Client)
+    client._global_isolation, client._plain_commit = validate_level(global_isolation), plain_commit
+    tls, token = tls or os.environ.get("GAVEL_TLS") or None, token or os.environ.get("GAVEL_TOKEN")
+    client._coordinators = Coordinators(urls, tls, token)
+    client._service = TransactionService(client._coordinators, connect_timeout, patience)
+    client._registry = Registry(find_adapter, TEXTS)
+    patch_mysql_drivers()
     for resource, pool in (pools or {}).items():
         client.register(resource, pool)
     return client
-
-
-@functools.cache
-def default_client() -> Client:
-    """Returns the client with the settings of the environment."""
-    return Client()
-
-
-def bind_default_client(method: Callable[Concatenate[Client, P], T]) -> Callable[P, T]:
-    """Returns the module-level function for a method. The client reads the environment at the first call."""
-    name = method.__name__
-
-    def call(*args: Any, **kwargs: Any) -> Any:
-        return getattr(default_client(), name)(*args, **kwargs)
-
-    async def call_async(*args: Any, **kwargs: Any) -> Any:
-        return await call(*args, **kwargs)
-
-    function: Callable[..., Any] = call_async if inspect.iscoroutinefunction(method) else call
-    functools.update_wrapper(function, method.__get__(Client))  # The signature of a bound method has no `self`.
-    function.__module__, function.__qualname__ = "gavel", name
-    function.__doc__ = f"Calls `Client.{name}` of a shared `Client()`. New programs use the result of `gavel.connect`."
-    return function

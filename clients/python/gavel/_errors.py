@@ -90,8 +90,7 @@ class Heuristic(Error):
 class Committed(Error):
     """The transaction is committed, and something has failed afterwards. Do not repeat the work.
 
-    With the reason HOOK_FAILED, `__cause__` is the error of a hook. OUTER_BLOCK_ROLLED_BACK means that a library's
-    block around the transaction has tried to undo it.
+    With the reason HOOK_FAILED, `__cause__` is the error of a hook.
     """
 
 

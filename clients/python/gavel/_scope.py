@@ -22,7 +22,6 @@ from operator import attrgetter
 from typing import Any, Protocol, TypeVar, cast
 
 from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
-from ._policy import Policy
 from ._tasks import bind_context, run_in_thread
 from ._threads import keep_thread
 from ._transport.coordinators import Coordinators
@@ -98,7 +97,6 @@ class Scope:
     #: How long a barrier looks for a coordinator that serves, in seconds.
     connect_timeout = 0.0
     committer: Any = None
-    policy = Policy()
     is_test_mode = False
     #: Another service has begun the transaction, and decides it.
     is_part = False
@@ -157,11 +155,6 @@ class Scope:
             self.adopt()
         return self.committer
 
-    @property
-    def allows_takeover(self) -> bool:
-        """Reports whether a join may commit the work of a library's outer block."""
-        return not (self.policy.is_ambient or self.is_test_mode)
-
     def enter(self) -> None:
         self.state = State.OPEN
         _entered.set((*_entered.get(), self))
@@ -173,8 +166,7 @@ class Scope:
 
     def refuse_rest_of_block(self) -> None:
         """Puts a transaction that has rolled back into the context again. Later work would otherwise commit alone."""
-        if self.policy.is_ambient:
-            _entered.set((*_entered.get(), self))
+        _entered.set((*_entered.get(), self))
 
     def leave(self) -> None:
         # A token could not be reset here: some frameworks enter and leave a block in different contexts.
@@ -384,8 +376,7 @@ def detached() -> Iterator[None]:
 def _close_inherited_scopes() -> None:
     """A block in a child process must not join its parent's transaction, which would never commit the block's work."""
     for scope in _entered.get():
-        if scope.policy.is_ambient:
-            scope.close()
+        scope.close()
 
 
 if hasattr(os, "register_at_fork"):

@@ -36,7 +36,7 @@ def new_insert() -> str:
 
 
 def register(sources: Sequence[Any]) -> gavel.Client:
-    client = gavel.Client()
+    client = gavel.connect()
     for name, source in zip(BOTH, sources):
         client.register(name, source)
     return client
@@ -133,7 +133,7 @@ class TestThreads(Cycles):
         for alias, name, dsn in zip(aliases, BOTH, DSNS):
             connections.settings[alias].update(describe(dsn), GAVEL_RESOURCE=name, OPTIONS={"pool": {"min_size": 2}})
             self.addCleanup(connections[alias].close_pool)
-        gavel.django.register(gavel.Client(), *aliases)
+        gavel.django.register(gavel.connect(), *aliases)
 
         def name_both(n: int, meet: Callable[[], None]) -> None:
             # Two threads meet with their first connection of the default database.
@@ -154,7 +154,7 @@ class TestThreads(Cycles):
                 with gavel.django.atomic(aliases[n % 2], timeout=TIMEOUT):
                     meet()
                     with gavel.django.atomic(aliases[1 - n % 2]):
-                        pass
+                        connections[aliases[1 - n % 2]].cursor().execute("SELECT 1")
             finally:
                 connections.close_all()
 

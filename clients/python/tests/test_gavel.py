@@ -30,7 +30,8 @@ DEBIT = gavel.Statement("bank_a", "UPDATE acct SET bal = bal - $1", [30])
 
 
 def client(*coordinators: Coordinator, **more: Any) -> gavel.Client:
-    return gavel.Client([c.url for c in coordinators], **more)
+    """The tests have no database, so even a transaction with one resource must reach the coordinator."""
+    return gavel.connect(url=[c.url for c in coordinators], plain_commit=False, **more)
 
 
 class Deadlock(Exception):
@@ -110,9 +111,6 @@ class TestTransaction(unittest.TestCase):
         with Coordinator(begun(), (200, {})) as c:
             with self.assertRaisesRegex(ValueError, "must be one of"):
                 client(c).transaction(isolation="snapshot")  # type: ignore[arg-type]
-            with self.assertRaisesRegex(ValueError, "use begin_statements"):
-                with client(c).transaction("bank_a", isolation="serializable") as tx:
-                    tx.begin_sql("bank_a")
 
     def test_messages_are_checked(self) -> None:
         wrong: list[dict[str, Any]] = [
@@ -129,7 +127,7 @@ class TestTransaction(unittest.TestCase):
 
     def test_waits_for_slots_before_it_prepares(self) -> None:
         with Coordinator(begun(ask=True), begun(), COMMITTED) as c, client(c).transaction("bank_a") as tx:
-            tx.prepare_sql("bank_a")
+            tx.prepare_statements("bank_a")
         self.assertEqual(
             c.calls[1], ("EnlistBranch", {"transactionId": ID, "resources": ["bank_a"], "preparing": True})
         )
@@ -366,7 +364,7 @@ class TestCoordinators(unittest.TestCase):
     def test_settings(self) -> None:
         for url in ("localhost:7441", "ftp://localhost", ""):
             with self.subTest(url=url), self.assertRaises(ValueError):
-                gavel.Client([url])
+                gavel.connect(url=[url])
 
 
 @mock.patch("gavel._transport.prefetch.TTL", 600)
@@ -410,11 +408,11 @@ class TestPrefetch(unittest.TestCase):
         with socket.create_server(("127.0.0.1", 0)) as server:
             _tasks.run_in_thread(answer)
             with self.assertRaisesRegex(gavel.Refused, "HTTP address") as caught:
-                gavel.Client(f"http://127.0.0.1:{server.getsockname()[1]}").run(lambda _: None, "bank_a")
+                gavel.connect(url=f"http://127.0.0.1:{server.getsockname()[1]}").run(lambda _: None, "bank_a", "bank_b")
         self.assertFalse(caught.exception.retryable)
 
     def test_child_of_a_fork_needs_no_mutex_of_its_parent(self) -> None:
-        coordinators = gavel.Client("http://unused.invalid")._coordinators
+        coordinators = gavel.connect(url="http://unused.invalid")._coordinators
         _tasks.run_in_thread(coordinators._mutex.get().acquire).result(60)
         with mock.patch("os.getpid", return_value=-2):
             self.assertTrue(coordinators._mutex.get().acquire(blocking=False))
@@ -432,23 +430,23 @@ class TestPrefetch(unittest.TestCase):
 class TestLoginInURL(unittest.TestCase):
     def test_login_is_neither_sent_nor_shown(self) -> None:
         with Coordinator(LOST) as c, self.assertRaises(gavel.InDoubt) as caught:
-            gavel.Client(c.url.replace("//", "//alice:se@cret@")).wait(ID, patience=0)
+            gavel.connect(url=c.url.replace("//", "//alice:se@cret@")).wait(ID, patience=0)
         self.assertIn(c.url, str(caught.exception))
-        with Coordinator(COMMITTED) as c, gavel.Client(c.url.replace("//", "//alice:se@cret@")) as client:
+        with Coordinator(COMMITTED) as c, gavel.connect(url=c.url.replace("//", "//alice:se@cret@")) as client:
             client.wait(ID)
         self.assertEqual((c.hosts, c.tokens), ([c.url.removeprefix("http://")], [None]))
 
     def test_invalid_url_is_shown_without_its_login(self) -> None:
         for login in "a:secret", "ftp://a:secret", "http://a:secret", "https://a:secret/1", "https://a:secret,1":
             with self.subTest(login), self.assertRaisesRegex(ValueError, "url must") as caught:
-                gavel.Client(f"{login}@host", tls="certs")
+                gavel.connect(url=f"{login}@host", tls="certs")
             self.assertNotIn("secret", str(caught.exception))
 
 
 class TestCertificates(unittest.TestCase):
     def test_missing_authority_file_is_named(self) -> None:
         with self.assertRaisesRegex(FileNotFoundError, r"ca\.pem"):
-            gavel.Client("https://host", tls=Path(__file__).parent)
+            gavel.connect(url="https://host", tls=Path(__file__).parent)
 
 
 class TestPackage(unittest.TestCase):
@@ -470,7 +468,7 @@ class TestPackage(unittest.TestCase):
 class TestFailureReports(unittest.TestCase):
     def test_close_sends_one_bounded_batch_once(self) -> None:
         with Coordinator(STANDBY) as standby, Coordinator(LOST) as owner, Coordinator(STANDBY) as other:
-            with gavel.Client([standby.url, owner.url, other.url]) as client:
+            with gavel.connect(url=[standby.url, owner.url, other.url]) as client:
                 generation = client._coordinators.get_generation()
                 for failure in DENIED, *(Failure(f"bank_{i}", "") for i in range(100)), DENIED:
                     client._service.failures.record(failure, has_id=True)
@@ -480,7 +478,7 @@ class TestFailureReports(unittest.TestCase):
         self.assertEqual(client._coordinators.get_generation(), generation)
 
     def test_child_of_a_fork_reports_only_its_own_failures(self) -> None:
-        with Coordinator((200, {})) as owner, gavel.Client(owner.url) as client:
+        with Coordinator((200, {})) as owner, gavel.connect(url=owner.url) as client:
             client._service.failures.record(DENIED, has_id=False)
             if not (child := os.fork()):
                 try:
@@ -494,7 +492,7 @@ class TestFailureReports(unittest.TestCase):
     def test_pending_report_does_not_keep_the_process_alive(self) -> None:
         program = (
             "import sys, gavel; from gavel._transport import failures; failures._BATCH_DELAY = 3600\n"
-            "gavel.Client(sys.argv[1])._service.failures.record(failures.Failure('bank_a', ''), has_id=False)"
+            "gavel.connect(url=sys.argv[1])._service.failures.record(failures.Failure('bank_a', ''), has_id=False)"
         )
         with Coordinator(LOST) as owner:
             subprocess.run([sys.executable, "-c", program, owner.url], check=True, timeout=120)

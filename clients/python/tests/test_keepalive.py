@@ -19,7 +19,7 @@ ID = "951f3215-e3de-80c0-8000-0012cce7b3a4"
 FORKING_PROGRAM = """
 import os, sys, gavel
 from gavel._transport.coordinators import Timeouts
-coordinators = gavel.Client(sys.argv[1])._service.coordinators
+coordinators = gavel.connect(url=sys.argv[1])._service.coordinators
 coordinators.call("BeginTransaction", {}, Timeouts(60, 0, 0))
 input()
 if not os.fork():
@@ -53,7 +53,7 @@ class TestKeepAlive(unittest.TestCase):
     def test_close_ends_the_call_of_an_idle_client(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as executor:
             server.settimeout(60)
-            with gavel.Client(f"http://127.0.0.1:{server.getsockname()[1]}") as client:
+            with gavel.connect(url=f"http://127.0.0.1:{server.getsockname()[1]}") as client:
                 begun = executor.submit(self.begin, server, "0s")
                 client._coordinators.call("BeginTransaction", {}, Timeouts(60, 0, 0))
                 held, _ = begun.result()

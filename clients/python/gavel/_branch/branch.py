@@ -56,8 +56,6 @@ class Branch(Claim, abc.ABC):
     check_returned: Callable[[], bool] | None = None
     #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
     is_enclosed = False
-    #: The branch has taken over an outer block that had written or locked a row.
-    has_outer_work = False
     #: The branch can be prepared only if it has had its name from the start.
     needs_name = False
     #: The branch is not prepared. It commits alone, or last and with a marker.

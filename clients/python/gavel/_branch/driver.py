@@ -42,8 +42,6 @@ class Driver(abc.ABC):
     has_hidden_cursors = False
     #: Whether a transaction block of the library encloses the join.
     is_enclosed = False
-    #: Whether that block is known to have a savepoint, which it could not release after a commit.
-    is_in_savepoint = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection

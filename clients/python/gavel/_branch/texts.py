@@ -16,8 +16,6 @@ class ManualStatements(Protocol):
 
     def prepare_manually(self) -> list[str]: ...
 
-    def mark(self) -> object: ...
-
 
 class Texts(NamedTuple):
     create_statements: Callable[[Scope, Enlistment], ManualStatements]

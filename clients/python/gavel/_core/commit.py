@@ -74,7 +74,7 @@ class Committer:
         self.scope = adopted or Scope(service.coordinators, held_locks.get(), asynchronous)
         self.scope.is_isolated = options.global_isolation == "read committed"
         self.scope.connect_timeout = service.connect_timeout
-        self.scope.committer, self.scope.policy = self, options.registry.policy
+        self.scope.committer = self
         self.scope.helpers = set()
         if options.registry.is_test_mode and not adopted:
             self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
@@ -324,20 +324,19 @@ class Committer:
                 log.exception("a connection to %s could not be returned to its pool", source.resource)
 
     def add_native_class(self, error: Aborted) -> Aborted:
-        """Returns the error of a rollback with the library's class too, if the policy allows that."""
+        """Returns the error of a rollback with the library's class too."""
         adapter = self._joined.get(error.resource) or next(iter(self.adapters), None)
-        native = adapter.native_error(error) if adapter and self.scope.policy.adds_native_classes else None
+        native = adapter.native_error(error) if adapter else None
         return error if native is None else combine_errors(error, native)
 
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
-        if self.scope.policy.is_ambient and resource in self.handles and _is_same(self.handles[resource], target):
+        if resource in self.handles and _is_same(self.handles[resource], target):
             return _do_nothing()
         if resource in self._joined or resource in self.manual_resources:
             raise ValueError(f"a connection to {resource} has joined already")
-        adapter = self.scope.policy.find_adapter(target, self.scope, bind)
-        adapter = adapter or self.options.registry.find_adapter(target, self.scope, bind)
+        adapter = self.options.registry.find_adapter(target, self.scope, bind)
         try:
             adapter.claim(self.scope, resource)
         except BaseException as error:

@@ -20,10 +20,6 @@ def find_outer(options: Options) -> Committer | None:
     scope = current_scope()
     if scope is None or options.separate:
         return None
-    if not (scope.policy.is_ambient or options.registry.policy.is_ambient):
-        if scope.open:
-            scope.policy.note_nesting()
-        return None
     scope.check()
     outer: Committer = scope.owner
     if outer.options.registry is not options.registry:
@@ -42,7 +38,7 @@ def refuse_discarded_context(options: Options) -> None:
     The worker then discards its copy of the context, so the handler's blocks would commit separately.
     """
     worker = type(threading.current_thread())
-    if options.separate or not options.registry.policy.is_ambient or not worker.__module__.startswith("anyio."):
+    if options.separate or not worker.__module__.startswith("anyio."):
         return
     frame = inspect.currentframe()
     while frame and frame.f_back:

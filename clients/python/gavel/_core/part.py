@@ -12,7 +12,6 @@ from typing import Any, NamedTuple, Protocol
 
 from .._branch.enlistment import Isolation
 from .._errors import Aborted, Error, Refused, is_retryable, log, sqlstate
-from .._policy import Policy
 from .._scope import State, current_scope
 from .._tasks import bind_context, run_blocking, run_in_thread
 from .._transport.prefetch import BeginRequest
@@ -100,7 +99,7 @@ class Part(Committer):
         super().__init__(client._service, BeginRequest((), timeout, ""), options, asynchronous=False)
         scope = self.scope
         scope.id, scope.deadline = id, time.monotonic() + timeout
-        scope.is_part, scope.policy = True, Policy()
+        scope.is_part = True
         # A repeated request gets new branches. The caller has the votes of only one request, so it cannot commit.
         self._part_fields = {"part": uuid.uuid4().hex}
 

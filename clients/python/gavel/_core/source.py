@@ -15,7 +15,6 @@ from typing import Any
 from .._branch.driver import Driver
 from .._branch.texts import Texts
 from .._errors import Refused
-from .._policy import Policy
 from .._scope import Scope, current_scope
 from .._transport.idempotency import IdempotencyKey
 from .adapter import Adapter
@@ -103,7 +102,6 @@ class Registry:
     #: Returns the adapter for the target, the transaction and the `bind` argument of a join.
     find_adapter: Callable[[Any, Scope, object], Adapter]
     texts: Texts
-    policy: Policy
     sources: dict[str, Source] = field(default_factory=dict)
     is_test_mode: bool = False
     #: By process id, because the transactions of a parent never end in the child of a fork.

@@ -6,10 +6,9 @@ import asyncio
 import inspect
 from collections.abc import Coroutine, Iterable, Mapping
 from types import TracebackType
-from typing import Any, TypeVar, cast, overload
+from typing import Any, TypeVar, overload
 
 from .._branch.branch import STRAY_COMMIT
-from .._branch.enlistment import Isolation
 from .._branch.texts import ManualStatements
 from .._errors import Aborted, log, warn_once
 from .._scope import NOT_OPEN, current_scope
@@ -28,13 +27,6 @@ C = TypeVar("C")
 _REGISTERED: Any = object()
 
 
-class _CurrentId:
-    """Reads the id, which a promotion sets late. Unlike a property, it lets a program assign the attribute."""
-
-    def __get__(self, tx: Transaction | None, _: type | None = None) -> str:
-        return tx._committer.scope.id if tx and tx._committer else ""
-
-
 class Transaction:
     """A transaction that `Client.transaction` returned. Use it once, in a `with` or `async with` block.
 
@@ -42,8 +34,6 @@ class Transaction:
     back what is not prepared, and the coordinator rolls back what is, at the timeout of the transaction.
     """
 
-    #: The id, once the block has begun. With plain commit, it is "" until the transaction needs the coordinator.
-    id: str = cast(str, _CurrentId())
     #: After the commit: resources that will commit their part when they can, because they were not reachable.
     pending: tuple[str, ...]
 
@@ -57,6 +47,11 @@ class Transaction:
         self._awaits_exit = False
         self.pending = ()
 
+    @property
+    def id(self) -> str:
+        """The id, once the block has begun. With plain commit, it is "" until the transaction needs the coordinator."""
+        return self._committer.scope.id if self._committer else ""
+
     def __enter__(self) -> Transaction:
         run_blocking(self._enter_block(asynchronous=False))
         return self
@@ -65,7 +60,7 @@ class Transaction:
         # A signal handler can raise just before or after the block, and so skip __exit__. Later blocks of the thread
         # must not join a transaction that nothing will commit.
         committer = vars(self).get("_committer")
-        if not committer or not committer.scope.policy.is_ambient or self._inner or committer.scope.asynchronous:
+        if not committer or self._inner or committer.scope.asynchronous:
             return
         if committer.active:
             committer.scope.fail("its block was abandoned")
@@ -90,7 +85,7 @@ class Transaction:
                 committer.scope.leave()  # Another thread may have ended the transaction.
                 self._awaits_exit = False
                 return
-            if committer.scope.policy.is_ambient and current_scope() is None:
+            if current_scope() is None:
                 warn_once(
                     "a block has ended in another context than it began in, so inner blocks and statements without "
                     "tx.join may have committed separately: open the block in the thread or task that does the work"
@@ -110,7 +105,7 @@ class Transaction:
                 run_blocking(self._committer.return_leases())
 
     async def __aenter__(self) -> AsyncTransaction:
-        self._async = AsyncTransaction(await self._enter_block(asynchronous=True), self._options.isolation, self._inner)
+        self._async = AsyncTransaction(await self._enter_block(asynchronous=True), self._inner)
         return self._async
 
     async def __aexit__(
@@ -175,14 +170,6 @@ class Transaction:
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
         return run_blocking(_enlist_manual(self._require_blocking(), resource, preparing=True)).prepare_manually()
-
-    def begin_sql(self, resource: str) -> str:
-        """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
-        return run_blocking(_build_begin_sql(self._require_blocking(), resource, self._options.isolation))
-
-    def prepare_sql(self, resource: str) -> str:
-        """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
-        return "; ".join(self.prepare_statements(resource))
 
     def commit(self) -> None:
         """Prepares the work of all connections that have joined, and commits. The end of the block does the same.
@@ -259,10 +246,9 @@ class AsyncTransaction:
     and InDoubt or Heuristic is the `__cause__` of the CancelledError.
     """
 
-    def __init__(self, committer: Committer, isolation: Isolation | None, inner: InnerBlock | None = None) -> None:
+    def __init__(self, committer: Committer, inner: InnerBlock | None = None) -> None:
         self._inner = inner
         self._committer = committer
-        self._isolation = isolation
         # Calls that must have ended before the commit.
         self._calls: list[Coroutine[Any, Any, Any]] = []
 
@@ -322,14 +308,6 @@ class AsyncTransaction:
     async def prepare_statements(self, resource: str) -> list[str]:
         """Is `Transaction.prepare_statements`."""
         return (await _enlist_manual(self._committer, resource, preparing=True)).prepare_manually()
-
-    async def begin_sql(self, resource: str) -> str:
-        """Is `Transaction.begin_sql`."""
-        return await _build_begin_sql(self._committer, resource, self._isolation)
-
-    async def prepare_sql(self, resource: str) -> str:
-        """Is `Transaction.prepare_sql`."""
-        return "; ".join(await self.prepare_statements(resource))
 
     async def commit(self) -> None:
         """Is `Transaction.commit`."""
@@ -407,15 +385,8 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
         committer.has_calls and isinstance(error, Exception) and scope.has_failed() and scope.error().retryable
     )
     await committer.rollback(f"the block raised {type(error).__name__}", error=error)
-    if isinstance(error, Aborted) and scope.policy.adds_native_classes:
+    if isinstance(error, Aborted):
         raise committer.add_native_class(error) from error.__cause__
     if cancelled or is_stray or can_retry_call:
         failure = scope.error()
         raise (committer.add_native_class(failure) if isinstance(failure, Aborted) else failure) from error
-
-
-async def _build_begin_sql(committer: Committer, resource: str, isolation: Isolation | None) -> str:
-    statements = await _enlist_manual(committer, resource)
-    if isolation is not None:
-        raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
-    return str(statements.mark())

@@ -27,12 +27,11 @@ from .._core.pool_gate import PoolLimit
 from .._core.source import Registry, Source
 from .._errors import Aborted, log, sqlstate
 from .._fork import ProcessMutex
-from .._policy import Policy
-from .._scope import Scope, current_scope, detached, is_claimed, list_entered
+from .._scope import Scope, current_scope, detached, list_entered
 from .._tasks import run_blocking
 from .branches import create_branch, create_write_detector
 from .compatibility import PrivateNames, require_version
-from .find_driver import find_driver, unwrap
+from .find_driver import find_driver
 from .mysql import patch_mysql_drivers
 
 _READ_OR_SAVEPOINT = re.compile(r"(\s*/\*[^*]*\*/)?[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
@@ -121,18 +120,18 @@ class _LocalBlock:
             self._block.__exit__(*details)
 
 
-def check_supported(database: Any, policy: Policy) -> None:
+def check_supported(database: Any) -> None:
     if database.vendor == "mysql":
         patch_mysql_drivers()
     elif database.vendor != "postgresql":
         raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL or MySQL")
-    require_version("Django", django.__version__, "4.2" if policy.manages_django else "3.2")
+    require_version("Django", django.__version__, "4.2")
     _DATABASE.require(database)
 
 
 def check_can_enter(database: Any, registry: Registry) -> None:
     """Connects, and raises if the database's transaction belongs to other code."""
-    check_supported(database, registry.policy)
+    check_supported(database)
     with detached():  # Receivers of connection_created may run queries.
         database.ensure_connection()
     if database.vendor == "mysql":
@@ -162,7 +161,7 @@ def check_can_enter(database: Any, registry: Registry) -> None:
 
 def is_in_test_case(database: Any) -> bool:
     """Reports whether the innermost atomic block belongs to a TestCase."""
-    blocks = getattr(database, "atomic_blocks", None)
+    blocks = database.atomic_blocks
     if not blocks:
         return False
     _BLOCK.require(blocks[-1])
@@ -285,7 +284,7 @@ def _admit_statement(database: Any) -> None:
                 f"a statement at database {alias!r} would run outside the transaction: run it in the transaction's "
                 f"thread within gavel.django.atomic({alias!r}), or within gavel.detached()"
             )
-        if alias in _registered_aliases and not (is_own or adapter or _may_have_joined_directly(database, scope)):
+        if alias in _registered_aliases and not (is_own or adapter):
             scope.check()
             raise scope.refuse(
                 f"database {alias!r} is registered with another client, so its statement would run outside the "
@@ -293,10 +292,6 @@ def _admit_statement(database: Any) -> None:
             )
     if adapter is not None:
         adapter.join()
-
-
-def _may_have_joined_directly(database: Any, scope: Scope) -> bool:
-    return is_claimed(unwrap(database.connection)) or bool(scope.owner.manual_resources)
 
 
 def fail_as_unjoined(scope: Scope, resource: str) -> Exception:
@@ -321,8 +316,6 @@ class DatabaseAdapter(Adapter):
     def __init__(self, database: Any, scope: Scope) -> None:
         self.database = database
         self.scope = scope
-        #: The Transaction of the outermost block, for inner blocks without the registration.
-        self.transaction: Any = None
         self._resource = get_resource(database)
         # Within a TestCase the block is a savepoint, and the test owns the on_commit callbacks.
         self._is_enclosed: bool = database.in_atomic_block
@@ -365,9 +358,8 @@ class DatabaseAdapter(Adapter):
 
     def _own_block(self, block: _LocalBlock) -> None:
         self._block, self.database.gavel_adapter = block, self
-        if self.scope.policy.manages_django:
-            watch_statements(self.database)
-            vars(self.database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
+        watch_statements(self.database)
+        vars(self.database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
 
     def join(self) -> None:
         """Begins the branch, unless it has begun."""
@@ -375,8 +367,8 @@ class DatabaseAdapter(Adapter):
             return
         database, scope = self.database, self.scope
         database.validate_no_broken_transaction()
-        with database.wrap_database_errors if scope.policy.adds_native_classes else contextlib.nullcontext():
-            run_blocking(scope.owner.join(self._resource, database if scope.policy.manages_django else self, None))
+        with database.wrap_database_errors:
+            run_blocking(scope.owner.join(self._resource, database, None))
 
     def has_failed_statement(self) -> bool:
         """Reports whether PostgreSQL accepts only a rollback."""
@@ -470,8 +462,8 @@ class DatabaseAdapter(Adapter):
         is_commit = self.scope.may_have_committed or (self.scope.hazard is not None and self._has_joined)
         is_closed = self._has_joined and self._driver.status() is Status.CLOSED
         # The thread keeps its connection, so a needless close would drop a lock or a setting from before the block.
-        may_need_cleanup = self.scope.may_have_changed_session or _execute_statement not in database.execute_wrappers
-        is_dirty = self._has_joined and self.scope.has_refused_work and may_need_cleanup and not self._is_enclosed
+        needs_cleanup = self.scope.has_refused_work and self.scope.may_have_changed_session
+        is_dirty = self._has_joined and needs_cleanup and not self._is_enclosed
         if is_dirty and not is_closed and database.connection is not None:
             log.warning("the connection of %r is closed, because its failed block could not clean up", database.alias)
             self._driver.close()  # Django's close() may only return the connection to a pool.

@@ -10,19 +10,15 @@ from .._scope import OUTER_BLOCK, Scope
 from .driver_adapter import DriverAdapter, SavepointAdapter
 from .find_driver import find_driver, is_django, is_sqlalchemy
 
-SESSION_CLASSES = "Session", "scoped_session", "AsyncSession", "async_scoped_session"
-
 
 def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
     """Returns the adapter of an object that is to join. Raises TypeError, with advice, if there is none."""
-    if is_sqlalchemy(target, *SESSION_CLASSES):
+    if is_sqlalchemy(target, "Session", "scoped_session", "AsyncSession", "async_scoped_session"):
         from .sqlalchemy.adapters import SessionAdapter
 
         return SessionAdapter.find(target, scope)
     if bind is not None:
         raise TypeError("bind is for a session of SQLAlchemy")
-    if isinstance(target, Adapter):
-        return target
     if is_sqlalchemy(target, "Connection", "AsyncConnection"):
         from .sqlalchemy.adapters import ConnectionAdapter
 

@@ -123,7 +123,6 @@ class MysqlBranch(Guard):
         except Exception as error:
             if get_error_number(error) not in (sql.IN_TRANSACTION, sql.OUTSIDE_XA, sql.WRONG_XA_STATE):
                 raise
-            self.is_enclosed = self.driver.is_enclosed
             self._clean_up()
             return False
         self._state = _State.OPEN

@@ -16,7 +16,7 @@ from .._branch.effects import Effects
 from .._branch.enlistment import Enlistment
 from .._branch.watchdog import watchdog
 from .._errors import is_from_close, is_from_function, is_from_parser, log, sqlstate, warn_once
-from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
+from .._scope import EARLIER_CHANGES, Scope
 from . import branch_sql as sql
 from .catalog import Catalog
 from .driver import PostgresDriver, PrepareResult, Row
@@ -87,7 +87,7 @@ class PostgresBranch(Guard):
     def __init__(self, scope: Scope, resource: str, driver: PostgresDriver) -> None:
         if driver.asynchronous != scope.asynchronous:
             raise TypeError(
-                "a connection for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
+                "a connection for asyncio needs `async with client.transaction(…) as tx` and `await tx.join(…)`"
                 if driver.asynchronous
                 else "a blocking connection would block the event loop: use one for asyncio, or `with` in a thread"
             )
@@ -101,7 +101,6 @@ class PostgresBranch(Guard):
         self._is_reader = False
         # The result of `_seal_if_reader`, once it has run.
         self._is_sealed: bool | None = None
-        self._may_have_outer_work = False
         # The session's application_name, once the branch has replaced that by its tag.
         self._application: str | None = None
         # If hidden calls are possible: the row of COUNT_LOCKS after the last statement that the guard has seen.
@@ -122,22 +121,16 @@ class PostgresBranch(Guard):
             return
         if self.scope.is_isolated:
             await self._add_barrier(barriers, fresh=fresh)
-        can_take_work = self.scope.allows_takeover and not (driver.is_in_savepoint or statements.read_only)
-        must_be_unchanged = self.scope.has_retries or (driver.is_enclosed and not can_take_work)
-        if must_be_unchanged and not fresh:
+        if self.scope.has_retries and not fresh:
             (xid,) = await self.run_internal(lambda: driver.fetch([*statements.modes(), sql.READ_XID]))
             if xid:
-                self.is_enclosed = driver.is_enclosed
-                raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
-        if driver.is_enclosed:
-            self.scope.policy.note_takeover()
-            self._may_have_outer_work = not (fresh or must_be_unchanged)
+                raise ValueError(EARLIER_CHANGES)
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
             await self._raise_fences()
         # The check for earlier changes has taken the snapshot.
-        if fresh or driver.allows_hidden_calls or must_be_unchanged:
+        if fresh or driver.allows_hidden_calls or self.scope.has_retries:
             await self.run_internal(lambda: self._declare_cursor(statements.modes(), begins=True))
             if not fresh:
                 await self.run_internal(self._note_locks)
@@ -245,9 +238,7 @@ class PostgresBranch(Guard):
 
     async def before_snapshot(self, enlistment: Enlistment) -> None:
         """Together with `import_snapshot`, it replaces `begin`."""
-        self.statements, self.is_enclosed = Statements(self.scope, enlistment), self.driver.is_enclosed
-        if self.is_enclosed:
-            raise ValueError(OUTER_BLOCK)
+        self.statements = Statements(self.scope, enlistment)
         if self.driver.status() not in ENDED:
             raise ValueError("to import a snapshot, a connection must join before its first statement: commit before")
         if self.scope.locks:
@@ -423,9 +414,6 @@ class PostgresBranch(Guard):
         begin = await self.driver.begin() if begins else []
         self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
         self.has_cursor, self.lacks_marker = True, False
-        if self._may_have_outer_work:  # An earlier check would have taken the snapshot.
-            self._may_have_outer_work = False
-            self.has_outer_work = await self.driver.fetch([sql.READ_XID]) != [""]
         if self.keeps_snapshot and self.barrier:
             raise self.scope.fail(OTHER_LEVEL, resource=self.resource)
 

@@ -150,10 +150,6 @@ class Statements:
     def set_tag(self) -> str:
         return fill(sql.TAG, *tag_keys(self._scope.id))
 
-    def mark(self) -> str:
-        """Returns one statement that marks the branch, without a guard and without a snapshot."""
-        return "SET TRANSACTION READ ONLY" if self.read_only else self.set_marker()
-
     def set_marker(self) -> str:
         return fill(sql.SET_MARKER, self.marker)
 

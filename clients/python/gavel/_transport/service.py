@@ -248,7 +248,7 @@ class TransactionService:
             "idempotencyKey": key, "statements": [s.encode() for s in statements], "timeout": seconds(timeout),
             "label": label,
         }  # fmt: skip
-        if group:  # An older coordinator refuses the field.
+        if group:
             request["group"] = True
         # An answer that is not awaited is lost with its rows.
         attempt = timeout + _APPLY_WAIT + _MARGIN

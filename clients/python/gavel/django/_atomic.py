@@ -15,7 +15,6 @@ from django.db import connections
 
 from .._branch.enlistment import Isolation
 from .._client import Client
-from .._compat import django as compat
 from .._core.native_errors import combine_errors
 from .._core.options import GlobalIsolation
 from .._core.retries import retry, will_retry
@@ -82,7 +81,7 @@ def atomic(
 
     `using`, `savepoint` and `durable` are Django's arguments. `retries` needs the decorator, because a block cannot be
     repeated. The other options and the errors are those of `Client.run`. `client` defaults to the client of `register`,
-    and then to a client with the settings of the environment. If `idempotency_key` has committed before, the block does
+    or of gavel's ENGINE. If `idempotency_key` has committed before, the block does
     not run, and raises AlreadyCommitted.
     """
     if len(aliases) in (2, 3) and isinstance(aliases[1], bool):  # Django's arguments are positional too.
@@ -132,8 +131,7 @@ class Atomic:
                     return function(*args, **kwargs)
 
             # Only the outermost block can do the whole transaction again.
-            client = self._client or get_client()
-            is_inner = client._joins_outer(self._separate) or compat.find_outer(self._aliases, self._separate)
+            is_inner = (self._client or get_client())._joins_outer(self._separate)
             return retry(attempt, 0 if is_inner else self._retries)
 
         return cast(F, decorated)
@@ -162,8 +160,6 @@ class Atomic:
             raise RuntimeError(NESTED_DURABLE)
         if is_inner:
             return self._open_inner(client, databases)
-        if outer := compat.find_outer(self._aliases, self._separate):
-            return compat.open_inner(outer, self._aliases, self._options, self._savepoint)
         return self._open_outermost(client, databases)
 
     @contextlib.contextmanager
@@ -175,7 +171,6 @@ class Atomic:
             with run_outermost(tx._name_candidates(map(get_resource, databases))) as scope:
                 for database in databases:
                     adapter = enter_database(database, scope)
-                    adapter.transaction = None if scope.policy.is_ambient else tx
                     if not self._is_lazy:
                         adapter.join()
                 yield tx
@@ -215,12 +210,10 @@ def run_outermost(tx: Transaction) -> Iterator[Scope]:
             scope = tx._require_blocking().scope
             yield scope
             is_marked = any(adapter.database.needs_rollback for adapter in list_adapters(scope))
-            if is_marked and scope.open and scope.policy.manages_django:
+            if is_marked and scope.open:
                 tx.rollback("Django has marked the block for rollback")
     except Committed as error:
-        if tx._options.registry.policy.adds_native_classes:
-            raise add_hook_class(error) from error.__cause__
-        raise
+        raise add_hook_class(error) from error.__cause__
     finally:
         _finish_interrupted(tx)
 

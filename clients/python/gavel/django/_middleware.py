@@ -20,7 +20,7 @@ from .._tasks import run_blocking
 from .._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 from ._atomic import Atomic
 from ._blocks import open_request_block
-from ._registration import require_client
+from ._registration import get_client
 
 _View = Callable[..., Any]
 
@@ -38,7 +38,7 @@ class AtomicRequestsMiddleware:
 
     def __init__(self, get_response: _View, client: Client | None = None) -> None:
         self._get_response = get_response
-        self._client = client or require_client()
+        self._client = client or get_client()
         patch_handler()
 
     def __call__(self, request: Any) -> Any:
@@ -99,7 +99,7 @@ class ServiceMiddleware:
 
     def __init__(self, get_response: _View, client: Client | None = None) -> None:
         self._get_response = get_response
-        self._client = client or require_client()
+        self._client = client or get_client()
         # Django's own blocks for ATOMIC_REQUESTS would be savepoints, and could roll back one database unnoticed.
         self._get_atomic_response = AtomicRequestsMiddleware(get_response, self._client)
 

@@ -7,7 +7,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.backends.signals import connection_created
 
-from .._client import Client, connect, default_client
+from .._client import Client, connect
 from .._fork import ProcessMutex
 from .._libraries.django import (
     DatabaseSource,
@@ -18,7 +18,6 @@ from .._libraries.django import (
     watch_statements,
 )
 from .._libraries.django_engine import list_engine_aliases
-from .._policy import Policy
 
 _client: Client | None = None
 _last_checked: tuple[Client | None, list[str]] = None, []
@@ -42,7 +41,7 @@ def register(client: Client, *aliases: str) -> None:
 def _add_databases(client: Client, *aliases: str) -> None:
     for alias in aliases:
         database = connections[alias]
-        check_supported(database, Policy())
+        check_supported(database)
         if alias not in list_aliases(client._registry):  # Tests that change INSTALLED_APPS call ready() again.
             _register_alias(client, alias, get_resource(database))
         watch_statements(database)
@@ -86,11 +85,10 @@ def _find_client(aliases: list[str]) -> Client | None:
 
 
 def get_client(engine_aliases: list[str] | None = None) -> Client:
-    return _find_client(engine_aliases or list_engine_aliases()) or default_client()
-
-
-def require_client() -> Client:
-    client = _find_client(list_engine_aliases())
+    client = _find_client(engine_aliases or list_engine_aliases())
     if client is None:
-        raise ImproperlyConfigured('call gavel.django.register(client, "default", …) in AppConfig.ready')
+        raise ImproperlyConfigured(
+            'no database belongs to gavel: set its ENGINE to "gavel.django.postgresql" or "gavel.django.mysql", or '
+            'call gavel.django.register(client, "default", …) in AppConfig.ready'
+        )
     return client

@@ -11,7 +11,7 @@ from typing import Any
 from django.test.runner import DiscoverRunner, ParallelTestSuite, RemoteTestRunner
 
 from ..testing import local_commits
-from ._registration import require_client
+from ._registration import get_client
 
 __all__ = ["Runner"]
 
@@ -19,7 +19,7 @@ __all__ = ["Runner"]
 class _WorkerRunner(RemoteTestRunner):  # type: ignore[misc]
     def run(self, test: Any) -> Any:
         # A worker that is spawned instead of forked has a new client.
-        with local_commits(require_client()):
+        with local_commits(get_client()):
             return super().run(test)
 
 
@@ -34,7 +34,7 @@ class Runner(DiscoverRunner):  # type: ignore[misc]
 
     def setup_test_environment(self, **kwargs: Any) -> None:
         self._test_mode = contextlib.ExitStack()
-        self._test_mode.enter_context(local_commits(require_client()))
+        self._test_mode.enter_context(local_commits(get_client()))
         super().setup_test_environment(**kwargs)
 
     def teardown_test_environment(self, **kwargs: Any) -> None:

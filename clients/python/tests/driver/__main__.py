@@ -37,7 +37,7 @@ LIBRARIES = {
     "sqlalchemy-asyncio-connection": ("alchemy", "AsyncConnections"),
     "sqlalchemy-asyncio-session": ("alchemy", "AsyncSessions"),
     "django": ("djangos", "Atomic"),
-    "django-raw": ("djangos", "Raw"),
+    "django-registered": ("djangos", "Atomic"),
     "debian-psycopg": ("bare", "Psycopg"),
     "debian-sqlalchemy": ("alchemy", "Sessions"),
 }
@@ -54,14 +54,6 @@ if importlib.util.find_spec("uvicorn"):
     importlib.import_module("driver.services")
 
 
-def needs_older_mode(request: dict[str, Any]) -> bool:
-    """The oldest libraries keep that mode under test. The other cases exist only there."""
-    library, steps = request["library"], repr(request["steps"])
-    takes_over = library.endswith("-connection") and "-before'" in steps
-    is_older = library.startswith(("django", "debian")) or "'do': 'warnings'" in steps or takes_over
-    return is_older and not request.get("registered")
-
-
 def create_client(request: dict[str, Any]) -> gavel.Client:
     settings = {
         "url": request["coordinators"],
@@ -71,14 +63,12 @@ def create_client(request: dict[str, Any]) -> gavel.Client:
         "connect_timeout": request["connect_timeout_ms"] / 1000,
         "global_isolation": request.get("global_isolation", "none"),
     }
-    if needs_older_mode(request):
-        return gavel.Client(**settings, plain_commit=request.get("plain_commit", False))
     return gavel.connect(**settings) if request.get("plain_commit") else gavel.connect(**settings, plain_commit=False)
 
 
 def get_client(request: dict[str, Any]) -> gavel.Client:
     ignored = ["steps"] if request.get("registered") else ["steps", "databases"]
-    key = repr((needs_older_mode(request), {name: value for name, value in request.items() if name not in ignored}))
+    key = repr({name: value for name, value in request.items() if name not in ignored})
     if key not in clients:
         clients[key] = create_client(request)
         if request.get("registered"):
@@ -110,7 +100,7 @@ def take_library(request: dict[str, Any], client: gavel.Client) -> Iterator[Libr
         library = stack.pop()
     except IndexError:
         library = classes[request["library"]](request["databases"], request.get("pooler", False))
-    library.ambient = client if request.get("registered") else None
+    library.client, library.ambient = client, client if request.get("registered") else None
     try:
         library.adopt_thread()
         yield library

@@ -123,6 +123,10 @@ class Connections(Alchemy):
     async def sql(self, at: str, text: str) -> None:
         await self.result(self.at[at].execute(sqlalchemy.text(text)))
 
+    async def begin_with(self, text: str) -> None:
+        """A connection cannot join within the library's transaction, so only the driver begins."""
+        self.at[BANKS[0]].connection.driver_connection.execute(text)
+
     async def add(self, at: str, account: str, amount: int) -> None:
         table = ACCOUNTS[at].__table__
         await self.result(

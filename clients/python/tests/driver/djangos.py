@@ -1,9 +1,10 @@
-"""Django: gavel.django.atomic, and the driver's connections within Django's own atomic blocks."""
+"""Django with gavel's engine. For the library django-registered, the process keeps Django's engine."""
 
 from __future__ import annotations
 
 import contextlib
 import json
+import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
@@ -20,23 +21,32 @@ from django.test import RequestFactory
 from django.urls import path
 
 import gavel.django
-import gavel.psycopg2
+from gavel._scope import list_entered
+from gavel.django import _registration
 
 from .library import BANKS, Body, Library, Steps, parse_mysql_url, run_blocking
 
 # The first alias needs GAVEL_RESOURCE, and the second is the name of its resource.
 ALIASES = {"bank_a": "default", "bank_b": "bank_b"}
+HAS_ENGINE = "django-registered" not in sys.argv
+BACKENDS = "gavel.django" if HAS_ENGINE else "django.db.backends"
+# A block with a shorter timeout is about that timeout, which transaction.atomic cannot set.
+LONG_TIMEOUT = 60
 
 settings.configure(
-    DATABASES={name: {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True} for name in ALIASES.values()},
+    DATABASES={name: {"ENGINE": f"{BACKENDS}.postgresql", "ATOMIC_REQUESTS": True} for name in ALIASES.values()},
+    GAVEL_TIMEOUT=LONG_TIMEOUT,
     ROOT_URLCONF=__name__,
     LOGGING_CONFIG=None,
     MIDDLEWARE=[f"{__name__}.middleware"],
 )
 django.setup()
 
-# The client and the view of the request that a thread handles.
+# The client of a thread's program, and the view of the request that the thread handles.
 serving = threading.local()
+# A project has one client, but the programs of this process run concurrently with different settings.
+_find_client = _registration._find_client
+_registration._find_client = lambda aliases: getattr(serving, "client", None) or _find_client(aliases)
 
 
 def dispatch(request: Any) -> Any:
@@ -47,8 +57,8 @@ urlpatterns = [path("", dispatch)]
 
 
 def middleware(get_response: Any) -> Any:
-    inner = gavel.django.ServiceMiddleware(get_response, serving.client)
-    return gavel.django.AtomicRequestsMiddleware(inner, serving.client)
+    inner = gavel.django.ServiceMiddleware(get_response)
+    return inner if HAS_ENGINE else gavel.django.AtomicRequestsMiddleware(inner)
 
 
 class Account(models.Model):  # type: ignore[misc]
@@ -62,13 +72,22 @@ class Account(models.Model):  # type: ignore[misc]
 def describe(dsn: str) -> dict[str, Any]:
     url = urlsplit(dsn)
     if url.scheme == "mysql":
-        return {"ENGINE": "django.db.backends.mysql", "NAME": url.path[1:], "OPTIONS": parse_mysql_url(dsn)}
-    # Django supports psycopg 3 since 4.2.
-    options = {"connection_factory": gavel.psycopg2.Connection} if django.VERSION < (4, 2) else {}
+        return {"ENGINE": f"{BACKENDS}.mysql", "NAME": url.path[1:], "OPTIONS": parse_mysql_url(dsn)}
     return {
-        "ENGINE": "django.db.backends.postgresql", "HOST": url.hostname, "PORT": url.port, "USER": url.username,
-        "PASSWORD": url.password, "NAME": url.path[1:], "OPTIONS": options,
+        "ENGINE": f"{BACKENDS}.postgresql", "HOST": url.hostname, "PORT": url.port, "USER": url.username,
+        "PASSWORD": url.password, "NAME": url.path[1:],
     }  # fmt: skip
+
+
+class CurrentTransaction:
+    """Stands for the Transaction that transaction.atomic does not yield."""
+
+    def __init__(self, client: gavel.Client) -> None:
+        self.client = client
+
+    def __getattr__(self, name: str) -> Any:
+        with self.client.transaction() as tx:
+            return getattr(tx, name)
 
 
 class Atomic(Library):
@@ -94,8 +113,8 @@ class Atomic(Library):
             return  # The request already has connections.
         for bank, alias in ALIASES.items():
             connections[alias] = self.at[bank]
-        if self.ambient:  # The connections may be older than the first registration.
-            run_blocking(self.register(self.ambient))
+        serving.client = self.client
+        run_blocking(self.register(self.client))
 
     def reset_after_interrupt(self) -> None:
         for database in self.at.values():
@@ -129,7 +148,8 @@ class Atomic(Library):
 
         def end(block: Any, kind: Any, *rest: Any) -> None:
             database = transaction.get_connection(block.using)
-            if database is self.at[BANKS[0]] and not database.savepoint_ids:
+            is_own = not HAS_ENGINE or database.gavel_is_local
+            if is_own and database is self.at[BANKS[0]] and not database.savepoint_ids:
                 signals.append("rollback" if kind or database.needs_rollback else "commit")
             original(block, kind, *rest)
 
@@ -137,7 +157,7 @@ class Atomic(Library):
             yield
 
     def run_view(self, client: gavel.Client, view: Callable[[], int]) -> int:
-        with mock.patch.dict(vars(serving), client=client, view=lambda _: HttpResponse(status=view())):
+        with mock.patch.dict(vars(serving), view=lambda _: HttpResponse(status=view())):
             return int(WSGIHandler().get_response(RequestFactory().get("/")).status_code)
 
     def serve(self, client: gavel.Client, handle: Any) -> str:
@@ -148,8 +168,10 @@ class Atomic(Library):
             return HttpResponse(body, status=status)
 
         def app(environ: dict[str, Any], start_response: Any) -> Any:
-            Atomic(self.databases).adopt_thread()  # Django closes these connections after the request.
-            with mock.patch.dict(vars(serving), client=client, view=view):
+            library = Atomic(self.databases)  # Django closes these connections after the request.
+            library.client = client
+            library.adopt_thread()
+            with mock.patch.dict(vars(serving), view=view):
                 return WSGIHandler()(environ, start_response)
 
         return services.start_wsgi(app)
@@ -159,26 +181,48 @@ class Atomic(Library):
 
     async def transaction(self, client: gavel.Client, body: Body, variant: str, retries: int, **options: Any) -> None:
         aliases = [ALIASES[bank] for bank in (*self.banks, *self.late_banks)]
-        block = gavel.django.atomic(*aliases, client=client, retries=retries, **options)
+        block = gavel.django.atomic(*aliases, retries=retries, **options)
         if variant == "inside_atomic":
             with transaction.atomic(), block as tx:
                 await body(tx)
+        elif variant == "autocommit_off":
+            transaction.set_autocommit(False)
+            try:
+                with block as tx:
+                    await body(tx)
+            finally:
+                transaction.set_autocommit(True)
         elif variant:
             await super().transaction(client, body, variant, retries, **options)
         elif retries:
             block(lambda: run_blocking(body(None)))()
+        elif self.can_use_own_block(**options):
+            with transaction.atomic(aliases[0]):
+                await body(CurrentTransaction(client))
         else:
             with block as tx:
                 await body(tx)
 
-    async def join_connection(self, tx: Any) -> None:
-        await super().join_bank(tx, BANKS[0])
+    def can_use_own_block(self, timeout: float, **options: Any) -> bool:
+        """Reports whether the block needs no option, and may cover all databases from their first statement."""
+        has_options = timeout < LONG_TIMEOUT or any(options.values())
+        return bool(HAS_ENGINE and self.ambient) and not (has_options or self.has_separate_block)
 
     async def join_bank(self, tx: Any, bank: str) -> None:
         """The block has joined all of its aliases at its start."""
 
     async def local(self, at: str, steps: Steps) -> None:
-        await self.nested(at, steps)
+        if not HAS_ENGINE or self.client._plain_commit or list_entered():
+            await self.nested(at, steps)
+            return
+        # Without plain commit, the engine's block would be a transaction of gavel.
+        transaction.set_autocommit(False, ALIASES[at])
+        try:
+            await steps()
+            transaction.commit(ALIASES[at])
+        finally:
+            transaction.rollback(ALIASES[at])
+            transaction.set_autocommit(True, ALIASES[at])
 
     async def sql(self, at: str, text: str) -> None:
         with connections[ALIASES[at]].cursor() as cursor:
@@ -191,8 +235,11 @@ class Atomic(Library):
         transaction.commit(using=ALIASES[at])
 
     async def rollback(self, at: str) -> None:
-        # Django forbids rollback() within an atomic block, and has this in its place.
-        transaction.set_rollback(True, using=ALIASES[at])
+        """Django forbids rollback() within an atomic block. Applications use set_rollback, which raises no error."""
+        if self.ambient:
+            transaction.set_rollback(True, using=ALIASES[at])
+        else:
+            connections[ALIASES[at]].connection.rollback()
 
     async def nested(self, at: str, steps: Steps) -> None:
         with transaction.atomic(using=ALIASES[at]):
@@ -200,16 +247,3 @@ class Atomic(Library):
 
     def add_hook(self, when: str, at: str, steps: Steps) -> None:
         transaction.on_commit(lambda: run_blocking(steps()), using=ALIASES[at])
-
-
-class Raw(Atomic):
-    async def transaction(self, client: gavel.Client, body: Body, variant: str, retries: int, **options: Any) -> None:
-        with transaction.atomic(using=ALIASES[BANKS[0]]), transaction.atomic(using=ALIASES[BANKS[1]]):
-            await Library.transaction(self, client, body, variant, retries, **options)
-
-    async def join_bank(self, tx: Any, bank: str) -> None:
-        # Within atomic() the wrapper stands for its connection.
-        tx.join(bank, self.at[bank].connection if bank == BANKS[0] else self.at[bank])
-
-    async def rollback(self, at: str) -> None:
-        self.at[at].connection.rollback()

@@ -52,6 +52,8 @@ class Library:
     uses_requests = False
     #: The test mode uses `fixture`, and not gavel.testing.rollback.
     has_test_fixture = False
+    #: The client of the current program.
+    client: gavel.Client
 
     def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
         #: Users of pgbouncer switch prepared statements off.
@@ -59,6 +61,7 @@ class Library:
         #: The current transaction joins these banks at its start, and the late ones within its block.
         self.banks: Sequence[str] = BANKS
         self.late_banks: Sequence[str] = ()
+        self.has_separate_block = False
         self.databases = databases
         #: What joins, by bank.
         self.at: dict[str, Any] = {}
@@ -170,14 +173,16 @@ class Library:
         assert await self.result(tx.join(bank)) is await self.result(tx.join(bank, handle)) is handle
 
     async def join_set_before(self, tx: Any) -> None:
-        await self.begin(BANKS[0])
-        await self.sql(BANKS[0], "SET LOCAL lock_timeout = '77s'")
+        await self.begin_with("SET LOCAL lock_timeout = '77s'")
         await self.join(tx)
 
     async def join_level_before(self, tx: Any) -> None:
-        await self.begin(BANKS[0])
-        await self.sql(BANKS[0], "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        await self.begin_with("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await self.join(tx)
+
+    async def begin_with(self, text: str) -> None:
+        await self.begin(BANKS[0])
+        await self.sql(BANKS[0], text)
 
     async def join_twice(self, tx: Any) -> None:
         for bank in BANKS:

@@ -7,7 +7,6 @@ import contextlib
 import contextvars
 import copy
 import http.client
-import logging
 import os
 import sys
 from collections.abc import Callable
@@ -17,7 +16,6 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import gavel.testing
-from gavel._errors import warn_once
 
 from .library import BANKS, Library, run_blocking
 
@@ -32,6 +30,7 @@ class ApplicationError(Exception):
 
 
 KINDS = (
+    (gavel.Committed, "committed"),  # In Django, it also has the class of the callback's error.
     (ApplicationError, "application"),
     (gavel.LockHeld, "lock_held"),
     (gavel.LockLost, "lock_lost"),
@@ -39,7 +38,6 @@ KINDS = (
     (gavel.Aborted, "aborted"),
     (gavel.InDoubt, "in_doubt"),
     (gavel.Heuristic, "heuristic"),
-    (gavel.Committed, "committed"),
 )
 
 
@@ -99,6 +97,7 @@ class Program:
         before = library.banks, library.late_banks
         library.banks = step.get("resources") or BANKS
         library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
+        library.has_separate_block = any(inner.get("variant") == "separate" for inner in step.get("steps", ()))
         options = {"separate": True} if variant == "separate" else {}
         if step.get("key"):
             options["idempotency_key"] = step["key"]
@@ -131,17 +130,6 @@ class Program:
 
     async def do_unjoined(self, step: Step, tx: Any) -> None:
         await self.do_local({**step, "steps": [{**step, "do": "sql"}]}, tx)
-
-    async def do_warnings(self, step: Step, tx: Any) -> None:
-        records: list[logging.LogRecord] = []
-        collect: Any = records.append
-        warn_once.cache_clear()
-        logging.getLogger("gavel").addFilter(collect)
-        try:
-            await self.steps(step, tx)
-        finally:
-            logging.getLogger("gavel").removeFilter(collect)
-        self.outcomes["warnings"] = {"kind": "ok", "message": str(len(records))}
 
     async def do_watch(self, step: Step, tx: Any) -> None:
         signals: list[str] = []

@@ -15,7 +15,7 @@ from psycopg_pool import ConnectionPool
 import gavel
 
 config = json.loads(os.environ["GAVEL_TEST_APPENDER"])
-client = gavel.Client(config["HTTP"], global_isolation="serializable", plain_commit=True)
+client = gavel.connect(url=config["HTTP"], global_isolation="serializable")
 
 
 def serve_request(request: dict[str, Any]) -> None:

@@ -36,9 +36,7 @@ class Levels(Banks):
     def setUpClass(cls) -> None:
         stack = contextlib.ExitStack()
         cls.addClassCleanup(stack.close)
-        cls.client, rival = (
-            stack.enter_context(gavel.Client(global_isolation="serializable", plain_commit=True)) for _ in range(2)
-        )
+        cls.client, rival = (stack.enter_context(gavel.connect(global_isolation="serializable")) for _ in range(2))
         cls.transact = staticmethod(stack.enter_context(cls.open_runner(cls.client)))
         cls.transact_as_rival = staticmethod(stack.enter_context(runners.open_psycopg(rival)))
 

@@ -10,6 +10,8 @@ from typing import Any
 
 import psycopg
 
+import gavel
+
 NAMES = ("bank_a", "bank_b")
 A, B = os.environ["BANK_A"], os.environ["BANK_B"]
 
@@ -41,6 +43,8 @@ def url(dsn: str, driver: str) -> str:
 
 
 class Banks(unittest.TestCase):
+    client = gavel.connect()
+
     def setUp(self) -> None:
         faulthandler.dump_traceback_later(180, exit=True)  # A test that hangs ends the process, and shows where.
         self.account = uuid.uuid4().hex

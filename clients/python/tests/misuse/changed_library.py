@@ -16,7 +16,7 @@ import gavel
 PACKAGE, NAME = sys.argv[1:]
 DSN = os.environ["BANK_A"]
 
-client = gavel.Client(plain_commit=True)
+client = gavel.connect()
 load_code, import_module = SourceFileLoader.get_code, __import__
 
 
@@ -63,7 +63,7 @@ async def use_sqlalchemy() -> None:
     from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
     engine = create_async_engine(DSN.replace("postgres:", "postgresql+asyncpg:"))
-    async with AsyncSession(engine) as session, session.begin(), client.transaction() as tx:
+    async with AsyncSession(engine) as session, client.transaction() as tx:
         await tx.join("bank_a", session)
     client.register("bank_a", engine)
     await (await engine.connect()).close()
@@ -77,7 +77,7 @@ def use_pymysql() -> None:
     """The names are checked before the connection is used."""
     import pymysql
 
-    with gavel.Client(plain_commit=True).transaction() as tx:
+    with gavel.connect().transaction() as tx:
         tx.join("bank_a", pymysql.Connection(defer_connect=True))
 
 

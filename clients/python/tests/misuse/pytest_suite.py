@@ -23,7 +23,7 @@ ALICE = uuid.uuid4().hex
 
 engine, pool = create_engine(url(A, "psycopg")), ConnectionPool(B, min_size=2, open=True)
 sessions = sessionmaker(engine)
-client = gavel.Client(connect_timeout=0.1)
+client = gavel.connect(connect_timeout=0.1)
 client.register("bank_a", sessions)
 client.register("bank_b", pool)
 

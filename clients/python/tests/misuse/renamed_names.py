@@ -21,9 +21,8 @@ def use_without(case: tuple[str, str]) -> subprocess.CompletedProcess[str]:
 class TestRenamedNames(unittest.TestCase):
     def test_library_without_a_name_is_refused(self) -> None:
         cases = {(names.library, name) for names in list_declarations() - {_PROTOCOL} for name in names.required}
-        # Python defines the first, and the installed version lacks the second.
-        cases -= {("SQLAlchemy", "__exit__"), ("SQLAlchemy", "_Session__binds")}
-        cases |= {("psycopg", "params_seq"), ("psycopg", "exc_val")}
+        cases -= {("SQLAlchemy", "_Session__binds")}  # The installed version lacks it.
+        cases |= {("psycopg", "params_seq")}
         with ThreadPoolExecutor(2) as threads:
             for case, result in zip(cases, threads.map(use_without, cases)):
                 with self.subTest(case):

@@ -74,7 +74,7 @@ class Registered(Banks):
         self.assertEqual(self.changes(), (0, 0))
 
     def test_changes_in_an_unjoined_scoped_session_are_refused(self) -> None:
-        session, client = scoped_session(self.sessions), gavel.Client(plain_commit=True)
+        session, client = scoped_session(self.sessions), gavel.connect()
         client.register("bank_b", session)
 
         def handle(account: Any) -> None:
@@ -94,7 +94,7 @@ class Registered(Banks):
 
     def test_driver_below_an_unjoined_connection_is_refused(self) -> None:
         for driver in "psycopg", "psycopg2":
-            engine, client = create_engine(url(B, driver), pool_pre_ping=True), gavel.Client(plain_commit=True)
+            engine, client = create_engine(url(B, driver), pool_pre_ping=True), gavel.connect()
             self.addCleanup(engine.dispose)
             event.listen(engine, "reset", lambda *args: args[0].cursor().execute("RESET ALL"))
             client.register("bank_b", engine)
@@ -154,7 +154,7 @@ class Registered(Banks):
     def test_edits_in_the_transaction_of_another_client_are_refused(self) -> None:
         with self.sessions() as own:
             account: Any = own.get(Account, self.account)
-            with self.assertRaisesRegex(gavel.Aborted, "has not joined"), gavel.Client().transaction():
+            with self.assertRaisesRegex(gavel.Aborted, "has not joined"), gavel.connect().transaction():
                 account.bal += 30
 
     def test_edits_of_a_hook_in_an_unjoined_session_are_refused(self) -> None:
@@ -175,7 +175,7 @@ class Registered(Banks):
         self.assertEqual(self.changes(), (0, 0))
 
     def test_second_bind_can_join_within_a_savepoint(self) -> None:
-        first, client = create_engine(url(A, "psycopg")), gavel.Client(plain_commit=True)
+        first, client = create_engine(url(A, "psycopg")), gavel.connect()
         self.addCleanup(first.dispose)
         sessions = sessionmaker(first, binds={Account: self.engine})
         client.register("bank_a", sessions, bind=first)
@@ -294,7 +294,7 @@ class Registered(Banks):
             with gavel.detached():
                 self.withdraw()
                 independent = contextvars.copy_context()
-            self.assertRaisesRegex(ValueError, "another client", gavel.transaction().__enter__)
+            self.assertRaisesRegex(ValueError, "another client", gavel.connect().transaction().__enter__)
             self.assertRaisesRegex(gavel.Refused, "detached", self.client.execute)
             raise KeyError
         self.assertRaisesRegex(gavel.Refused, "has ended", late.run, self.deposit)
@@ -337,7 +337,7 @@ class Registered(Banks):
         self.assertEqual(self.changes(), (0, 60))
 
     def test_error_has_the_details_of_the_library_and_can_be_pickled(self) -> None:
-        pool, other = psycopg2.pool.SimpleConnectionPool(0, 1, A), gavel.Client()
+        pool, other = psycopg2.pool.SimpleConnectionPool(0, 1, A), gavel.connect()
         other.register("bank_a", pool)
         for client, kind in (self.client, psycopg.errors.UniqueViolation), (other, psycopg2.IntegrityError):
             with self.assertRaises(kind) as caught, client.transaction():
@@ -359,7 +359,7 @@ class Registered(Banks):
         self.assertEqual(self.changes(), (0, 30))
 
     def test_callee_refuses_what_it_cannot_vote_on(self) -> None:
-        in_test_mode = gavel.Client()
+        in_test_mode = gavel.connect()
         for status, web in (
             (409, self.serve(self.deposit, [("Content-Type", "application/grpc-web")])),
             (500, self.serve(lambda: bytes(33 << 20))),
@@ -381,7 +381,7 @@ class Registered(Banks):
     def test_global_isolation_needs_barriers_at_the_callee(self) -> None:
         with self.assertRaises(gavel.Aborted), self.client.transaction(global_isolation="read committed"):
             self.serve(self.deposit).post("/")
-        self.client = gavel.Client(global_isolation="read committed")
+        self.client = gavel.connect(global_isolation="read committed")
         self.client.register("bank_a", self.pool)
         self.client.register("bank_b", self.sessions)
         with self.client.transaction():
@@ -394,7 +394,7 @@ class RegisteredAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
         self.pool = await asyncpg.create_pool(A, min_size=0, max_size=1)
         engine = create_async_engine(url(B, "asyncpg"), pool_size=1, max_overflow=0, pool_pre_ping=True)
-        self.client = gavel.Client(plain_commit=True)
+        self.client = gavel.connect()
         self.client.register("bank_a", self.pool)
         self.engine = engine
         self.client.register("bank_b", async_sessionmaker(engine))
@@ -489,12 +489,12 @@ class TestMode(Banks):
             self.assertEqual([worker.wait() for worker in workers], [0, 0])
 
     def test_program_without_a_test_runner_cannot_turn_it_on(self) -> None:
-        program = "import gavel.testing\nwith gavel.testing.local_commits(gavel.Client()): pass"
+        program = "import gavel.testing\nwith gavel.testing.local_commits(gavel.connect()): pass"
         result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
         self.assertIn("only runs under pytest or unittest", result.stderr)
 
     def test_lock_excludes_other_holders(self) -> None:
-        client = gavel.Client()
+        client = gavel.connect()
         with gavel.testing.local_commits(client):
             for _ in range(2):
                 with client.lock("report"):

@@ -70,7 +70,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
             yield [await stack.enter_async_context(block) for block in blocks]
 
     async def transfer(self, a: Any, b: Any) -> None:
-        async with gavel.transaction(*NAMES) as self.tx:
+        async with self.client.transaction(*NAMES) as self.tx:
             await self.tx.join("bank_a", a)
             await self.tx.join("bank_b", b)
             await a.execute(self.sql(self.debit))
@@ -124,7 +124,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
             "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = %s::int AND objid = %s::int "
             "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
         )
-        with gavel.Client(plain_commit=True) as client, psycopg.connect(A) as observer:
+        with gavel.connect() as client, psycopg.connect(A) as observer:
             for library in LIBRARIES:
                 async with self.pair(library) as (a, b), client.transaction() as tx:
                     await (await tx.join("bank_a", a)).execute(self.sql(self.debit))
@@ -137,7 +137,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         async def work(name: str, connection: Any, statement: str) -> None:
             await (await tx.join(name, connection)).execute(self.sql(statement))
 
-        with gavel.Client(plain_commit=True) as client:
+        with gavel.connect() as client:
             for library in LIBRARIES:
                 async with self.pair(library) as (a, b):
                     async with client.transaction() as tx:
@@ -155,7 +155,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         for library in LIBRARIES:
             async with self.pair(library) as (a, b):
                 with self.assertRaisesRegex(Exception, "division by zero"):
-                    async with gavel.transaction(*NAMES, timeout=600) as tx:
+                    async with self.client.transaction(*NAMES, timeout=600) as tx:
                         await asyncio.gather(tx.join("bank_a", a), tx.join("bank_b", b))
                         credit = asyncio.ensure_future(b.execute(self.sql(self.credit)))
                         await asyncio.gather(credit, a.execute(self.sql("SELECT 1/0")))
@@ -169,7 +169,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         job = self.block_credit()
         async with self.pair("asyncpg") as (a, b):
             with self.assertRaisesRegex(gavel.Aborted, "still running"):
-                async with gavel.transaction(*NAMES, timeout=600) as tx:
+                async with self.client.transaction(*NAMES, timeout=600) as tx:
                     credit = asyncio.ensure_future((await tx.join("bank_b", b)).execute(self.credit))
                     await (await tx.join("bank_a", a)).execute(self.debit)
             await asyncio.gather(credit, return_exceptions=True)
@@ -180,7 +180,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         job = self.block_credit()
         async with self.pair("asyncpg") as (a, b):
             with self.assertRaisesRegex(gavel.Aborted, "interrupted"):
-                async with gavel.transaction(*NAMES) as tx:
+                async with self.client.transaction(*NAMES) as tx:
                     await (await tx.join("bank_a", a)).execute(self.debit)
                     with self.assertRaises(asyncio.TimeoutError):
                         await (await tx.join("bank_b", b)).execute(self.credit, timeout=0.05)
@@ -192,7 +192,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         warnings.simplefilter("ignore", RuntimeWarning)
         async with self.pair("asyncpg") as (a, _):
             with self.assertRaisesRegex(gavel.Aborted, "not awaited"):
-                async with gavel.transaction(*NAMES) as tx:
+                async with self.client.transaction(*NAMES) as tx:
                     await (await tx.join("bank_a", a)).execute(self.debit)
                     tx.publish("bank_a", "orders", b"")  # type: ignore[unused-coroutine]
         self.assertEqual(self.changes(), (0, 0))
@@ -200,13 +200,13 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
     async def test_blocking_block_refuses_connections_for_asyncio(self) -> None:
         for library in LIBRARIES:
             async with self.pair(library) as (a, _):
-                with self.assertRaisesRegex(TypeError, "async with"), gavel.transaction(*NAMES) as tx:
+                with self.assertRaisesRegex(TypeError, "async with"), self.client.transaction(*NAMES) as tx:
                     tx.join("bank_a", a)
 
     async def test_pool_that_takes_its_connection_back_too_early(self) -> None:
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)
         with self.assertRaises(gavel.Aborted):
-            async with gavel.transaction(*NAMES) as tx, self.pools[0].acquire() as a:
+            async with self.client.transaction(*NAMES) as tx, self.pools[0].acquire() as a:
                 await (await tx.join("bank_a", a)).execute(self.debit)
         self.assertEqual(self.changes(), (0, 0))
         async with self.pair("asyncpg") as (a, b):
@@ -223,7 +223,7 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         ended, refused = asyncio.Event(), asyncio.Event()
         async with self.pools[0].acquire() as a:
             statement = await a.prepare(self.debit)
-            async with gavel.transaction(*NAMES) as tx:
+            async with self.client.transaction(*NAMES) as tx:
                 await tx.join("bank_a", a)
                 task = asyncio.create_task(late())
             ended.set()

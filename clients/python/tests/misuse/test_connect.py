@@ -1,9 +1,7 @@
-"""The defaults of gavel.connect, and the entry points that it supersedes."""
+"""The defaults of gavel.connect, which is the only entry point."""
 
 from __future__ import annotations
 
-import inspect
-import pickle
 import socket
 from unittest import mock
 
@@ -44,9 +42,7 @@ class TestConnect(Banks):
     def test_star_import_does_not_shadow_a_driver(self) -> None:
         self.assertNotIn("connect", gavel.__all__)
 
-    def test_module_functions_stay_ordinary_functions(self) -> None:
+    def test_other_entry_points_name_connect(self) -> None:
+        self.assertRaisesRegex(TypeError, "gavel.connect", gavel.Client, plain_commit=True)
         for name in "transaction", "run", "run_async", "lock", "execute", "wait":
-            function, method = getattr(gavel, name), getattr(gavel.Client(), name)
-            self.assertEqual(inspect.signature(function), inspect.signature(method))
-            self.assertEqual(inspect.iscoroutinefunction(function), name == "run_async")
-            self.assertIs(pickle.loads(pickle.dumps(function)), function)
+            self.assertRaisesRegex(AttributeError, "gavel.connect", getattr, gavel, name)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 from banks import A, B, Banks
-from django.db import connection, connections, transaction
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections, transaction
 from driver.djangos import ALIASES, Atomic
 
 import gavel.django
@@ -19,7 +22,9 @@ def execute(alias: str, statement: str) -> None:
 class TestDjango(Banks):
     def setUp(self) -> None:
         super().setUp()
-        Atomic({"bank_a": A, "bank_b": B}).adopt_thread()
+        library = Atomic({"bank_a": A, "bank_b": B})
+        library.client = self.client = gavel.connect()
+        library.adopt_thread()
         self.addCleanup(connections.close_all)
 
     def test_inner_block_cannot_add_global_isolation(self) -> None:
@@ -44,10 +49,12 @@ class TestDjango(Banks):
             self.assertEqual(calls, [])
         self.assertEqual((self.changes(), calls), ((-30, 30), [False]))
 
-    def test_inner_block_cannot_add_a_database(self) -> None:
-        with self.assertRaisesRegex(transaction.TransactionManagementError, "outermost"):
-            with gavel.django.atomic(BOTH[0]), gavel.django.atomic(*BOTH):
-                pass
+    def test_inner_block_adds_a_database(self) -> None:
+        with self.assertRaises(KeyError), gavel.django.atomic(BOTH[0]):
+            with gavel.django.atomic(*BOTH):
+                execute(BOTH[1], self.credit)
+            raise KeyError
+        self.assertEqual(self.changes(), (0, 0))
 
     def test_callback_may_use_all_databases(self) -> None:
         with gavel.django.atomic(*BOTH):
@@ -64,53 +71,21 @@ class TestDjango(Banks):
         self.assertEqual(self.changes(), (0, 30))
 
     def test_mark_for_rollback_holds_on_a_joined_connection(self) -> None:
-        with self.assertRaises(gavel.Aborted), transaction.atomic(using=BOTH[0]), gavel.transaction("bank_a") as tx:
+        with self.assertRaises(gavel.Aborted), self.client.transaction("bank_a") as tx:
             tx.join("bank_a", connections[BOTH[0]])
             execute(BOTH[0], self.debit)
             transaction.set_rollback(True, using=BOTH[0])
         self.assertEqual(self.changes(), (0, 0))
 
-    def test_mark_for_rollback_aborts_without_the_registration(self) -> None:
-        with self.assertRaises(gavel.Aborted) as caught, gavel.django.atomic(*BOTH):
-            transaction.set_rollback(True)
-        self.assertIs(type(caught.exception), gavel.Aborted)
-
-    def take_over(self) -> None:
-        execute(BOTH[0], self.debit)
-        with gavel.transaction("bank_a") as tx:
-            tx.join("bank_a", connection)
-
-    def test_join_commits_the_work_of_an_outer_block(self) -> None:
-        with transaction.atomic():
-            self.take_over()
-            self.take_over()
-        with transaction.atomic():
-            execute(BOTH[0], self.debit)
-            transaction.set_rollback(True)
-        self.assertEqual(self.changes(), (-60, 0))
-
-    def test_rollback_of_an_outer_block_reports_the_commit(self) -> None:
-        with self.assertRaisesRegex(gavel.Committed, "committed at bank_a"), transaction.atomic():
-            self.take_over()
-            transaction.set_rollback(True)
-        with self.assertLogs("gavel", "ERROR"), self.assertRaises(KeyError), transaction.atomic():
-            self.take_over()
-            raise KeyError
-        self.assertEqual((self.changes(), connection.get_autocommit()), ((-60, 0), True))
-
-    def test_join_does_not_commit_the_work_of_a_savepoint(self) -> None:
-        with transaction.atomic(), transaction.atomic():
-            execute(BOTH[0], self.debit)
-            with self.assertRaisesRegex(ValueError, "outer block"), gavel.transaction("bank_a") as tx:
-                tx.join("bank_a", connections[BOTH[0]])
-            transaction.set_rollback(True)
-        self.assertEqual(self.changes(), (0, 0))
+    def test_block_without_an_engine_or_a_registration_is_refused(self) -> None:
+        with mock.patch("gavel.django._registration._find_client", return_value=None):
+            self.assertRaisesRegex(ImproperlyConfigured, "ENGINE", gavel.django.atomic(*BOTH).__enter__)
 
     def test_wrong_forms_are_refused(self) -> None:
         async def view() -> None:
             pass
 
-        with self.assertRaisesRegex(TypeError, "needs the aliases"), gavel.django.atomic():
+        with self.assertRaisesRegex(TypeError, "needs the aliases"), gavel.django.atomic(client=gavel.connect()):
             pass
         with self.assertRaisesRegex(TypeError, "coroutine"):
             gavel.django.atomic(view)

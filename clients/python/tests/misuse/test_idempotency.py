@@ -18,7 +18,7 @@ import gavel.testing
 class IdempotencyKeys(Banks):
     def setUp(self) -> None:
         super().setUp()
-        self.client = self.enterContext(gavel.Client(plain_commit=True))
+        self.client = self.enterContext(gavel.connect())
         for name, dsn in zip(NAMES, (A, B)):
             self.client.register(name, self.enterContext(ConnectionPool(dsn, min_size=1)))
         self.key: dict[str, Any] = {"idempotency_key": self.account, "idempotency_body": "x" * 5000}

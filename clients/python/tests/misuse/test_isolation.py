@@ -19,7 +19,7 @@ import gavel.psycopg2
 class TestGlobalIsolation(Banks):
     def setUp(self) -> None:
         super().setUp()
-        self.client = gavel.Client(global_isolation="read committed")
+        self.client = gavel.connect(global_isolation="read committed")
         self.addCleanup(self.client.close)
         coordinators: Any = self.client._coordinators
         self.call = coordinators.call = mock.Mock(wraps=coordinators.call)

@@ -19,7 +19,7 @@ class LateLock(Banks):
     def lock(self, connection: Any, level: gavel.Isolation, form: str = "") -> tuple[bool, bool]:
         """Reports whether a commit before the lock is visible, and whether the client has warned."""
         with contextlib.closing(connection), mock.patch.object(log, "warning") as warn:
-            with gavel.Client(plain_commit=True).transaction(isolation=level) as tx:
+            with gavel.connect().transaction(isolation=level) as tx:
                 cursor = tx.join("bank_a", connection).cursor()
                 cursor.execute("NOTIFY late_lock")
                 with psycopg.connect(A) as writer:

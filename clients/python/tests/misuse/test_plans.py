@@ -24,8 +24,10 @@ LEVEL = "repeatable read"
 
 
 class TestPlans(Banks):
+    client = gavel.connect(plain_commit=False)  # The tests need a PREPARE.
+
     def debit_with_psycopg2(self, connection: Any, query: str) -> Any:
-        with gavel.transaction("bank_a") as tx, tx.join("bank_a", connection).cursor() as cursor:
+        with self.client.transaction("bank_a") as tx, tx.join("bank_a", connection).cursor() as cursor:
             cursor.execute(self.debit.replace("-30", "-1"))
             cursor.execute(query)
             return cursor.fetchone()[0]
@@ -51,7 +53,7 @@ class TestPlans(Banks):
 
     def test_asyncpg_commits_after_a_deallocation(self) -> None:
         async def debit(connection: Any, more: str = "") -> None:
-            async with gavel.transaction("bank_a") as tx:
+            async with self.client.transaction("bank_a") as tx:
                 await (await tx.join("bank_a", connection)).execute(more + self.debit)
 
         async def run(*, is_within: bool) -> None:
@@ -74,7 +76,7 @@ class TestPlans(Banks):
             engine = create_async_engine(url(A, "asyncpg"))
             async with engine.connect() as connection:
                 for _ in range(WARM_RUNS):
-                    async with gavel.transaction("bank_a") as tx:
+                    async with self.client.transaction("bank_a") as tx:
                         await (await tx.join("bank_a", connection)).exec_driver_sql(self.debit)
                 self.assertEqual((await connection.exec_driver_sql(COUNT_USED)).scalar(), 1)
             await engine.dispose()

@@ -17,10 +17,12 @@ SAVED_CHECK = "SELECT coalesce(current_setting('gavel.check', true), '')"
 
 
 class TestPrepare(Banks):
+    client = gavel.connect(plain_commit=False)  # The tests need a PREPARE.
+
     def debit_with_psycopg2(self) -> None:
         with contextlib.closing(psycopg2.connect(A)) as connection, connection.cursor() as cursor:
             try:
-                with gavel.transaction("bank_a") as tx:
+                with self.client.transaction("bank_a") as tx:
                     tx.join("bank_a", connection).cursor().execute(self.debit)
             finally:
                 cursor.execute(SAVED_CHECK)
@@ -30,7 +32,7 @@ class TestPrepare(Banks):
         async def debit() -> None:
             connection = await asyncpg.connect(A)
             try:
-                async with gavel.transaction("bank_a") as tx:
+                async with self.client.transaction("bank_a") as tx:
                     await (await tx.join("bank_a", connection)).execute(self.debit)
             finally:
                 self.assertEqual(await connection.fetchval(SAVED_CHECK), "")

@@ -59,7 +59,7 @@ class TestPrivateNames(unittest.TestCase):
             delattr(protocol, name)
             try:
                 with mock.patch.object(connection, "_protocol", protocol):
-                    async with gavel.Client(plain_commit=True).transaction() as tx:
+                    async with gavel.connect().transaction() as tx:
                         await tx.join("bank_a", connection)
             finally:
                 connection.terminate()

@@ -26,7 +26,7 @@ class Forwarder:
 
 class TestWrappers(Banks):
     def test_registered_engine_takes_wrapped_connections(self) -> None:
-        client = gavel.Client()
+        client = gavel.connect()
         for name, dsn in zip(NAMES, (A, B)):
             connect = mock.Mock(return_value=wrapt.ObjectProxy(psycopg.connect(dsn)))
             engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=connect)
@@ -42,7 +42,7 @@ class TestWrappers(Banks):
 
         async def transfer() -> None:
             connections = [Forwarder(await asyncpg.connect(dsn)) for dsn in (A, B)]
-            async with gavel.transaction(*NAMES) as tx:
+            async with self.client.transaction(*NAMES) as tx:
                 for name, connection, statement in zip(NAMES, connections, (self.debit, "SELECT 1")):
                     connection.add_query_logger(lambda record: logged.append(record.query))
                     await (await tx.join(name, connection)).execute(statement)
@@ -55,16 +55,16 @@ class TestWrappers(Banks):
     def test_wrapped_method_of_a_pool_is_called_and_watched(self) -> None:
         with psycopg_pool.ConnectionPool(A, min_size=1) as pool:
             with mock.patch.object(pool, "getconn", wraps=pool.getconn) as getconn:
-                for client in gavel.Client(), gavel.Client():
+                for client in gavel.connect(), gavel.connect():
                     client.register("bank_a", pool)
                 with self.assertRaises(gavel.Refused), client.transaction("bank_a"), pool.connection(60) as connection:
                     connection.execute(self.debit)
-            gavel.Client().register("bank_a", pool)
+            gavel.connect().register("bank_a", pool)
             pool.putconn(pool.getconn())  # The mock has ended.
         getconn.assert_called_once_with(timeout=60)
 
     def test_mock_after_the_registration_is_called(self) -> None:
-        with psycopg_pool.ConnectionPool(A, min_size=1) as pool, gavel.Client(plain_commit=True) as client:
+        with psycopg_pool.ConnectionPool(A, min_size=1) as pool, gavel.connect() as client:
             client.register("bank_a", pool)
             for target in pool, type(pool), psycopg_pool.ConnectionPool:
                 with self.subTest(target), mock.patch.object(target, "getconn", side_effect=psycopg_pool.PoolTimeout):
@@ -78,7 +78,7 @@ class TestWrappers(Banks):
         with psycopg.connect(A) as connection:
             connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
             connection.read_only = connection.deferrable = True
-            with gavel.transaction("bank_a") as tx:
+            with self.client.transaction("bank_a") as tx:
                 tx.join("bank_a", connection)
                 for mode, value in ("isolation", "repeatable read"), ("read_only", "on"), ("deferrable", "on"):
                     self.assertEqual(connection.execute(f"SHOW transaction_{mode}").fetchone(), (value,))

@@ -46,7 +46,7 @@ class TestRegistration(SimpleTestCase):
         self.addCleanup(connections.__delitem__, "tenant")
         with mock.patch("gavel.django._registration._client"):
             for _ in range(2):
-                gavel.django.register(gavel.Client(), "tenant")
+                gavel.django.register(gavel.connect(), "tenant")
         self.assertEqual(len(tenant.execute_wrappers), 1)
 
     def test_cursor_gets_all_arguments(self) -> None:
@@ -109,9 +109,9 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             transaction.set_rollback(True)
 
     def test_transaction_of_another_client_refuses_statements(self) -> None:
-        with self.assertRaisesRegex(gavel.Refused, "another client"), gavel.transaction("bank_a", "bank_b"):
+        with self.assertRaisesRegex(gavel.Refused, "another client"), gavel.connect().transaction():
             create_both()
-        with self.assertRaisesRegex(gavel.Refused, "another client"), atomic("default", client=gavel.Client()):
+        with self.assertRaisesRegex(gavel.Refused, "another client"), atomic("default", client=gavel.connect()):
             create_both()
         self.assertEqual(count_both(), (0, 0))
 

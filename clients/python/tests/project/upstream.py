@@ -20,7 +20,7 @@ runner.setup_databases()
 
 counts = []
 for plain_commit in True, False:
-    gavel.django.register(gavel.Client(plain_commit=plain_commit), "default")
+    gavel.django.register(gavel.connect(plain_commit=plain_commit), "default")
     result = runner.run_suite(runner.build_suite(APPS))
     failed = len(result.errors + result.failures)
     counts.append(f"{result.testsRun - failed - len(result.skipped)} passed, {failed} failed")

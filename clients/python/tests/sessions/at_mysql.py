@@ -337,7 +337,7 @@ class Sessions(Shop):
             program = f"""import {imports}
 connection = {module}.connect(**{parse_mysql_url(os.environ["BANK_A"])!r})
 connection.query("SET TRANSACTION READ ONLY")
-gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
+gavel.connect().run(lambda tx: tx.join("bank_a", connection))"""
             result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
             self.assertIn("would be lost", result.stderr)
 
@@ -429,7 +429,7 @@ gavel.Client().run(lambda tx: tx.join("bank_a", connection))"""
     def test_statement_lists_are_refused(self) -> None:
         self.connect(DRIVER)
         for name in NAMES:
-            for method in "begin_statements", "prepare_statements", "begin_sql", "prepare_sql":
+            for method in "begin_statements", "prepare_statements":
                 with self.assertRaisesRegex(TypeError, "need PostgreSQL"), self.client.transaction() as tx:
                     getattr(tx, method)(name)
 

@@ -79,7 +79,7 @@ def use_flask() -> None:
 
 def join_plain_session() -> None:
     client, (shop, billing) = gavel.connect(), map(create_engine, URLS)
-    # {{older-modes.md: the same session}}
+    # {{python-client.md: the same session}}
 
 
 globals()[sys.argv[1]]()

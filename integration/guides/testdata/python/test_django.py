@@ -2,7 +2,7 @@ import django
 import pytest
 from shop.apps import client
 
-# {{older-modes.md: gavel.testing.local_commits}}
+# {{python-client.md: gavel.testing.local_commits}}
 
 
 def test_order_needs_no_coordinator() -> None:

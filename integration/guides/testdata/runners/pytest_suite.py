@@ -26,8 +26,7 @@ def test_mistakes_are_refused() -> None:
         pass
     with pytest.raises(TypeError, match="list of roles"), gavel.testing.coordinator(banks, applications="app"):
         pass
-    with ConnectionPool(ADMIN_A) as pool, gavel.Client() as other:
-        other.register("bank_a", pool)
+    with ConnectionPool(ADMIN_A) as pool, gavel.connect({"bank_a": pool}) as other:
         with gavel.testing.rollback(other), pytest.raises(RuntimeError, match="rollback fixture"):
             with gavel.testing.coordinator(banks, client=other):
                 pass

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import sys
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from typing import Any
@@ -48,7 +48,7 @@ _CURSOR = PrivateNames(
     "psycopg", "_execute_gen(query, params)", "_stream_send_gen(query, params)",
     "_executemany_gen_pipeline(query, params_seq)", "_executemany_gen_no_pipeline(query, params_seq)",
 )  # fmt: skip
-_BLOCK_CLASS = PrivateNames("psycopg", "_enter_gen", "_exit_gen(exc_val)")
+_BLOCK_CLASS = PrivateNames("psycopg", "_enter_gen", "_exit_gen")
 _BLOCK = PrivateNames("psycopg", "_outer_transaction")
 _PIPELINE = PrivateNames("psycopg", "_sync_gen")
 
@@ -69,9 +69,7 @@ class PsycopgDriver(PostgresDriver):
         self._connection, self._fields = connection, vars(connection)
         self.asynchronous = isinstance(connection, AsyncConnection)
         self._loop: asyncio.AbstractEventLoop | None = None
-        # How many of the library's transaction() blocks enclose the join.
-        self._depth: int = connection._num_transactions
-        self.is_enclosed, self.is_in_savepoint = self._depth > 0, self._depth > 1
+        self.is_enclosed = connection._num_transactions > 0
         if "wait" not in vars(connection):
             connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
         elif not isinstance(connection.wait, _Wait):
@@ -238,14 +236,8 @@ class PsycopgDriver(PostgresDriver):
     async def reset(self) -> None:
         connection = self._connection
         # The guard may have refused the end of an inner block, and the library rolls back only outside of all blocks.
-        depth, connection._num_transactions = min(self._depth, connection._num_transactions), 0
-        try:
-            await self._run_operation(connection._rollback_gen())
-        finally:
-            connection._num_transactions = depth
-        if depth:
-            # The rest of the enclosing block must not run in autocommit mode.
-            await self.execute([self._build_begin()])
+        connection._num_transactions = 0
+        await self._run_operation(connection._rollback_gen())
 
     def native_error(self, aborted: Aborted) -> Exception:
         if isinstance(aborted.__cause__, Error):
@@ -341,9 +333,6 @@ def _read_row(result: Any) -> Row:
 class _Wait:
     """Stands for `wait` of one connection, from its first join on."""
 
-    #: Wraps the next end of an outermost transaction() block. It takes the call, the block and the block's error.
-    on_block_exit: Callable[..., Awaitable[Any]] | None = None
-
     def __init__(self, connection: Any) -> None:
         # A strong reference would keep a connection open that the program has dropped.
         self._connection = weakref.ref(connection)
@@ -377,11 +366,7 @@ class _Wait:
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
         is_work = not name.startswith(("_set_", "_close_gen"))  # Modes and the close of a cursor change no data.
         query = arguments.get("query")
-        call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work, query=query)
-        if name == "_exit_gen" and connection._num_transactions == 1 and self.on_block_exit:
-            hook, self.on_block_exit = self.on_block_exit, None
-            return await hook(call, arguments["self"], arguments["exc_val"])
-        return await call
+        return await intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work, query=query)
 
 
 def _read_tag(cursor: Any, _: object) -> str | None:

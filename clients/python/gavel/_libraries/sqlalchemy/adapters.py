@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 import sqlalchemy
 from sqlalchemy import event, exc, util
@@ -46,14 +46,11 @@ _attaching: ContextVar[BaseAdapter | None] = ContextVar("gavel_attaching", defau
 class BaseAdapter(Adapter):
     """What connections and sessions have in common. The target is the blocking object, also for asyncio."""
 
-    #: The rollback listeners do not run if the transaction may have committed.
-    hides_unproven_rollback = True
-
     def __init__(self, target: Any, asynchronous: bool, scope: Scope) -> None:
         _check_version()
         if asynchronous != scope.asynchronous:
             raise TypeError(
-                "SQLAlchemy for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
+                "SQLAlchemy for asyncio needs `async with client.transaction(…) as tx` and `await tx.join(…)`"
                 if asynchronous
                 else "blocking SQLAlchemy would block the event loop: use its asyncio layer, or `with` in a thread"
             )
@@ -107,9 +104,6 @@ class BaseAdapter(Adapter):
     async def before_prepare(self) -> None:
         for link in self._links:
             await self._call_library(link.announce_commit)
-        self._check_nothing_unsent()
-
-    def _check_nothing_unsent(self) -> None:
         scope = self._scope
         for session in list(scope.edited_sessions):
             if has_changes(session) and any(link.connection in list_binds(session) for link in self._links):
@@ -132,18 +126,13 @@ class BaseAdapter(Adapter):
             for link in self._links:
                 await self._call_library(link.release)
         finally:
-            if not committed and self._scope.may_have_committed and self.hides_unproven_rollback:
+            if not committed and self._scope.may_have_committed:  # The rollback listeners must not run.
                 with self._skip_calls("_rollback_impl"):
                     await self._call_library(self._forget_transaction)
-            elif not committed and not self._is_left_to_outer_block():
+            elif not committed and not self._is_refused:
                 await self._call_library(self._roll_back)
             if self._deferred_close:
                 await self._call_library(self._deferred_close)
-
-    def _is_left_to_outer_block(self) -> bool:
-        if not self._links:
-            return self._is_refused
-        return all(link.branch.is_enclosed and link.branch.driver.is_enclosed for link in self._links)
 
     async def after_commit(self) -> None:
         with self._skip_calls("_commit_impl"):
@@ -159,17 +148,19 @@ class BaseAdapter(Adapter):
 
     def _link_connection(self, connection: Any, resource: str, *, is_enclosed: bool) -> Branch:
         check_not_autocommit(connection.connection)
-        link = _Link(connection, self._scope, resource, create_pooled_driver(connection.connection))
+        driver = create_pooled_driver(connection.connection)
+        if driver.is_enclosed and not is_enclosed:
+            self._refuse_outer_block()
+        link = _Link(connection, self._scope, resource, driver)
         link.branch.is_enclosed = is_enclosed
-        link.branch.driver.is_enclosed &= not is_enclosed
         self._links.append(link)
         if is_enclosed:
             begin_test_block(link.branch)
         return link.branch
 
-    def _join_outer_block(self, owner: Any) -> None:
-        """Runs if the program has begun a transaction on `owner`: the target, or the connection below a session."""
-        self._is_refused = True
+    def _refuse_outer_block(self) -> NoReturn:
+        """Runs if the program has begun a transaction on the target, or on a connection below it."""
+        self._is_refused = not self._links
         raise ValueError(OUTER_BLOCK)
 
     @abc.abstractmethod
@@ -208,7 +199,7 @@ class ConnectionAdapter(BaseAdapter):
             if hasattr(connection, "_gavel_lacks_outer"):  # The session sends the event, on its own view.
                 self._deferred_events.clear()
         else:
-            self._join_outer_block(connection)
+            self._refuse_outer_block()
         watch_senders(connection)
         branch = self._link_connection(connection, resource, is_enclosed=self._is_enclosed)
         if not (self._is_enclosed or hasattr(connection, "_gavel_lacks_outer")):
@@ -277,10 +268,8 @@ class SessionAdapter(BaseAdapter):
         check_bind_type(bind)
         is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
         is_enclosed = is_borrowed and self._scope.is_test_mode
-        if not self._links and _has_block(session):
-            self._join_outer_block(session)
-        if is_borrowed and not is_enclosed:
-            self._join_outer_block(bind)
+        if (not self._links and _has_block(session)) or (is_borrowed and not is_enclosed):
+            self._refuse_outer_block()
         if is_enclosed:
             require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
             session.join_transaction_mode = "create_savepoint"

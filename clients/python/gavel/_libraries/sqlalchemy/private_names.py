@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import functools
 
-from sqlalchemy.engine import Connection, Engine, Transaction
-from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.engine import Connection, Engine
+from sqlalchemy.orm import Session
 from sqlalchemy.orm import session as session_module
 from sqlalchemy.orm.state import InstanceState
 
 from ..compatibility import PrivateNames
 
-_CONNECTION = PrivateNames("SQLAlchemy", "_commit_impl", "_rollback_impl", "_trans_context_manager")
+_CONNECTION = PrivateNames("SQLAlchemy", "_commit_impl", "_rollback_impl")
 _ENGINE = PrivateNames("SQLAlchemy", "_has_events", optional=["_connection_cls"])
 _SESSION = PrivateNames("SQLAlchemy", "_delete_impl", "_trans_context_manager")
 _SESSION_MODULE = PrivateNames("SQLAlchemy", "PREPARED")
 _OBJECT_STATE = PrivateNames("SQLAlchemy", "_modified_event", "_expire")
-_BLOCK = PrivateNames("SQLAlchemy", "_transaction_is_closed", "__exit__(value)")
 
 # These are checked on the objects that gavel meets.
 SESSION_TRANSACTION = PrivateNames(
@@ -25,7 +24,6 @@ SESSION_TRANSACTION = PrivateNames(
 )  # fmt: skip
 SESSION_SINCE_2_0 = PrivateNames("SQLAlchemy", "_execute_internal")
 SESSION_BEFORE_2_1 = PrivateNames("SQLAlchemy", "_Session__binds")
-ENTERED_BLOCK = PrivateNames("SQLAlchemy", "_outer_trans_ctx")
 POOL_PROXY = PrivateNames("SQLAlchemy", "_counter")
 POOL_RECORD = PrivateNames("SQLAlchemy", "_connection_record")
 OPEN_CONNECTION = PrivateNames("SQLAlchemy", "_execution_options")
@@ -40,5 +38,3 @@ def check_classes() -> None:
     _SESSION.require(Session)
     _SESSION_MODULE.require(session_module)
     _OBJECT_STATE.require(InstanceState)
-    _BLOCK.require(Transaction)
-    _BLOCK.require(SessionTransaction)

@@ -25,7 +25,7 @@ MIDDLEWARE: list[str] = []
 # {{django.md: ATOMIC_REQUESTS}}
 if os.environ.get("KEEP_ENGINE"):
     DATABASES["billing"]["ATOMIC_REQUESTS"] = True
-    # {{older-modes.md: TEST_RUNNER}}
+    # {{python-client.md: TEST_RUNNER}}
 else:
     # {{django.md: ["ENGINE"] = DATABASES}}
     pass
