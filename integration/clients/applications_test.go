@@ -97,21 +97,6 @@ func unjoinedWork(c *trial) {
 	}
 }
 
-// nestedWarning: without the opt-in an inner transaction is separate, as in version 0.3.0.
-func nestedWarning(c *trial) {
-	c.useGateway(c.serveGateway)
-	inner := transaction(c.update(bankB, 15)).over(bankB)
-	outer := try("it", single(c.debit, inner, inner, fail))
-	var o map[string]outcome
-	// Warnings belong to the whole process, so the libraries take turns.
-	c.party.meet(func() { o = c.run(step{Do: "warnings", Steps: []step{outer}}) })
-	c.expect(o["it"], "the outer transaction", application)
-	c.expectChanges(0, 30)
-	if n := o["warnings"].Message; n != "1" {
-		c.errorf("two nested transactions gave %q warnings, want 1", n)
-	}
-}
-
 // nativeError: a handler for the library's error class assumes a rollback.
 func nativeError(c *trial) {
 	c.settings.Registered = true

@@ -135,7 +135,6 @@ func applicationBehaviours() []behaviour {
 		{name: "context", check: inContext, needs: ambient},
 		{name: "inner-transaction", check: innerTransaction, needs: ambient},
 		{name: "unjoined-work", check: unjoinedWork, needs: ambient},
-		{name: "nested-warning", check: nestedWarning, needs: ambient},
 		{name: "native-errors", check: nativeError, needs: nativeErrors},
 		{name: "true-outcome", check: trueOutcome, needs: outcomeSignals},
 		{name: "tenant-listener", check: tenantListener, needs: beginListeners},

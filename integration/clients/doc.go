@@ -80,8 +80,6 @@
 // (testMode) turns on the client's test mode.
 //
 //	unjoined    (ambient) runs text directly on the pool or engine, as code without gavel does
-//	warnings    (ambient) runs its steps, and records the number of the client's warnings as the
-//	            message of the outcome "warnings". It first resets a filter of repeated warnings
 //	watch       (outcomeSignals) runs its steps with a listener at bank_a. The message of the
 //	            outcome "signals" has a word for each end that the library reports: commit,
 //	            rollback

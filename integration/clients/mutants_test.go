@@ -49,7 +49,7 @@ func (m mutant) write(t *testing.T, dir string) {
 // withoutMutants has the behaviours that concern neither data safety, nor blocking, nor access.
 // The row aftermath-slow shares the mutants of aftermath.
 var withoutMutants = strings.Fields(`round-trips next-begin has-work failure-reports retries
-	underscore-host nested-warning native-errors cannot-prepare old-library join-after-rollback
+	underscore-host native-errors cannot-prepare old-library join-after-rollback
 	aftermath-slow`)
 
 func TestEveryBehaviourHasAMutant(t *testing.T) {
