@@ -68,9 +68,21 @@ async def use_sqlalchemy() -> None:
     client.register("bank_a", engine)
     await (await engine.connect()).close()
     await engine.dispose()
+    use_sessions()
+
+
+def use_sessions() -> None:
+    """The second session repeats the pool's listener."""
+    from sqlalchemy import create_engine, event, text
+
     from gavel.sqlalchemy import Session
 
-    Session()
+    engine = create_engine(DSN.replace("postgres:", "postgresql+psycopg:"))
+    event.listen(engine, "checkout", lambda *_: None)
+    with gavel.connect({"bank_a": engine}).transaction():
+        for _ in range(2):
+            with Session(engine) as session:
+                session.execute(text("SELECT 1"))
 
 
 def use_pymysql() -> None:
