@@ -28,8 +28,5 @@ export default defineConfig(
   Object.entries(drivers).flatMap(([kind, driver]) =>
     [`src/${kind}/*.ts`, `src/libraries/${driver}.ts`].map((files) => restrictImports(files, [...layers, kind], "../"))),
   restrictImports("src/libraries/http/*.ts", layers, "../../"),
-  // compat has the older modes of `new Gavel`. It is not a layer, so only the file of that constructor can import it.
-  restrictImports("src/compat/*.ts", ["base", "core"], "../"),
-  { files: ["src/*.{ts,mts}"], ignores: ["src/gavel.ts"], rules: { "no-restricted-imports": ["error", { patterns: ["./compat/*"] }] } },
   { files: ["driver/**/*.{js,ts}", "test/**/*.mjs"], extends: [typescript.configs.strict] },
 );

@@ -43,7 +43,7 @@ func nodeDelegateMutants() []mutant {
 	const otherError = "validation function"
 	m := nodeMutant
 	return []mutant{
-		m("pg: one database", attempt, "isAlone && branch.mayDelegate", "false", differs),
+		m("pg: one database", attempt, " && !branch.mayDelegate", "", differs),
 		m("pg: one database", delegate, "(this.#restoresAutocommit)", "(false)", differs),
 		m("a key commits", attempt, "delegate && !state.failure", "false", "PREPARE_TIMEOUT"),
 		m("keeps its state", session, "this.isIdle = false;", "", differs),

@@ -151,7 +151,7 @@ func nodeMySQLProgramMutants() []mutant {
 		m("uncommitted", pool, "if (!this.#isAutocommit &&", "if (false &&", commits),
 		m("uncommitted", pool, "this.#isCommitted = false;", "", commits),
 		m("uncommitted", branch, "this.#state.recordSkipped();", "", "deep-equal"),
-		m("concurrent work", branch, "!this.#state.policy.ignoresSavepoints", "false", commits),
+		m("concurrent work", branch, "error ? undefined : command", "undefined", commits),
 		m("callbacks", branch, "{ value: this }", "{ value: connection }", commits),
 		m("callbacks", "mysql/session", "command.emit = ", "command.unused = ", blocks),
 		m("a waiter", pool, `(pool, "releaseConnection"`, `({ f() {} }, "f"`, blocks),

@@ -24,6 +24,6 @@ func TestClients(t *testing.T) {
 		t.Parallel()
 		tests := languages.TypeScriptClient(t, root) + "/test/"
 		languages.Output(t, "node", "--test", tests+"client.test.mjs", tests+"leads.test.mjs",
-			tests+"runtime.test.mjs", tests+"scanners.test.mjs")
+			tests+"runtime.test.mjs", tests+"scanners.test.mjs", tests+"catalog.test.mjs")
 	})
 }

@@ -81,7 +81,7 @@ func securedPrograms(t *testing.T) map[string][]string {
 		"python": {"env", "PYTHONPATH=" + languages.PythonClient(t, root, python), python, "-c",
 			"import gavel\nwith gavel.connect(plain_commit=False).transaction('store'): pass"},
 		"typescript": {"node", "--input-type=module", "--eval",
-			"import { Gavel } from '" + module + "';\n" +
-				"await new Gavel().transaction(['store'], async () => {});"},
+			"import { connect } from '" + module + "';\n" +
+				"await connect({}, { plainCommit: false }).transaction(['store'], async () => {});"},
 	}
 }

@@ -16,10 +16,11 @@ let names;
 
 function openPools(urls, http, max, nameB) {
   names = ["bank_a", nameB];
-  gavel = connect({}, { url: http.split(",").map((address) => `http://${address}`) });
   pools = urls.map((connectionString) => new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 }));
   // Without a listener, the loss of an idle connection terminates the process.
   for (const pool of pools) pool.on("error", console.error);
+  const url = http.split(",").map((address) => `http://${address}`);
+  gavel = connect({ bank_a: pools[0], [nameB]: pools[1] }, { url });
 }
 
 function add(connection, account, amount) {
@@ -27,10 +28,9 @@ function add(connection, account, amount) {
 }
 
 function transferWithGavel(account, databases) {
-  return gavel.transaction(names.slice(0, databases), async (tx) => {
-    const first = await tx.join("bank_a", pools[0]);
-    await add(first, account, -1);
-    await add(databases === 2 ? await tx.join(names[1], pools[1]) : first, account + 1, 1);
+  return gavel.transaction(names.slice(0, databases), async () => {
+    await add(pools[0], account, -1);
+    await add(pools[databases - 1], account + 1, 1);
   }, { retries });
 }
 

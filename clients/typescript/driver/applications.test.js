@@ -13,7 +13,7 @@ import { inspect } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-import { AbortedError, connect, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
+import { AbortedError, connect, InDoubtError, LockHeldError } from "@gavel-tx/client";
 import fastify from "fastify";
 import pg from "pg";
 import { Sequelize } from "sequelize";
@@ -389,7 +389,7 @@ test("only detached work leaves the transaction", async (t) => {
   events.emit("end");
   await assert.rejects(late, /gavel.detached/);
   await assert.rejects(transaction(() => gavel.execute([])), /separate: true/);
-  await assert.rejects(transaction(() => new Gavel().transaction([], fail)), /another client/);
+  await assert.rejects(transaction(() => connect().transaction([], fail)), /another client/);
   await expect(1);
 });
 
@@ -506,13 +506,13 @@ test("a query runner of TypeORM is active until its commit succeeds", async (t) 
 
 test("a transaction that schedules the next one does not stay in memory", async () => {
   setFlagsFromString("--expose-gc");
-  const [gavel, seen] = [new Gavel({ plainCommit: true }), /** @type {WeakRef<object>[]} */ ([])];
+  const [gavel, seen] = [connect(), /** @type {WeakRef<object>[]} */ ([])];
   const isKept = await new Promise((resolve) => {
     const step = () => gavel.transaction([], async (tx) => {
       if (seen.push(new WeakRef(tx)) < 10) return void setImmediate(step);
       runInNewContext("gc")();
       resolve(seen.slice(0, 5).every((earlier) => earlier.deref()));
-    });
+    }, { separate: true });
     void step();
   });
   assert.equal(isKept, false);
@@ -528,14 +528,13 @@ test("a response that is too long or hides its outcome rolls back", async (t) =>
   await expect(0);
 });
 
-test("a service must be registered, and needs its caller's global isolation", async (t) => {
+test("a service needs its caller's global isolation", async (t) => {
   const { gavel, db, add, transaction, expect } = await open(t, "pg");
   const handler = (_, response) => add(1).then(() => response.end());
   const call = async (client) => {
     const request = await serve(t, client, handler);
     await transaction(() => request(), { globalIsolation: "read committed" });
   };
-  await assert.rejects(call(new Gavel()), /answered 500/);
   await assert.rejects(call(gavel), AbortedError);
   await call(connect({ bank_a: db }, { globalIsolation: "read committed" }));
   await assert.rejects(gavel.lock(randomUUID(), () => call(gavel)), /token of a lock/);
@@ -543,8 +542,8 @@ test("a service must be registered, and needs its caller's global isolation", as
 });
 
 test("the test mode needs both its call and NODE_ENV", async (t) => {
-  const gavel = new Gavel();
-  const id = () => gavel.transaction([], async (tx) => tx.id);
+  const gavel = connect();
+  const id = () => gavel.transaction(["bank_a", "bank_b"], async (tx) => tx.id);
   t.after(() => (process.env.NODE_ENV = "test"));
   process.env.NODE_ENV = "production";
   assert.throws(gavel.testing.localCommits, /NODE_ENV/);

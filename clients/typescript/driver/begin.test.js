@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect, Gavel, InDoubtError } from "@gavel-tx/client";
+import { connect, InDoubtError } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 
@@ -39,8 +39,8 @@ for (const mode of ["coordinator", "localCommits", "begin"]) {
 
 test("the gRPC port is refused for good, unless another address is right", async () => {
   const wrong = String(process.env.GRPC).split(",").map((address) => `http://${address}`);
-  await assert.rejects(new Gavel({ url: wrong }).transaction(banks, fail), { retryable: false, message: /gRPC port.*HTTP address/ });
-  await new Gavel({ url: `${wrong[0]},${process.env.GAVEL_URL}` }).transaction(banks, async () => undefined);
+  await assert.rejects(connect({}, { url: wrong }).transaction(banks, fail), { retryable: false, message: /gRPC port.*HTTP address/ });
+  await connect({}, { url: `${wrong[0]},${process.env.GAVEL_URL}` }).transaction(banks, async () => undefined);
 });
 
 test("a key commits once without a write", async (t) => {
@@ -52,12 +52,12 @@ test("a key commits once without a write", async (t) => {
 test("an invalid key or body is refused before the work", async () => {
   const keys = ["", null, 7, "é".repeat(128)].map((idempotencyKey) => ({ idempotencyKey }));
   for (const options of [...keys, { idempotencyBody: "x" }, { idempotencyKey: "k", idempotencyBody: {} }]) {
-    await assert.rejects(new Gavel().transaction(banks, fail, /** @type {object} */ (options)), /TypeError: idempotency/);
+    await assert.rejects(connect().transaction(banks, fail, /** @type {object} */ (options)), /TypeError: idempotency/);
   }
 });
 
 test("the key option of the other method causes a warning", async (t) => {
-  const [gavel, warnings] = [new Gavel(), recordWarnings(t)];
+  const [gavel, warnings] = [connect(), recordWarnings(t)];
   await gavel.transaction([], async () => undefined, /** @type {object} */ ({ key: "k" }));
   await assert.rejects(gavel.execute([], /** @type {object} */ ({ idempotencyKey: "k" })));
   assert.match(warnings.join(), /pass idempotencyKey.*pass key/);

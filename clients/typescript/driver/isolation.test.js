@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 
-import { connect, Gavel, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
+import { connect, InDoubtError, retryable, sqlstate } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, startProxies, urls } from "./bank.js";
 import { closers, openPool } from "./libraries/common.js";
@@ -67,7 +67,7 @@ for (const globalIsolation of /** @type {const} */ (["repeatable read", "strict"
     };
     await run(() => readAround((_, db) => db), { globalIsolation, readOnly: true });
     await assert.rejects(run(() => readAround((_, db) => db).then(fail), { globalIsolation }), RangeError);
-    await new Gavel().transaction(banks, (tx) => readAround(tx.join.bind(tx)), { globalIsolation, readOnly: true });
+    await connect().transaction(banks, (tx) => readAround(tx.join.bind(tx)), { globalIsolation, readOnly: true });
   });
 }
 
@@ -88,7 +88,7 @@ test("writers and readers run inside a named lock", async (t) => {
   await gavel.lock(id, transfer);
   await gavel.lock(id, transfer);
   assert.equal(await gavel.lock(id, () => run(() => read(a.db), { readOnly: true })), 2);
-  await assert.rejects(gavel.lock(id, () => new Gavel({ globalIsolation: "strict" }).transaction(banks, fail)), /gavel.register/);
+  await assert.rejects(gavel.lock(id, () => connect({}, { globalIsolation: "strict" }).transaction(banks, fail)), /gavel.register/);
 });
 
 test("a failed start is repeated, and then is a conflict", async (t) => {
@@ -114,7 +114,7 @@ test("the lease ends after the last import, or with the transaction", { timeout:
   const { a, run } = await openBank(t, { url });
   const released = once(events, "ReleaseSnapshots");
   await run(() => released);
-  const gavel = new Gavel({ url, globalIsolation: "strict" });
+  const gavel = connect({}, { url, globalIsolation: "strict" });
   await Promise.all([once(events, "ReleaseSnapshots"), gavel.transaction(banks, (tx) => tx.join("bank_a", a.db))]);
 });
 
@@ -166,7 +166,7 @@ test("work that would break the level is refused", async (t) => {
     await refuse(() => run(fail, { globalIsolation }), /inner transaction/, { globalIsolation: "strict" });
   }
   await assert.rejects(gavel.execute([{ resource: "bank_a", sql: increment }]), /execute has no globalIsolation/);
-  const [unregistered, client] = [new Gavel({ globalIsolation: "strict" }), await a.db.connect()];
+  const [unregistered, client] = [connect({}, { globalIsolation: "strict" }), await a.db.connect()];
   await client.query("BEGIN");
   await assert.rejects(unregistered.transaction(banks, (tx) => tx.join("bank_a", client)).finally(() => client.release()), /its BEGIN/);
   await assert.rejects(unregistered.transaction([], fail), /names of all databases/);
@@ -174,7 +174,7 @@ test("work that would break the level is refused", async (t) => {
 });
 
 test("a service with such a level refuses a caller's transaction", async (t) => {
-  const [middleware, caller] = [(await openBank(t)).gavel.middleware(), new Gavel()];
+  const [middleware, caller] = [(await openBank(t)).gavel.middleware(), connect()];
   const server = createServer((request, response) => middleware(request, response, () => response.end()));
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => (server.close(), server.closeAllConnections()));

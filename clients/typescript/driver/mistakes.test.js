@@ -12,17 +12,19 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import tls from "node:tls";
 
-import { AbortedError, Gavel, HeuristicError, LockLostError, RefusedError, sqlstate } from "@gavel-tx/client";
+import { AbortedError, connect, HeuristicError, LockLostError, RefusedError, sqlstate } from "@gavel-tx/client";
 import pg from "pg";
 import Cursor from "pg-cursor";
 
 const { BANK_A: urlA = "", BANK_B: urlB = "", CERTS: certs = "" } = process.env;
-const gavel = new Gavel();
+const gavel = connect();
 const [poolA, poolB] = [urlA, urlB].map((connectionString) => new pg.Pool({ connectionString }));
 after(() => Promise.all([poolA.end(), poolB.end()]));
 
 const transaction = (work, options = {}) => gavel.transaction(["bank_a", "bank_b"], work, options);
 const fail = () => Promise.reject(new RangeError("the application failed"));
+// The error has the name of pg's class.
+const abortedWith = (code) => (error) => error instanceof AbortedError && error.sqlstate === code;
 const expired = { name: "AbortedError", reason: "TRANSACTION_EXPIRED" };
 
 /** Opens an account at both banks. `add` is a statement, and `expect` wants the changes at the banks. */
@@ -37,7 +39,7 @@ async function account() {
   };
 }
 
-async function connect(t, config = {}) {
+async function openClient(t, config = {}) {
   const client = new pg.Client({ connectionString: urlA, ...config });
   t.after(() => client.end());
   await client.connect();
@@ -72,7 +74,7 @@ test("a late statement is refused after its code has used the same client throug
 });
 
 test("a join after a failure guards its client, also if the program does not wait for it", async (t) => {
-  const [client, { add, expect }] = [await connect(t, { connectionString: urlB }), await account()];
+  const [client, { add, expect }] = [await openClient(t, { connectionString: urlB }), await account()];
   await assert.rejects(transaction(async (tx) => {
     const a = await tx.join("bank_a", poolA);
     await assert.rejects(a.query("COMMIT"));
@@ -95,31 +97,24 @@ test("an ignored error of a pool rolls back, unless another pool joins in its pl
   await expect(-1, 1);
 });
 
-test("retries refuse work before join", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+test("a client with an open transaction cannot join, and keeps that transaction", async (t) => {
+  const [client, { add, expect }] = [await openClient(t), await account()];
   await client.query(`BEGIN; ${add(1)}`);
-  await assert.rejects(transaction((tx) => tx.join("bank_a", client), { retries: 1 }), /would lose/);
-  await expect(0);
+  await assert.rejects(transaction((tx) => tx.join("bank_a", client)), /join the client before its BEGIN/);
+  await client.query("COMMIT");
+  await expect(1);
 });
 
-test("work before join, and work that does not wait for join, belong to the branch", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+test("work that does not wait for join belongs to the branch", async (t) => {
+  const [client, { add, expect }] = [await openClient(t), await account()];
   for (const source of [client, new Proxy(client, {})]) {
     await assert.rejects(gavel.transaction([], async (tx) => {
       await Promise.all([tx.join("bank_a", source), source.query(add(1))]);
       await fail();
     }), RangeError);
   }
-  const begunBefore = (end) => transaction(async (tx) => {
-    await client.query(`BEGIN; ${add(2)}`);
-    assert.equal(await tx.join("bank_a", client), client);
-    await end();
-  });
-  await assert.rejects(begunBefore(fail), RangeError);
-  await assert.rejects(begunBefore(() => client.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")), { code: "25001" });
-  await begunBefore(() => undefined);
   await client.query(add(4));
-  await expect(6);
+  await expect(4);
 });
 
 test("SET TRANSACTION keeps the settings before it", () => transaction(async (tx) => {
@@ -132,7 +127,7 @@ test("SET TRANSACTION keeps the settings before it", () => transaction(async (tx
 }));
 
 test("LOCK TABLE comes before the snapshot in each form of query", async (t) => {
-  const [client, text] = [await connect(t), "LOCK TABLE acct IN ROW SHARE MODE"];
+  const [client, text] = [await openClient(t), "LOCK TABLE acct IN ROW SHARE MODE"];
   for (const lock of [
     () => client.query({ text, name: "lock" }),
     () => once(client.query(new pg.Query(text)), "end"),
@@ -147,20 +142,8 @@ test("LOCK TABLE comes before the snapshot in each form of query", async (t) => 
   }
 });
 
-test("work before join has a time limit at the server, and cannot commit", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
-  await client.query(`BEGIN; ${add(1)}`);
-  await assert.rejects(transaction(async (tx) => {
-    await tx.join("bank_a", client);
-    const { rows } = await client.query("SHOW idle_in_transaction_session_timeout");
-    assert.notEqual(rows[0].idle_in_transaction_session_timeout, "0");
-    await client.query("COMMIT");
-  }), (error) => sqlstate(error) === "42704");
-  await expect(0);
-});
-
 test("each form of query runs in the branch, and is refused after it", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+  const [client, { add, expect }] = [await openClient(t), await account()];
   const called = (send) => new Promise((resolve, reject) => send((error) => (error ? reject(error) : resolve(0))));
   const forms = [
     (db) => db.query({ text: add(1), name: "named" }),
@@ -185,14 +168,14 @@ test("each form of query runs in the branch, and is refused after it", async (t)
 
 test("queued statements commit with the function, and never run after its rollback", async (t) => {
   const { add, expect } = await account();
-  for (const source of [poolA, await connect(t, { pipeline: true })]) {
+  for (const source of [poolA, await openClient(t, { pipeline: true })]) {
     const forget = (first, end) => transaction(async (tx) => {
       const a = await tx.join("bank_a", source);
       for (const statement of [first, add(1), new pg.Query(add(1))]) a.query(statement);
       await end();
     });
     await assert.rejects(forget("SELECT pg_sleep(60)", fail), RangeError);
-    await assert.rejects(forget("SELECT 1/0", () => undefined), { name: "AbortedError", sqlstate: "22012" });
+    await assert.rejects(forget("SELECT 1/0", () => undefined), abortedWith("22012"));
     await assert.rejects(forget("ROLLBACK", () => undefined), AbortedError);
     await assert.rejects(forget("ROLLBACK AND CHAIN", () => undefined), AbortedError);
     await forget("SELECT 1", () => undefined);
@@ -227,12 +210,12 @@ test("a ROLLBACK by the program keeps its error", () => assert.rejects(transacti
   await fail();
 }), RangeError));
 
-test("a transaction within another is separate, and cannot have its client", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+test("a separate transaction cannot have the client of the transaction around it", async (t) => {
+  const [client, { add, expect }] = [await openClient(t), await account()];
   await assert.rejects(transaction(async (outer) => {
     await outer.join("bank_a", client);
-    await assert.rejects(transaction((inner) => inner.join("bank_a", client)), /in a transaction already/);
-    await transaction(async (inner) => (await inner.join("bank_b", poolB)).query(add(1)));
+    await assert.rejects(transaction((inner) => inner.join("bank_a", client), { separate: true }), /in a transaction already/);
+    await transaction(async (inner) => (await inner.join("bank_b", poolB)).query(add(1)), { separate: true });
     await client.query(add(1));
     await assert.rejects(gavel.lock(randomUUID(), fail), /within the lock/);
     await outer.join("bank_a", poolA);
@@ -258,7 +241,7 @@ test("a context that a socket or a pool has kept refuses no other work", async (
   const [pool, { add, expect }] = [smallPool(t), await account()];
   const ended = gate();
   const { client, pooled } = await transaction(async (tx) => {
-    const [client, pooled] = [await connect(t, { connectionString: urlB }), await pool.connect()];
+    const [client, pooled] = [await openClient(t, { connectionString: urlB }), await pool.connect()];
     await Promise.all([tx.join("bank_b", client), tx.join("bank_a", pooled)]);
     // The pool serves its first waiter in the context of this call.
     ended.then(() => pool.query(add(1)));
@@ -289,7 +272,7 @@ test("a late statement is refused while the pool has lent the client again", asy
 });
 
 test("a wrapper that sends one statement at a time can join", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+  const [client, { add, expect }] = [await openClient(t), await account()];
   let last = Promise.resolve();
   const wrapper = { query: (text) => (last = last.then(async () => void (await client.query(text)))) };
   await transaction(async (tx) => (await tx.join("bank_a", wrapper)).query(add(1)));
@@ -299,15 +282,15 @@ test("a wrapper that sends one statement at a time can join", async (t) => {
 test("a wrapper needs the option pg if the module is not in Node's cache", () => {
   const program = `
     import { createRequire } from "node:module";
-    import { Gavel } from "@gavel-tx/client";
+    import { connect } from "@gavel-tx/client";
     import pg from "pg";
     const { cache } = createRequire(import.meta.url);
     for (const file in cache) delete cache[file];
     const client = new pg.Client(process.env.BANK_A);
     await client.connect();
     const join = (gavel) => gavel.transaction([], (tx) => tx.join("bank_a", { query: (text) => client.query(text) }));
-    console.log(await join(new Gavel()).catch(String));
-    await join(new Gavel({ pg }));
+    console.log(await join(connect()).catch(String));
+    await join(connect({}, { pg }));
     await client.end();`;
   const options = { cwd: new URL(".", import.meta.url) };
   assert.match(String(execFileSync(process.execPath, ["--input-type=module", "--eval", program], options)), /if pg is bundled/);
@@ -378,14 +361,14 @@ test("a statement is cancelled over a Unix socket and over TLS, and its connecti
     { ...loopback, port: asked.port, ssl: ssl() },
     { ...loopback, port: direct.port, ssl: ssl(), sslnegotiation: "direct" },
   ]) {
-    const client = await connect(t, { ...login, ...config });
+    const client = await openClient(t, { ...login, ...config });
     await abandon(client);
     await client.query("SELECT 1");
   }
 });
 
 test("cached plans are prepared again after DEALLOCATE, and given up after a hidden one", async (t) => {
-  const [client, { id, expect }] = [await connect(t), await account()];
+  const [client, { id, expect }] = [await openClient(t), await account()];
   const deposit = (last = "SELECT") => transaction(async (tx) => {
     const joined = await tx.join("bank_a", client);
     await joined.query("UPDATE acct SET bal = bal + 1 WHERE id = $1", [id]);
@@ -406,32 +389,19 @@ test("cached plans are prepared again after DEALLOCATE, and given up after a hid
 });
 
 test("a statement is cancelled through pgbouncer", async (t) => {
-  const client = await connect(t, { connectionString: process.env.POOLED_A });
+  const client = await openClient(t, { connectionString: process.env.POOLED_A });
   await abandon(client);
   await client.query("SELECT 1");
 });
 
 test("a connection is closed, with a warning, if its statement cannot be cancelled", async (t) => {
   const { server, port } = await relay(t, { host: "127.0.0.1", port: 0 });
-  const client = await connect(t, { connectionString: Object.assign(new URL(urlA), { port }).href });
+  const client = await openClient(t, { connectionString: Object.assign(new URL(urlA), { port }).href });
   server.close();
   const warned = once(process, "warning");
   await abandon(client);
   assert.match((await warned)[0].message, /could not be cancelled/);
   await assert.rejects(client.query("SELECT 1"), /not queryable/);
-});
-
-test("either call prepares after either call has begun", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
-  for (const begin of ["beginSql", "beginStatements"]) {
-    for (const prepare of ["prepareSql", "prepareStatements"]) {
-      await transaction(async (tx) => {
-        for (const text of ["BEGIN", await tx[begin]("bank_a"), add(1)].flat()) await client.query(text);
-        for (const text of [await tx[prepare]("bank_a")].flat()) await client.query(text);
-      });
-    }
-  }
-  await expect(4);
 });
 
 test("a transaction does not outlive its lock", async () => {
@@ -486,7 +456,7 @@ for (const name of Object.keys(closers)) {
 
 test("Drizzle over a client, and a query runner of TypeORM, can join", async (t) => {
   const { drizzle } = await import("drizzle-orm/node-postgres");
-  const [db, { add, expect }] = [drizzle(await connect(t)), await account()];
+  const [db, { add, expect }] = [drizzle(await openClient(t)), await account()];
   const runner = (await open(t, "typeorm")).db.createQueryRunner();
   for (const work of [
     async (tx) => (await tx.join("bank_a", db)).execute(add(1)),
@@ -553,15 +523,14 @@ test("with global isolation, each statement waits while a cursor is open at anot
 
 test("with global isolation, execute over several databases is refused", async () => {
   const statements = ["bank_a", "bank_b"].map((resource) => ({ resource, sql: "SELECT 1" }));
-  await assert.rejects(new Gavel({ globalIsolation: "read committed" }).execute(statements), /execute has no globalIsolation/);
+  await assert.rejects(connect({}, { globalIsolation: "read committed" }).execute(statements), /execute has no globalIsolation/);
 });
 
-const plain = new Gavel({ plainCommit: true });
 const credit = "UPDATE acct SET bal = bal + 1 WHERE id = $1 RETURNING id";
 
 test("a first statement with parameters shares a round trip with the opening, and gets only its own result", async (t) => {
   for (const pipeline of [false, true]) {
-    const [client, { id, expect }] = [await connect(t, { pipeline }), await account()];
+    const [client, { id, expect }] = [await openClient(t, { pipeline }), await account()];
     let trips = 0;
     client.connection.on("readyForQuery", () => trips++);
     const run = (text) => transaction(async (tx) => (await tx.join("bank_a", client)).query({ name: "first", text, values: [id] }));
@@ -576,18 +545,18 @@ test("a first statement with parameters shares a round trip with the opening, an
 });
 
 test("a first statement does not run if the opening fails", async (t) => {
-  const [client, { id, expect }] = [await connect(t), await account()];
+  const [client, { id, expect }] = [await openClient(t), await account()];
   await client.query("DECLARE gavel_guard CURSOR WITH HOLD FOR SELECT");
   await assert.rejects(transaction(async (tx) => {
     await tx.join("bank_a", client);
     await Promise.allSettled([client.query(credit, [id]), client.query("ROLLBACK"), client.query(credit, [id])]);
-  }), { name: "AbortedError", sqlstate: "42P03" });
+  }), abortedWith("42P03"));
   await expect(0);
 });
 
 test("CLOSE ALL neither removes the guard nor prevents the commit", async () => {
   const { add, expect } = await account();
-  for (const client of [gavel, plain]) {
+  for (const client of [gavel, connect({}, { plainCommit: false })]) {
     const run = (last) => client.transaction(["bank_a"], async (tx) => {
       const a = await tx.join("bank_a", poolA);
       for (const statement of [add(1), "CLOSE ALL", last]) await a.query(statement);
@@ -599,27 +568,27 @@ test("CLOSE ALL neither removes the guard nor prevents the commit", async () => 
 });
 
 test("concurrent joins and statement lists promote a plain transaction", async (t) => {
-  const [client, { add, expect }] = [await connect(t, { connectionString: urlB }), await account()];
-  await plain.wait(await plain.transaction([], async (tx) => {
+  const [client, { add, expect }] = [await openClient(t, { connectionString: urlB }), await account()];
+  await gavel.wait(await gavel.transaction([], async (tx) => {
     assert.equal(tx.id, "");
     await Promise.all([tx.join("bank_a", poolA), tx.join("bank_b", poolB)].map(async (db) => (await db).query(add(1))));
     return tx.id;
   }));
-  await plain.transaction([], async (tx) => {
+  await gavel.transaction([], async (tx) => {
     await (await tx.join("bank_a", poolA)).query(add(1));
-    await client.query(`BEGIN; ${await tx.beginSql("bank_b")}; ${add(1)}; ${await tx.prepareSql("bank_b")}`);
+    await client.query(["BEGIN", ...(await tx.beginStatements("bank_b")), add(1), ...(await tx.prepareStatements("bank_b"))].join("; "));
   });
   await expect(2, 2);
 });
 
 /** Commits plainly, with a deferred trigger that has the given body. */
 async function commitWithTrigger(t, body, statement, options = {}) {
-  const client = await connect(t);
+  const client = await openClient(t);
   await client.query(`CREATE TEMPORARY TABLE slow ();
     CREATE FUNCTION pg_temp.wait() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN ${body}; RETURN NULL; END$$;
     CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pg_temp.wait()`);
   const work = async (tx) => (await tx.join("bank_a", client)).query(`${statement}; INSERT INTO slow DEFAULT VALUES`);
-  await plain.transaction([], work, options);
+  await gavel.transaction([], work, options);
 }
 
 test("the timeout ends a plain COMMIT that waits in a deferred trigger", async (t) => {
@@ -629,7 +598,7 @@ test("the timeout ends a plain COMMIT that waits in a deferred trigger", async (
 });
 
 test("a plain COMMIT that outlasts the server's limit is in doubt, and is not cancelled", async (t) => {
-  const [holder, { add }] = [await connect(t), await account()];
+  const [holder, { add }] = [await openClient(t), await account()];
   await holder.query(`BEGIN; ${add(1)}`);
   await assert.rejects(commitWithTrigger(t, add(1), "SET statement_timeout = 0", { timeout: 2000 }), { name: "InDoubtError" });
 });

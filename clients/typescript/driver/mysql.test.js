@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
-import { AbortedError, connect, Gavel, retryable, sqlstate } from "@gavel-tx/client";
+import { AbortedError, connect, retryable, sqlstate } from "@gavel-tx/client";
 import knex from "knex";
 import mysql from "mysql2/promise";
 
@@ -269,12 +269,18 @@ test("a deadlock that a procedure has swallowed is retryable", async (t) => {
   assert.deepEqual(await readBalances(), [0, 0]);
 });
 
-test("a registered database commits alone without plainCommit, and a key commits once", async (t) => {
-  const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t, "pg", { plainCommit: false }), recordWarnings(t)];
+test("one database commits alone, and a key commits once", async (t) => {
+  const [{ gavel, pool, id, increment, readBalances }, warnings] = [await openBank(t), recordWarnings(t)];
   const work = (tx) => pool.query(increment).then(() => tx.id !== "");
   const runOnce = () => gavel.transaction(["bank_b"], work, { idempotencyKey: id });
   assert.deepEqual([await gavel.transaction(["bank_b"], work), await runOnce(), await runOnce()], [false, true, undefined]);
   assert.deepEqual([await readBalances(), warnings], [[0, 2], []]);
+});
+
+test("without plainCommit, a transaction at one database has an id", async (t) => {
+  const { gavel, pool, increment, readBalances } = await openBank(t, "pg", { plainCommit: false });
+  await gavel.wait(await gavel.transaction(["bank_b"], (tx) => pool.query(increment).then(() => tx.id)));
+  assert.deepEqual(await readBalances(), [0, 1]);
 });
 
 test("the options of a pool do not change the client's own statements", async (t) => {
@@ -282,7 +288,7 @@ test("the options of a pool do not change the client's own statements", async (t
   const options = { typeCast: () => null, nestTables: true, namedPlaceholders: true, queryFormat: () => increment };
   const pools = urls.map((uri) => mysql.createPool({ uri, ...options }));
   t.after(() => Promise.all(pools.map((pool) => pool.end())));
-  await new Gavel().transaction(banks, async (tx) => {
+  await connect().transaction(banks, async (tx) => {
     for (const [i, pool] of pools.entries()) await (await tx.join(banks[i], pool)).query("the increment");
   });
   assert.deepEqual(await readBalances(), [1, 1]);

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { AbortedError, Gavel } from "@gavel-tx/client";
+import { AbortedError, connect } from "@gavel-tx/client";
 
 import { PoolGate } from "../dist/core/pool-gate.js";
 import { closers } from "./libraries/common.js";
@@ -15,7 +15,7 @@ const timeout = 60_000;
 async function open(t, name, size, isRegistered = true) {
   const { library } = await import(`./libraries/${name}.js`);
   const sources = [await library.open(process.env.BANK_A, size), await library.open(process.env.BANK_B, size)];
-  const gavel = new Gavel();
+  const gavel = connect();
   if (isRegistered) gavel.register({ bank_a: sources[0], bank_b: sources[1] });
   t.after(() => Promise.all(sources.map(closers[name])).then(() => gavel.close()));
   const write = async (tx, i, entry = randomUUID()) => {

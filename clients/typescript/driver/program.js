@@ -21,11 +21,6 @@ function outcomeOf(error) {
   return { kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error), wait_sql: error?.waitSql };
 }
 
-/** Reports whether a program joins a client that has an open transaction, which only the older mode accepts. */
-function joinsAfterBegin({ variant = "", steps = [] }) {
-  return ["set-before", "level-before"].includes(variant) || steps.some(joinsAfterBegin);
-}
-
 const kept = new Map();
 
 /** Returns what was made for the same key before. */
@@ -74,13 +69,9 @@ export class Program {
     const { library: name, coordinators: url, patience_ms: patience, connect_timeout_ms: connectTimeout, databases } = this.settings;
     const { global_isolation: globalIsolation, plain_commit: plainCommit, tls, token, token_file: file } = this.settings;
     const tokenProvider = file && (() => readFile(file, "utf8"));
-    const options = { url, patience, connectTimeout, globalIsolation, tls, token, tokenProvider };
-    const isOlderMode = !sources && (!plainCommit || joinsAfterBegin(this.settings));
-    this.key = [options, plainCommit, isOlderMode, file, sources && [name, databases, this.settings.test_mode]];
-    this.client = keep(this.key, () => {
-      if (isOlderMode) return new gavel.Gavel({ ...options, plainCommit });
-      return gavel.connect(sources, plainCommit ? options : { ...options, plainCommit: false });
-    });
+    const options = { url, patience, connectTimeout, globalIsolation, tls, token, tokenProvider, plainCommit: Boolean(plainCommit) };
+    this.key = [options, file, sources && [name, databases, this.settings.test_mode]];
+    this.client = keep(this.key, () => gavel.connect(sources, options));
   }
 
   async findSource(resource) {
@@ -111,8 +102,6 @@ export class Program {
     });
     return this.borrow("bank_a", (a) => this.borrow("bank_b", (b) => {
       if (variant === "statements") return run((tx) => this.byStatements(step, tx, { bank_a: a, bank_b: b }));
-      if (variant === "set-before") return a.query("BEGIN; SET LOCAL lock_timeout = '77s'").then(() => join(a, b));
-      if (variant === "level-before") return a.query("BEGIN ISOLATION LEVEL REPEATABLE READ").then(() => join(a, b));
       return variant ? this.library.refusals[variant](a, (wrong, second = b) => join(wrong, second)) : join(a, b);
     }));
   }
@@ -132,7 +121,7 @@ export class Program {
 
   async join({ at }, block) {
     block[at] = await block.tx.join(at, block.sources?.[at]);
-    if (this.settings.registered) assert.ok(block[at] === (await block.tx.join(at, await this.findSource(at))));
+    assert.ok(block[at] === (await block.tx.join(at, block.sources?.[at] ?? (await this.findSource(at)))));
     // The library cannot use a connection of its pool.
     if ((await this.findSource(at)) !== (await this.open(at))) block[at] = undefined;
   }
@@ -144,16 +133,6 @@ export class Program {
 
   unjoined(step) {
     return this.sql(step, {});
-  }
-
-  async warnings(step, block) {
-    let count = 0;
-    const listener = ({ name }) => (count += Number(name === "GavelWarning"));
-    process.on("warning", listener);
-    await this.steps(step, block);
-    await setImmediate();
-    process.off("warning", listener);
-    this.outcomes.warnings = { kind: "ok", message: String(count) };
   }
 
   async watch(step, block) {

@@ -1,10 +1,10 @@
 // Late and repeated registration, spies, and the hooks and exits of the driver's libraries. TestTypeScriptRegistration runs
 // this file with real servers.
 import assert from "node:assert/strict";
-import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 
-import { AbortedError, Gavel } from "@gavel-tx/client";
+import { AbortedError, connect } from "@gavel-tx/client";
 
 import { banks, createAccount, fail, openLibrary, recordWarnings, urls } from "./bank.js";
 import { closers } from "./libraries/common.js";
@@ -21,7 +21,7 @@ for (const [name, findMethod] of Object.entries(spied)) {
     const [owner, method] = findMethod(db);
     const spyOn = () => t.mock.method(owner, method).mock;
     const first = spyOn();
-    const gavel = new Gavel().register({ bank_a: db });
+    const gavel = connect({ bank_a: db });
     const rollBack = () => assert.rejects(gavel.transaction(banks, () => run(increment).then(fail)), RangeError);
     first.restore();
     const second = spyOn();
@@ -37,7 +37,7 @@ for (const [name, findMethod] of Object.entries(spied)) {
 
 for (const name of Object.keys(closers)) {
   test(`${name}: the first register applies to all running transactions`, async (t) => {
-    const [a, b, gavel] = [await openLibrary(t, name), await openLibrary(t, name, urls[1]), new Gavel({ plainCommit: true })];
+    const [a, b, gavel] = [await openLibrary(t, name), await openLibrary(t, name, urls[1]), connect()];
     const { increment, readBalances } = await createAccount();
     const transfer = (last) => gavel.transaction([], async (tx) => {
       await tx.join("bank_a", a.db);
@@ -47,14 +47,14 @@ for (const name of Object.keys(closers)) {
       await last?.();
     });
     await Promise.all([assert.rejects(transfer(fail), RangeError), assert.rejects(transfer(fail), RangeError), transfer()]);
-    const late = new Gavel({ plainCommit: true });
+    const late = connect();
     await late.transaction([], (tx) => Promise.all([tx.join("bank_a", a.db), late.register({ bank_a: a.db })]));
     assert.deepEqual(await readBalances(), [1, 1]);
   });
 
   test(`${name}: a replaced instance and its replacement both join`, async (t) => {
     const [old, fresh, { increment, readBalances }] = [await openLibrary(t, name), await openLibrary(t, name), await createAccount()];
-    const gavel = new Gavel().register({ bank_a: old.db });
+    const gavel = connect({ bank_a: old.db });
     const replace = (before, after) => gavel.transaction(banks, async () => {
       await before.run(increment);
       gavel.register({ bank_a: fresh.db });
@@ -68,16 +68,9 @@ for (const name of Object.keys(closers)) {
   });
 }
 
-test("register does not refuse the background work of an earlier transaction", async (t) => {
-  const [{ db, run }, gavel] = [await openLibrary(t, "pg"), new Gavel()];
-  const later = await gavel.transaction([], async () => AsyncResource.bind(() => run("SELECT 1")));
-  gavel.register({ bank_a: db });
-  await later();
-});
-
 test("a hook on the executionPromise of a joined Knex waits for the outcome, and can query", async (t) => {
   const [{ db, run }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
-  const gavel = new Gavel().register({ bank_a: db });
+  const gavel = connect({ bank_a: db });
   const hooks = [];
   const work = (last) => gavel.transaction(banks, (tx) => db.transaction(async (trx) => {
     const { executionPromise } = /** @type {import("knex").Knex.Transaction} */ (await tx.join("bank_a"));
@@ -92,7 +85,7 @@ test("a hook on the executionPromise of a joined Knex waits for the outcome, and
 
 test("an awaited executionPromise of Knex waits only for its inner transaction", async (t) => {
   const [{ db, run }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
-  const [gavel, warnings] = [new Gavel().register({ bank_a: db }), recordWarnings(t)];
+  const [gavel, warnings] = [connect({ bank_a: db }), recordWarnings(t)];
   await assert.rejects(gavel.transaction(banks, async () => {
     const trx = await db.transaction();
     const next = trx.executionPromise.then(() => run(increment));
@@ -109,7 +102,7 @@ test("Knex's executionPromise can be awaited through then, catch, finally, Promi
   const [{ db }, { increment, readBalances }] = [await openLibrary(t, "knex"), await createAccount()];
   const forms = [(p) => p.then(() => 1), (p) => p.catch(fail), (p) => p.finally(() => 1), (p) => Promise.all([p]), async (p) => p];
   forms.push((p) => new Promise((resolve, reject) => p.then(() => resolve(1), reject)));
-  await new Gavel().register({ bank_a: db }).transaction(banks, async () => {
+  await connect({ bank_a: db }).transaction(banks, async () => {
     for (const form of forms) {
       const trx = await db.transaction();
       trx.raw(increment).then(trx.commit);
@@ -121,7 +114,7 @@ test("Knex's executionPromise can be awaited through then, catch, finally, Promi
 
 test("Sequelize's null joins with a warning without useCLS", async (t) => {
   const [{ db }, { increment, readBalances }] = [await openLibrary(t, "sequelize"), await createAccount()];
-  const [gavel, warnings] = [new Gavel().register({ bank_a: db }), recordWarnings(t)];
+  const [gavel, warnings] = [connect({ bank_a: db }), recordWarnings(t)];
   await assert.rejects(gavel.transaction(banks, () => db.query(increment, { transaction: null }).then(fail)), RangeError);
   assert.match(warnings.join(), /gavel.detached/);
   assert.deepEqual(await readBalances(), [0, 0]);
@@ -129,7 +122,7 @@ test("Sequelize's null joins with a warning without useCLS", async (t) => {
 
 test("Sequelize's null, detached and separate leave a transaction of useCLS", async (t) => {
   const [{ db }, left, joined] = [await openLibrary(t, "sequelize"), await createAccount(), await createAccount()];
-  const [gavel, storage, { acct }] = [new Gavel().register({ bank_a: db }), new AsyncLocalStorage(), db.models];
+  const [gavel, storage, { acct }] = [connect({ bank_a: db }), new AsyncLocalStorage(), db.models];
   t.after(() => delete db.Sequelize._cls);
   db.Sequelize.useCLS({
     bind: (run) => run, run: (run) => storage.run(new Map(storage.getStore()), run),

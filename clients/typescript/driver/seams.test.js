@@ -11,7 +11,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-import { AbortedError, Gavel, InDoubtError } from "@gavel-tx/client";
+import { AbortedError, connect, Gavel, InDoubtError } from "@gavel-tx/client";
 import { drizzle } from "drizzle-orm/node-postgres";
 import knex from "knex";
 import { Kysely, PostgresDialect } from "kysely";
@@ -104,7 +104,7 @@ for (const file of Object.keys(closers).filter((name) => name !== "pg")) {
     test(`${file} is refused without ${name}`, async (t) => {
       const { db } = await openLibrary(t, file);
       await expectRefusal(declared, owners[owner]?.(db, t) ?? db, name, async () =>
-        await new Gavel({ plainCommit: true }).register({ bank_a: db }).transaction(["bank_a"], (tx) => tx.join("bank_a")));
+        await connect({ bank_a: db }).transaction(["bank_a"], (tx) => tx.join("bank_a")));
     });
   }
   for (const [owner, name] of listNames(declared.optionalNames)) {
@@ -124,7 +124,7 @@ for (const [owner, name] of listNames(declaredPg.names)) {
     // After a real rename, pg could still run the probe.
     t.mock.method(client, "query", async () => ({ rows: [] }));
     await expectRefusal(declaredPg, owner === "events" ? Reflect.get(client.connection, "_events") : client, name, () =>
-      new Gavel({ plainCommit: true }).transaction(["bank_a"], (tx) => tx.join("bank_a", client)));
+      connect().transaction(["bank_a"], (tx) => tx.join("bank_a", client)));
   });
 }
 
@@ -139,7 +139,7 @@ for (const [owner, name] of listNames(declaredExpress.names)) {
     const app = require(expressPath)();
     const route = app.route("/").get(fail);
     // A new copy has not checked Express yet.
-    const gavel = new (loadCopy("@gavel-tx/client").Gavel)().register({ bank_a: (await openLibrary(t, "pg")).db });
+    const gavel = loadCopy("@gavel-tx/client").connect({ bank_a: (await openLibrary(t, "pg")).db });
     // Express cannot run without the name, so the test takes its steps.
     const service = await listen(t, (request, response) => {
       try {
@@ -159,8 +159,8 @@ for (const [owner, name] of listNames(declaredExpress.names)) {
 test("Kysely is patched once, and gets all arguments", async (t) => {
   const { db: other } = await openLibrary(t, "kysely");
   const methods = new Set();
-  for (const Client of [Gavel, loadCopy("@gavel-tx/client").Gavel]) {
-    new Client().register({ bank_a: (await openLibrary(t, "kysely")).db });
+  for (const create of [connect, loadCopy("@gavel-tx/client").connect]) {
+    create({ bank_a: (await openLibrary(t, "kysely")).db });
     methods.add(other.getExecutor().provideConnection);
   }
   assert.equal(methods.size, 1);
@@ -172,7 +172,7 @@ test("Kysely is patched once, and gets all arguments", async (t) => {
   }
   const [registered, unregistered] = [1, 2].map(() => Reflect.construct(Executor, [undefined, {}]));
   t.mock.method(other, "getExecutor", () => registered);
-  new Gavel().register({ bank_a: other });
+  connect({ bank_a: other });
   assert.equal(registered.provideConnection(fail, "options")[1], "options");
   assert.deepEqual(unregistered.provideConnection(fail, "options"), [fail, "options"]);
 });
@@ -181,7 +181,7 @@ test("a destroyed instance of Knex is collected", async () => {
   setFlagsFromString("--expose-gc");
   const reference = await (async () => {
     const db = knex({ client: "pg", connection: url });
-    new Gavel().register({ bank_a: db });
+    connect({ bank_a: db });
     await db.destroy();
     return new WeakRef(db.client);
   })();
@@ -191,7 +191,7 @@ test("a destroyed instance of Knex is collected", async () => {
 
 test("a copy of Knex joins after its pool was replaced", async (t) => {
   const [{ db }, { increment, readBalance }] = [await openLibrary(t, "knex"), await createAccount()];
-  const gavel = new Gavel().register({ bank_a: db });
+  const gavel = connect({ bank_a: db });
   await db.destroy();
   db.initialize();
   await assert.rejects(gavel.transaction(["bank_a"], () => db.withUserParams({}).raw(increment).then(fail)), RangeError);
@@ -207,7 +207,7 @@ for (const [name, create] of Object.entries(onPool)) {
   test(`${name} joins if only its pool is registered`, async (t) => {
     const [{ db: pool }, { increment, readBalance }] = [await openLibrary(t, "pg"), await createAccount()];
     const { library } = await import(`./libraries/${name}.js`);
-    const [db, gavel] = [create(pool), new Gavel().register({ bank_a: pool })];
+    const [db, gavel] = [create(pool), connect({ bank_a: pool })];
     const work = () => library.sql(db, increment).then(() => library.local(db, (handle) => library.sql(handle, increment)));
     await assert.rejects(gavel.transaction(["bank_a"], () => work().then(fail)), RangeError);
     await gavel.transaction(["bank_a"], work);
@@ -218,7 +218,7 @@ for (const [name, create] of Object.entries(onPool)) {
 for (const name of Object.keys(closers)) {
   test(`${name}: two copies of the client use one connection`, async (t) => {
     const [{ library, db, direct }, { increment, readBalance }] = [await openLibrary(t, name), await createAccount()];
-    const clients = [Gavel, loadCopy("@gavel-tx/client").Gavel].map((Client) => new Client().register({ bank_a: db }));
+    const clients = [connect, loadCopy("@gavel-tx/client").connect].map((create) => create({ bank_a: db }));
     const work = () => library.sql(direct, increment).then(() => library.local(db, (handle) => library.sql(handle, increment)));
     for (const gavel of [...clients, ...clients]) {
       await gavel.transaction(["bank_a"], work);
@@ -235,7 +235,7 @@ test("two copies of the client share the context and the error classes", async (
   assert.deepEqual([AbortedError, InDoubtError, class extends AbortedError {}].map((type) => error instanceof type), [true, false, false]);
 
   const [{ db }, { increment, readBalance }] = [await openLibrary(t, "pg"), await createAccount()];
-  const [caller, callee] = [new Gavel(), new copy.Gavel().register({ bank_a: db })];
+  const [caller, callee] = [connect(), copy.connect({ bank_a: db })];
   const service = await listen(t, require(expressPath)().use(callee.middleware()).get("/", async (_, response) => {
     await db.query(increment);
     response.end();
@@ -249,7 +249,7 @@ test("two copies of the client share the context and the error classes", async (
 test("a transaction of another copy of the client commits on its own", async (t) => {
   const [first, second, { increment, readBalance }] = [await openLibrary(t, "pg"), await openLibrary(t, "pg"), await createAccount()];
   const copy = loadCopy("@gavel-tx/client");
-  const [outer, inner] = [new Gavel().register({ bank_a: first.db }), new copy.Gavel().register({ bank_a: second.db })];
+  const [outer, inner] = [connect({ bank_a: first.db }), copy.connect({ bank_a: second.db })];
   const work = () => inner.transaction(["bank_a"], () => second.db.query(increment));
   await assert.rejects(outer.transaction(["bank_a"], () => work().then(fail)), RangeError);
   assert.equal(await readBalance(), 1);
@@ -257,7 +257,7 @@ test("a transaction of another copy of the client commits on its own", async (t)
 
 test("a library's transaction refuses only the copies that have registered the library", async (t) => {
   const [{ library, db }, pool, { increment, readBalance }] = [await openLibrary(t, "knex"), await openLibrary(t, "pg"), await createAccount()];
-  const [owner, other] = [new Gavel().register({ bank_a: db }), new (loadCopy("@gavel-tx/client").Gavel)().register({ bank_a: pool.db })];
+  const [owner, other] = [connect({ bank_a: db }), loadCopy("@gavel-tx/client").connect({ bank_a: pool.db })];
   const run = (gavel) => library.local(db, () => gavel.transaction(["bank_a"], () => pool.db.query(increment)));
   await run(other);
   await assert.rejects(run(owner), /cannot join a library's transaction/);
@@ -276,6 +276,6 @@ test("a tracer finds its query in pg's queue", async (t) => {
       return result;
     };
   });
-  await new Gavel().register({ bank_a: db }).transaction(["bank_a"], () => Promise.all([db.query(increment), db.query("SELECT 1")]));
+  await connect({ bank_a: db }).transaction(["bank_a"], () => Promise.all([db.query(increment), db.query("SELECT 1")]));
   assert.deepEqual([seen, await readBalance()], [[increment, "SELECT 1"], 1]);
 });

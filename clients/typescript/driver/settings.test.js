@@ -152,7 +152,7 @@ test("pg: a setting is switched by the role that may set it", async (t) => {
 
 test("pg: a session's user is restored with its role", async (t) => {
   const { db, run } = await openLibrary(t, "pg", process.env.ADMIN_A, 1);
-  const gavel = connect({ bank_a: db }, { plainCommit: true });
+  const gavel = connect({ bank_a: db });
   t.after(() => gavel.close());
   const read = async (client) => (await client.query("SELECT session_user || ' ' || current_user AS users")).rows[0].users;
   await run(`SET ROLE ${loader}`);

@@ -1,8 +1,6 @@
 import { createWarnOnce, emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
-import { createUnregisteredPolicy } from "./compat/unregistered.js";
-import { commitsAloneAnyway } from "./compat/without-plain-commit.js";
 import { Ambient } from "./core/ambient.js";
 import { HeldBranches } from "./core/attached.js";
 import { Attempt } from "./core/attempt.js";
@@ -12,8 +10,8 @@ import { checkLevel, findBranchLevel, includesLevel, needsSnapshots } from "./co
 import type { GlobalIsolation, Isolation } from "./core/isolation.js";
 import { LockLease } from "./core/lock.js";
 import type { Lock, LockOptions } from "./core/lock.js";
-import { registeredInCopy, Registry } from "./core/policy.js";
 import { PoolGate } from "./core/pool-gate.js";
+import { registeredInCopy, Registry } from "./core/registry.js";
 import { checkRuntime } from "./core/runtime.js";
 import type { Settings, State } from "./core/state.js";
 import { watchPoolClass } from "./libraries/hidden-pool.js";
@@ -58,6 +56,7 @@ const driver: Driver<State> = {
 };
 // Inner transactions get the same object as their outer transaction.
 const handles = new WeakMap<Attempt, Transaction>();
+const constructorKey = Symbol("connect");
 
 /** Settings of a client. All times are milliseconds. */
 export interface Options {
@@ -74,8 +73,7 @@ export interface Options {
   tokenProvider?: () => string | Promise<string>;
   /**
    * Commits a transaction that names one database with a plain COMMIT, without the coordinator. Such a transaction has no
-   * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to
-   * true in `connect`, and to false in `new Gavel`. A registered database at MySQL or MariaDB always behaves like this.
+   * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to true.
    */
   plainCommit?: boolean;
   /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
@@ -122,7 +120,7 @@ export interface TransactionOptions {
  * the transaction throws an InDoubtError, and only your data shows the outcome. Pass an `idempotencyKey` to avoid that.
  */
 export function connect(sources: Record<string, object> = {}, options: Options = {}): Gavel {
-  return new Gavel({ ...options, plainCommit: options.plainCommit ?? true }).register(sources);
+  return new Gavel(constructorKey, options).register(sources);
 }
 
 /** A client of one coordinator, or of several that share a log. Create it with `connect`. */
@@ -137,16 +135,13 @@ export class Gavel {
   readonly #heldBranches = new HeldBranches();
   readonly #resourcesWithoutGrant = new Set<string>();
   readonly #registry = new Registry(findRouting);
-  #policy = createUnregisteredPolicy();
-  readonly #test = new TestMode(() => {
-    if (!this.#policy.joinsByContext) throw new TypeError("a test can roll back only registered pools; call gavel.register first");
-    return new Fixture(this.#newAttempt({}), undefined);
-  });
+  readonly #test = new TestMode(() => new Fixture(this.#newAttempt({}), undefined));
 
-  /** New programs use `connect`. This constructor keeps the defaults of docs/reference/older-modes.md. */
-  constructor(options: Options = {}) {
+  /** Only `connect` can create a client. The class is exported as a type, and as a token for dependency injection. */
+  constructor(key: typeof constructorKey, options: Options) {
+    if ((key as unknown) !== constructorKey) throw new TypeError("new Gavel() was removed; use connect(pools, options)");
     const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
-    this.#plainCommit = options.plainCommit ?? false;
+    this.#plainCommit = options.plainCommit ?? true;
     checkLevel(globalIsolation);
     this.#globalIsolation = globalIsolation;
     const urls = url ?? readVariable("GAVEL_URL") ?? "http://127.0.0.1:7441";
@@ -181,7 +176,6 @@ export class Gavel {
    */
   register(sources: Record<string, object>): this {
     void checkRuntime();
-    this.#policy = this.#registry;
     for (const [resource, source] of Object.entries(sources)) this.#registry.addSource(resource, source);
     return this;
   }
@@ -207,7 +201,6 @@ export class Gavel {
   middleware({ isolation }: { isolation?: Isolation } = {}): Middleware {
     checkOptions(isolation ? { isolation } : {});
     return createMiddleware(({ id, timeout = defaultTimeout }) => {
-      if (!this.#policy.joinsByContext) throw new TypeError("the service cannot join a transaction before it calls gavel.register");
       if (this.#test.isOn) throw new TypeError("a service in test mode cannot join the transaction of a caller");
       if (needsSnapshots(this.#globalIsolation)) {
         throw new TypeError(`a service with globalIsolation "${this.#globalIsolation}" cannot join the transaction of a caller`);
@@ -226,7 +219,7 @@ export class Gavel {
    * throws.
    *
    * A call within another transaction joins that transaction unless it has the option `separate`. The outer timeout and
-   * retries apply, and an error rolls everything back. With `new Gavel`, each call is separate until you call `register`.
+   * retries apply, and an error rolls everything back.
    *
    * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
    * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
@@ -265,7 +258,7 @@ export class Gavel {
     let { isolation } = options;
     if (needsSnapshots(globalIsolation)) {
       isolation = findBranchLevel(globalIsolation);
-      resources = [...new Set(resources.length > 0 ? resources : this.#policy.sources.keys())];
+      resources = [...new Set(resources.length > 0 ? resources : this.#registry.sources.keys())];
       if (resources.length === 0) throw new TypeError(`globalIsolation "${globalIsolation}" needs the names of all databases`);
     } else if (readOnly) {
       throw new TypeError('readOnly needs the globalIsolation "repeatable read", "strict" or "serializable"');
@@ -276,8 +269,7 @@ export class Gavel {
       isTest && claim ? this.#test.runOnce(claim, timeout, () => runWithRetries(options, run)) : runWithRetries(options, run);
     if (fixture) return await runAttempts(() => fixture.runInner(() => work(findHandle(fixture)), isolation, idempotencyKey, readOnly));
     const { locks } = currentContext();
-    const mayCommitAlone = this.#plainCommit || commitsAloneAnyway(this.#registry, resources[0]);
-    let isPlain = isTest || (mayCommitAlone && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
+    let isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && globalIsolation === "none" && !claim);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
@@ -287,7 +279,7 @@ export class Gavel {
       if (begun?.answer.existing) return undefined;
       const attempt = this.#newAttempt({
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, globalIsolation, readOnly,
-        hasRetries: Boolean(options.retries), canRetry, isTest, resources,
+        canRetry, isTest, resources,
       }, begun);
       const ambient = new Ambient(attempt, isolation, idempotencyKey, readOnly);
       try {
@@ -357,7 +349,7 @@ export class Gavel {
     const request = {
       statements: statements.map(encodeStatement), timeout: formatDuration(timeout), label,
       isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
-      ...(options.group ? { group: true } : {}), // An older coordinator refuses the field.
+      ...(options.group ? { group: true } : {}),
     };
     return runWithRetries(options, async () => decodeResults(await this.#service.execute(request, key, timeout)));
   }
@@ -367,16 +359,13 @@ export class Gavel {
    * InDoubtError if the time is over.
    */
   async wait(id: string, { patience }: { patience?: number | undefined } = {}): Promise<void> {
-    if (!id && (this.#plainCommit || commitsAloneAnyway(this.#registry))) {
-      throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
-    }
+    if (!id) throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
     await this.#service.wait(id, patience);
   }
 
   /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
   #findOuter({ globalIsolation = "none", idempotencyKey, readOnly }: TransactionOptions & IdempotencyOptions): Ambient | undefined {
     const outer = Ambient.current();
-    if (this.#policy.ignoresOuter?.(outer)) return undefined;
     const { locals = [] } = currentContext();
     if (!outer && locals.find(({ owners }) => owners.some((owner) => registeredInCopy.has(owner)))?.running) {
       throw new TypeError(
@@ -389,7 +378,7 @@ export class Gavel {
       this.#warnOfCopy("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
       return undefined;
     }
-    if (outer.policy !== this.#policy) {
+    if (outer.registry !== this.#registry) {
       throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
     }
     if (!includesLevel(outer.attempt.settings.globalIsolation, globalIsolation) && !this.#test.isOn) {
@@ -409,9 +398,9 @@ export class Gavel {
     const { timeout = maxTimeout, label = "", globalIsolation = "none", resources = [] } = settings;
     repairPatches();
     return new Attempt(this.#service, begun, {
-      timeout, label, isolation: undefined, globalIsolation, locks: [], hasRetries: false,
-      findPolicy: () => this.#policy, driver, isTest: this.#test.isOn, poolGate: this.#poolGate,
-      heldBranches: this.#heldBranches, resourcesWithoutGrant: this.#resourcesWithoutGrant, plainCommit: this.#plainCommit, ...settings,
+      timeout, label, isolation: undefined, globalIsolation, locks: [],
+      registry: this.#registry, driver, isTest: this.#test.isOn, poolGate: this.#poolGate,
+      heldBranches: this.#heldBranches, resourcesWithoutGrant: this.#resourcesWithoutGrant, ...settings,
       runSeparately: (resource, work, level) => {
         const isolation = isolations.find((name) => name === level?.toLowerCase());
         return this.transaction(needsSnapshots(globalIsolation) ? [...resources, resource] : [resource], work, {

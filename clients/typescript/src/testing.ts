@@ -74,7 +74,7 @@ const innerQueue = new AsyncLocalStorage<StepQueue>();
 /** The transaction around one test. The application's transactions are savepoints in it, and run one at a time. */
 export class Fixture extends Ambient {
   protected override readonly hasOutcome = false;
-  readonly #resources = [...this.policy.sources.keys()];
+  readonly #resources = [...this.registry.sources.keys()];
   readonly #queue = new StepQueue();
   #savepoints = 0;
 

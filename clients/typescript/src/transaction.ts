@@ -32,7 +32,7 @@ export class Transaction {
    * which goes back to the pool with the end of the transaction. Statements after that end are refused, and a COMMIT or
    * ROLLBACK before it rolls everything back.
    *
-   * After `connect` or `Gavel.register`, a second call with the same arguments returns the same object.
+   * A second call with the same arguments returns the same object.
    *
    * Throws a TypeError for what cannot join, and an AbortedError if the work cannot begin. Both end the transaction.
    */
@@ -98,16 +98,5 @@ export class Transaction {
     const branch = await this.#attempt.manualBranch(resource);
     await this.#attempt.awaitSlots([resource]);
     return sql.prepareManually(branch);
-  }
-
-  /** New programs use `beginStatements`. This single text takes no snapshot, sets no timeout, and does not stop a COMMIT. */
-  async beginSql(resource: string): Promise<string> {
-    if (this.#attempt.state.isolation) throw new TypeError("beginSql cannot set the isolation level; use beginStatements");
-    return sql.nameBranch(await this.#attempt.manualBranch(resource));
-  }
-
-  /** New programs use `prepareStatements`. Run this single text in one message and without parameters. */
-  async prepareSql(resource: string): Promise<string> {
-    return (await this.prepareStatements(resource)).join("; ");
   }
 }

@@ -26,7 +26,7 @@ import {
 const debit = { resource: "bank_a", sql: "UPDATE acct SET bal = bal - $1", args: [30] };
 const transaction = { transactionId: id, outcome: "OUTCOME_COMMITTED" };
 const both = ["bank_a", "bank_b"];
-const client = (...coordinators) => new Gavel({ url: coordinators.map((c) => c.url) });
+const client = (...coordinators) => connect({}, { url: coordinators.map((c) => c.url) });
 
 test("a lost answer is asked for with the same key", async (t) => {
   const c = await coordinator(t, lost, standby, committed);
@@ -76,7 +76,7 @@ test("a refusal settles only a first call", async (t) => {
   await assert.rejects(client(first).execute([debit]), RefusedError);
   assert.equal(first.calls.length, 1);
   await client(await coordinator(t, lost, forbidden, committed)).execute([debit]);
-  const hasty = new Gavel({ url: (await coordinator(t, lost, forbidden)).url, patience: 100 });
+  const hasty = connect({}, { url: (await coordinator(t, lost, forbidden)).url, patience: 100 });
   await assert.rejects(hasty.execute([debit], { key: "order 7", timeout: 100 }), { name: "InDoubtError", key: "order 7" });
 });
 
@@ -96,8 +96,8 @@ test("values keep their types", async (t) => {
 test("a transaction commits when its function has ended", async (t) => {
   const c = await coordinator(t, begun({ ask: true }), begun(), lost, [200, { transaction, pendingResources: ["bank_a"] }]);
   const done = await client(c).transaction(both, async (tx) => {
-    assert.equal(await tx.beginSql("bank_a"), "SET LOCAL gavel.branch = 'g.1'");
-    assert.match(await tx.prepareSql("bank_a"), /; PREPARE TRANSACTION 'g.1'$/);
+    assert.match((await tx.beginStatements("bank_a")).join("; "), /gavel\.branch', 'g\.1'/);
+    assert.match((await tx.prepareStatements("bank_a")).join("; "), /; PREPARE TRANSACTION 'g.1'$/);
     return tx;
   });
   assert.deepEqual(done.pending, ["bank_a"]);
@@ -165,7 +165,7 @@ test("each outcome has its own error", async (t) => {
     [HeuristicError, forbidden, outcome("UNKNOWN"), outcome("HEURISTIC_HAZARD")],
   ]) {
     const { url } = await coordinator(t, begun(), ...answers);
-    await assert.rejects(new Gavel({ url, patience: 500 }).transaction(both, async () => {}), (e) => {
+    await assert.rejects(connect({}, { url, patience: 500 }).transaction(both, async () => {}), (e) => {
       assert.ok(e instanceof GavelError);
       assert.deepEqual([e.constructor, e.id], [error, id]);
       return true;
@@ -176,21 +176,21 @@ test("each outcome has its own error", async (t) => {
 
 test("a standby's refusal after the time is over still leads to the owner", async (t) => {
   const [first, owner] = [await coordinator(t, standby), await coordinator(t, committed)];
-  await new Gavel({ url: [first.url, owner.url], connectTimeout: 1 }).execute([debit]);
-  await assert.rejects(new Gavel({ url: [first.url, first.url], connectTimeout: 1 }).execute([debit]), RefusedError);
+  await connect({}, { url: [first.url, owner.url], connectTimeout: 1 }).execute([debit]);
+  await assert.rejects(connect({}, { url: [first.url, first.url], connectTimeout: 1 }).execute([debit]), RefusedError);
   assert.deepEqual([first.calls.length, owner.calls.length], [3, 1]);
 });
 
 test("calls follow the coordinator that serves", async (t) => {
   const [first, owner] = [await coordinator(t, standby), await coordinator(t, committed)];
-  const gavel = new Gavel({ url: [first.url, owner.url], token: "secret" });
+  const gavel = connect({}, { url: [first.url, owner.url], token: "secret" });
   await gavel.wait(id);
   await gavel.wait(id);
   assert.deepEqual([first.calls.length, owner.tokens], [1, ["Bearer secret", "Bearer secret"]]);
   first.close();
   await client(first, owner).execute([debit]);
-  await assert.rejects(new Gavel({ url: first.url, connectTimeout: 100 }).execute([debit]), { retryable: true });
-  assert.throws(() => new Gavel({ url: "localhost:7441" }), TypeError);
+  await assert.rejects(connect({}, { url: first.url, connectTimeout: 100 }).execute([debit]), { retryable: true });
+  assert.throws(() => connect({}, { url: "localhost:7441" }), TypeError);
 });
 
 test("import and require return the same classes", async () => {
@@ -202,12 +202,12 @@ test("import and require return the same classes", async () => {
 test("a token provider that fails after a lost commit leaves the outcome in doubt", async (t) => {
   const c = await coordinator(t, begun(), lost);
   const tokenProvider = () => (c.calls.length < 2 ? "secret" : Promise.reject(new TypeError("no token")));
-  await assert.rejects(new Gavel({ url: c.url, tokenProvider, patience: 100 }).transaction(both, async () => {}), InDoubtError);
+  await assert.rejects(connect({}, { url: c.url, tokenProvider, patience: 100 }).transaction(both, async () => {}), InDoubtError);
 });
 
 test("a commit is retried while the token is missing", async (t) => {
   const [c, tokens] = [await coordinator(t, begun(), committed), ["first", ""]];
-  await new Gavel({ url: c.url, tokenProvider: () => tokens.shift() ?? "second" }).transaction(both, async () => {});
+  await connect({}, { url: c.url, tokenProvider: () => tokens.shift() ?? "second" }).transaction(both, async () => {});
   assert.deepEqual(c.methods(), ["BeginTransaction", "CommitTransaction"]);
 });
 
@@ -241,7 +241,7 @@ test("a gateway's response grants no lock", async (t) => {
 
 test("wait leaves a plain commit in doubt", async (t) => {
   const { url } = await coordinator(t, committed);
-  await assert.rejects(new Gavel({ url, plainCommit: true }).wait(""), InDoubtError);
+  await assert.rejects(connect({}, { url }).wait(""), InDoubtError);
 });
 
 test("connect needs no coordinator for one database, and inner transactions join without pools", async (t) => {
@@ -251,6 +251,10 @@ test("connect needs no coordinator for one database, and inner transactions join
   assert.deepEqual(calls, []);
   await assert.rejects(connect({}, { url, plainCommit: false }).transaction(["bank_a"], async () => {}), RefusedError);
   assert.throws(() => connect(/** @type {{}} */ ({ url })), /second argument of connect/);
+});
+
+test("the constructor is refused", () => {
+  for (const args of [[], [{ plainCommit: true }]]) assert.throws(() => Reflect.construct(Gavel, args), /use connect/);
 });
 
 test("the SQL of a branch matches the common vectors", () => {
@@ -263,7 +267,7 @@ test("the SQL of a branch matches the common vectors", () => {
 });
 
 test("a plain transaction that blocks the event loop still times out", async (t) => {
-  const gavel = new Gavel({ url: (await coordinator(t, forbidden)).url, plainCommit: true });
+  const gavel = connect({}, { url: (await coordinator(t, forbidden)).url });
   const block = async () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
   await assert.rejects(gavel.transaction([], block, { timeout: 1 }), { reason: "TRANSACTION_EXPIRED" });
 });
@@ -302,11 +306,11 @@ test("errors do not show the credentials of a URL", async (t) => {
   const address = new URL((await coordinator(t, lost)).url).host;
   const hidesSecret = (error) => !inspect(error, { depth: null }).includes("s3cret");
   for (const start of ["ftp://app:s3cret", "app:s3cret", "http://app:s3cret/", "http://app:s3cret,x"]) {
-    assert.throws(() => new Gavel({ url: `${start}@${address}` }), hidesSecret);
+    assert.throws(() => connect({}, { url: `${start}@${address}` }), hidesSecret);
   }
   const url = `http://app:s3cret@${address}`;
-  assert.throws(() => new Gavel({ url, tls: {} }), hidesSecret);
-  await assert.rejects(new Gavel({ url }).wait(id, { patience: 0 }), hidesSecret);
+  assert.throws(() => connect({}, { url, tls: {} }), hidesSecret);
+  await assert.rejects(connect({}, { url }).wait(id, { patience: 0 }), hidesSecret);
 
   const gavel = client(await coordinator(t, begun()));
   const answerWithError = async () => ({ status: 500, headers: new Headers(), url });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import test from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { Coordinators } from "../dist/transport/coordinators.js";
 import { begun, committed, coordinator } from "./coordinator.mjs";
@@ -17,7 +17,7 @@ test("a slow commit suspends prefetching until a commit is fast", async (t) => {
     now += durations.shift() ?? 0;
     return Promise.resolve(committed[1]);
   });
-  const gavel = new Gavel({ url: (await coordinator(t)).url });
+  const gavel = connect({}, { url: (await coordinator(t)).url });
   // All transactions begin at once, so the client is busy. Each commits after its predecessor.
   let last = Promise.resolve();
   for (let left = durations.length; left > 0; left--) {

@@ -9,7 +9,7 @@ import { aborted, begun, committed, coordinator, heuristic, id, lost } from "./c
 
 async function readLog(url, program, env = {}) {
   const client = JSON.stringify(fileURLToPath(new URL("../dist/index.js", import.meta.url)));
-  const text = `const gavel = new (require(${client}).Gavel)({ url: "${url}", patience: 0 }); ${program}`;
+  const text = `const gavel = require(${client}).connect({}, { url: "${url}", patience: 0 }); ${program}`;
   return (await promisify(execFile)(process.execPath, ["-e", text], { env: { ...process.env, ...env } })).stderr;
 }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Gavel } from "@gavel-tx/client";
+import { connect } from "@gavel-tx/client";
 
 import { openPool } from "../libraries/common.js";
 
@@ -20,7 +20,7 @@ test("the signal reaches the driver of each instance", async (t) => {
   const received = [];
   const onReserveConnection = (_, options) => received.push(options?.signal === signal);
   const [registered, other] = [1, 2].map(() => openKysely(t, { onReserveConnection }).db);
-  new Gavel().register({ bank_a: registered });
+  connect({ bank_a: registered });
   for (const db of [registered, other]) await sql`SELECT 1`.execute(db, { signal });
   assert.deepEqual(received, [true, true]);
 });
@@ -28,7 +28,7 @@ test("the signal reaches the driver of each instance", async (t) => {
 for (const source of ["db", "pool"]) {
   test(`a query in a transaction is cancelled, with a registered ${source}`, async (t) => {
     const [app, observer] = [openKysely(t), openKysely(t).db];
-    const gavel = new Gavel().register({ bank_a: app[source] });
+    const gavel = connect({ bank_a: app[source] });
     const [abort, reason] = [new AbortController(), new Error("the user has left")];
     await gavel.transaction(["bank_a"], () => app.db.transaction().execute((trx) => sql`SELECT 1`.execute(trx)));
     await assert.rejects(gavel.transaction(["bank_a"], async () => {

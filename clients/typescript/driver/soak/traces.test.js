@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { output, startTracer } from "./tracers.js";
 
 const tracer = await startTracer(process.env.TRACER);
-const { Gavel } = await import("@gavel-tx/client");
+const { connect } = await import("@gavel-tx/client");
 const { closers, openPool } = await import("../libraries/common.js");
 const url = process.env.BANK_A;
 const options = { timeout: 60_000 };
@@ -21,7 +21,7 @@ for (const name of Object.keys(closers)) {
     const { library } = await import(`../libraries/${name}.js`);
     const db = await library.open(url);
     t.after(() => closers[name](db));
-    const gavel = new Gavel().register({ bank_a: db });
+    const gavel = connect({ bank_a: db });
     const [request, ...columns] = ["request", "first", "second"].map((word) => `${word}_of_${name}`);
     await tracer.trace(request, () => gavel.transaction(["bank_a"], () =>
       Promise.all(columns.map((column) => library.sql(library.direct?.(db) ?? db, `SELECT pg_current_xact_id()::text AS ${column}`)))));
@@ -35,7 +35,7 @@ test("a bound query method and a refused statement end their spans", options, as
   const client = await pool.connect();
   t.after(() => (client.release(), pool.end()));
   const wrapper = { query: client.query.bind(client) };
-  await tracer.trace("request_of_wrapper", () => assert.rejects(new Gavel().transaction(["bank_a"], async (tx) => {
+  await tracer.trace("request_of_wrapper", () => assert.rejects(connect().transaction(["bank_a"], async (tx) => {
     await tx.join("bank_a", wrapper);
     await wrapper.query("ROLLBACK");
     await wrapper.query("SELECT 1 AS refused_column");
@@ -45,7 +45,7 @@ test("a bound query method and a refused statement end their spans", options, as
 
 test("a tracer's comment does not hide the end of an earlier transaction", options, async (t) => {
   const pool = openPool(url);
-  const gavel = new Gavel().register({ bank_a: pool });
+  const gavel = connect({ bank_a: pool });
   const client = await pool.connect();
   t.after(() => (client.release(), pool.end()));
   await client.query("BEGIN");
@@ -61,7 +61,7 @@ test("background calls are outside the request's trace", options, async (t) => {
   });
   const pool = openPool(url);
   t.after(() => pool.end());
-  const gavel = new Gavel().register({ bank_a: pool });
+  const gavel = connect({ bank_a: pool });
   await tracer.trace("failed_request", () => assert.rejects(gavel.transaction(["bank_a"], () => pool.query("SELECT 1/0")), { code: "22012" }));
   await waitUntil(t, () => "KeepAlive" in isTraced && "ReportFailures" in isTraced && output.includes("failed_request"));
   assert.deepEqual(["BeginTransaction", "KeepAlive", "ReportFailures"].map((method) => isTraced[method]), [true, false, false]);

@@ -5,7 +5,7 @@ import { runAsBorrower } from "./borrowers.js";
 import { currentContext, runBlock, runCallback, runIn, runOutside } from "./context.js";
 import type { Block, Route, Router } from "./context.js";
 import { runAsNestedBlock } from "./helpers.js";
-import type { Policy } from "./policy.js";
+import type { Registry } from "./registry.js";
 
 /**
  * The transaction that the context carries. Inner blocks join it, and a failed inner block fails the whole transaction.
@@ -25,8 +25,8 @@ export class Ambient implements Router {
     return currentContext().ambient as Ambient | undefined;
   }
 
-  get policy(): Policy {
-    return this.attempt.state.policy;
+  get registry(): Registry {
+    return this.attempt.state.registry;
   }
 
   get isOpen(): boolean {
@@ -34,7 +34,7 @@ export class Ambient implements Router {
   }
 
   routeTo(key: object): Route | undefined {
-    const registration = this.policy.registrations.get(key);
+    const registration = this.registry.registrations.get(key);
     if (!registration) return undefined;
     const { resource, source } = registration;
     const { attempt } = this;

@@ -186,7 +186,7 @@ export class Attempt {
 
   /** Gives a rollback that a database has caused the class that the library's own commit would throw. */
   async withLibraryClass(error: unknown): Promise<unknown> {
-    if (this.state.policy.keepsErrorClass || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
+    if (!(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
     const [lease, cause] = [this.#joined.get(error.resource)?.lease, findServerError(error)];
     if (lease && cause) reclassifyError(error, (await lease.wrapError?.(cause)) ?? cause);
     return error;
@@ -194,17 +194,17 @@ export class Attempt {
 
   /** Reports whether a resource is registered, and no other connection has joined in place of its pool. */
   canJoinImplicitly(resource: string): boolean {
-    const source = this.state.policy.sources.get(resource);
+    const source = this.state.registry.sources.get(resource);
     return source !== undefined && (this.#handles.get(resource)?.source ?? source) === source;
   }
 
   /** Returns the library's object for the work at a resource. */
-  join(resource: string, source: unknown = this.state.policy.sources.get(resource)): Promise<unknown> {
+  join(resource: string, source: unknown = this.state.registry.sources.get(resource)): Promise<unknown> {
     const earlier = this.#handles.get(resource);
-    const { id, phase, policy } = this.state;
-    const registered = policy.sources.get(resource);
+    const { id, phase, registry } = this.state;
+    const registered = registry.sources.get(resource);
     if (this.state.failure) this.state.recordSkipped();
-    if (earlier && !policy.refusesSecondJoin && phase === "open") {
+    if (earlier && phase === "open") {
       if (earlier.source === source) return this.state.race(earlier.handle);
       if (earlier.registered && earlier.registered !== registered) {
         const text = `${nameOf(id)} was rolled back: the pool of ${resource} was replaced after it had joined; none of its changes remain`;
@@ -284,9 +284,8 @@ export class Attempt {
   #nameBranch(branch: Branch): Promise<unknown> | undefined {
     if (this.state.isTest || this.#enlisted.has(branch.resource)) return undefined;
     const isAlone = !this.state.id && !this.#promotion && this.#joined.size <= 1;
-    if (isAlone && branch.mayDelegate) return undefined;
-    if (isAlone && branch.needsName) return (this.#reserving = this.#reserveName(branch));
-    return isAlone && this.settings.plainCommit ? undefined : this.#enlistResource(branch.resource);
+    if (!isAlone) return this.#enlistResource(branch.resource);
+    return branch.needsName && !branch.mayDelegate ? (this.#reserving = this.#reserveName(branch)) : undefined;
   }
 
   async #reserveName(branch: Branch): Promise<void> {
@@ -413,7 +412,7 @@ export class Attempt {
   async #joinRegistered(snapshots: Snapshots): Promise<void> {
     const { state } = this;
     if (snapshots.needsMarks && !this.#canValidate) throw state.failAt("", new Error(tooOldForIsolation));
-    const registered = snapshots.resources.filter((resource) => state.policy.sources.has(resource));
+    const registered = snapshots.resources.filter((resource) => state.registry.sources.has(resource));
     // The snapshots must follow the wait for the lock's earlier holders at every database.
     if (state.locks.length > 0 && registered.length < snapshots.resources.length) {
       throw new TypeError(`under a lock, globalIsolation "${snapshots.level}" needs gavel.register for all its databases`);
@@ -563,7 +562,7 @@ export class Attempt {
   }
 
   #recordCommitError({ lease }: Branch, error: unknown): void {
-    if (!this.state.policy.keepsErrorClass) lease.onCommitError?.(findServerError(error));
+    lease.onCommitError?.(findServerError(error));
   }
 
   /** Ends a failed transaction in this process. */

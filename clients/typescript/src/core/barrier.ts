@@ -15,18 +15,16 @@ export class Barrier {
   readonly #state: State;
   readonly #resource: string;
   readonly #branch: number;
-  #ended: number;
+  #ended = 0;
   // A statement is running, or its cursor is open.
   #isBusy = false;
   // How many statements the other branches had ended before the last wait.
   #passedAt = 0;
 
-  /** Work before the join counts as a statement, because it may have taken a lock. */
-  constructor(state: State, resource: string, branch: number, hasEarlierWork: boolean) {
+  constructor(state: State, resource: string, branch: number) {
     this.#state = state;
     this.#resource = resource;
     this.#branch = branch;
-    this.#ended = Number(hasEarlierWork);
     state.barriers.push(this);
   }
 

@@ -52,11 +52,8 @@ export class Snapshots {
   }
 
   /** Throws a TypeError for a branch that cannot have this level. */
-  async checkBranch(
-    { resource, readOnly }: BranchAnswer, hasEarlierWork: boolean, findLibraryLevel: () => Promise<string> | string | undefined,
-  ): Promise<void> {
+  async checkBranch({ resource, readOnly }: BranchAnswer, findLibraryLevel: () => Promise<string> | string | undefined): Promise<void> {
     const refuse = (why: string) => new TypeError(`globalIsolation "${this.level}" ${why}`);
-    if (hasEarlierWork) throw refuse("chooses the snapshot, so a client must join before its BEGIN");
     if (readOnly && this.needsMarks) throw refuse(`cannot validate reads at the read-only resource ${resource}`);
     if (this.level !== "serializable" && !this.isReadOnly && /^serializable/i.test((await findLibraryLevel()) ?? "")) {
       throw refuse(`would lower the level of the library at ${resource}; pass "serializable"`);

@@ -11,7 +11,7 @@ import type { Delegate, Driver } from "./driver.js";
 import { needsSnapshots } from "./isolation.js";
 import type { GlobalIsolation } from "./isolation.js";
 import type { LockLease } from "./lock.js";
-import type { Policy } from "./policy.js";
+import type { Registry } from "./registry.js";
 import type { PoolGate } from "./pool-gate.js";
 import { Snapshots } from "./snapshots.js";
 
@@ -38,12 +38,9 @@ export interface Settings {
   readonly globalIsolation: GlobalIsolation;
   readonly readOnly?: boolean;
   readonly locks: readonly LockLease[];
-  /** The function runs again after a conflict. */
-  readonly hasRetries: boolean;
   /** A retry may follow this run. In a part, the caller decides that. */
   readonly canRetry?: boolean;
-  /** Returns the client's policy. The first `register` changes it, also during a transaction. */
-  readonly findPolicy: () => Policy;
+  readonly registry: Registry;
   /** Runs a function in a separate transaction of the same client. */
   readonly runSeparately: <T>(resource: string, work: () => Promise<T>, isolation: string | undefined) => Promise<T>;
   readonly driver: Driver<State>;
@@ -51,8 +48,6 @@ export interface Settings {
   readonly heldBranches: HeldBranches;
   /** The client's resources at which the coordinator could not grant a commit. Their branches do not become delegates. */
   readonly resourcesWithoutGrant: Set<string>;
-  /** The client's option. A branch that `needsName` may commit alone without it. */
-  readonly plainCommit: boolean;
   /** The resources that the transaction has named. */
   readonly resources?: readonly string[];
   /** All branches commit plainly. */
@@ -73,6 +68,7 @@ export class State {
   id: string;
   readonly isPart: boolean;
   readonly isTest: boolean;
+  readonly registry: Registry;
   /** The requests to other services that have no response yet. */
   pendingCalls = 0;
   /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
@@ -104,7 +100,6 @@ export class State {
    * such as the release of a user lock. So no pool gets its connection back.
    */
   mayHaveSkippedCleanup = false;
-  #findPolicy: () => Policy;
   readonly #service: Service;
   readonly #deadline: number;
   readonly #timer: NodeJS.Timeout;
@@ -119,7 +114,7 @@ export class State {
     this.isPart = settings.partOf !== undefined;
     this.foreignWork = Number(this.isPart);
     this.isTest = settings.isTest;
-    this.#findPolicy = settings.findPolicy;
+    this.registry = settings.registry;
     this.isIsolated = level === "read committed";
     this.snapshots = needsSnapshots(level) ? new Snapshots(service, this, level, resources, readOnly) : undefined;
     // A reader's snapshots are already a prefix of the serial order, so it needs no predicate locks.
@@ -132,10 +127,6 @@ export class State {
     for (const lock of locks) lock.listeners.add(this.#onLockLoss);
   }
 
-  get policy(): Policy {
-    return this.#findPolicy();
-  }
-
   /** Returns the milliseconds until the timeout, at least 1. */
   left(): number {
     return Math.max(Math.ceil(this.#deadline - performance.now()), 1);
@@ -145,9 +136,6 @@ export class State {
   seal(): void {
     this.phase = "sealed";
     this.snapshots?.release();
-    // A later `register` must not refuse the background work that this transaction has started.
-    const { policy } = this;
-    this.#findPolicy = () => policy;
     clearTimeout(this.#timer);
     for (const lock of this.locks) lock.listeners.delete(this.#onLockLoss);
   }

@@ -1,7 +1,7 @@
 import type { Loan } from "../core/borrowers.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import type { PoolEvents } from "./pool-events.js";
 
 /** What the libraries' adapters need of the driver below them. */

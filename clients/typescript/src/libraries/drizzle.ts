@@ -3,7 +3,7 @@ import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
 import { runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import type { Connector } from "./connector.js";
 import { alreadyBegun, catchError, wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";

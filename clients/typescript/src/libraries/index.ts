@@ -1,5 +1,5 @@
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
 import { alreadyBegun } from "./errors.js";
 import { adaptKnex, isKnex, routeKnex } from "./knex.js";

@@ -6,7 +6,7 @@ import { patchMethod } from "../base/patch.js";
 import { shareState } from "../base/shared.js";
 import { runAsQuery, runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import type { Connector } from "./connector.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { watchExecutionPromise } from "./knex-hooks.js";
@@ -77,7 +77,7 @@ function findConnector({ driverName }: Knex["client"]): Connector {
 
 /** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
 export function routeKnex(knex: Knex): Routing {
-  const connector = checkKnex(knex);
+  checkKnex(knex);
   checkNames(library, "registered", knex);
   const { client } = knex;
   // An instance without connection settings gets its pool later.
@@ -87,7 +87,7 @@ export function routeKnex(knex: Knex): Routing {
     recordPool(client);
     patchClientClass(Object.getPrototypeOf(client) as Knex["client"]);
   };
-  return { key: client, commitsAlone: connector === mysql2, install };
+  return { key: client, install };
 }
 
 /** The class outlives its instances, so its patches must not refer to any instance. */

@@ -7,7 +7,7 @@ import { currentContext, newBlockId, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import { runAsQuery, runOpening } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { alreadyBegun } from "./errors.js";
 import { admitAtPool, announceLoan, repeatCheckout } from "./hidden-pool.js";
 import { bindCalls, BlockInterceptor, findRoute, markLocal } from "./route.js";

@@ -6,7 +6,7 @@ import { patchMethod } from "../base/patch.js";
 import { runDetached } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import { runOpening } from "../core/helpers.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { wrongDriver } from "./errors.js";
 import { isKnex } from "./knex.js";
 import { findRoute, hasLeft, markLocal, parentKeys, recordHandle } from "./route.js";

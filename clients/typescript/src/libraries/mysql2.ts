@@ -6,7 +6,7 @@ import { Loan } from "../core/borrowers.js";
 import { runOutside, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { endCommand, isMysql, overrideMembers, textOf } from "../mysql/mysql2.js";
 import type { Command, Connection } from "../mysql/mysql2.js";
 import { Session } from "../mysql/session.js";
@@ -82,7 +82,7 @@ function routePool(source: Pool): Routing {
     // After a connection has closed, this method repeats the request of a waiter, which must not be routed again.
     patchMethod(pool, "releaseConnection", (release) => runOutside(() => runWith({ isAcquiring: true }, release)));
   };
-  return { key: pool, commitsAlone: true, install };
+  return { key: pool, install };
 }
 
 function watchClient(key: object, connection: Connection): Connection {

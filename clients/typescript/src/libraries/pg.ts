@@ -6,7 +6,7 @@ import { Loan } from "../core/borrowers.js";
 import type { Route } from "../core/context.js";
 import { runAsQuery } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { Guard } from "../postgres/guard.js";
 import { split } from "../postgres/opening.js";
 import { isClient, textOf } from "../postgres/pg.js";

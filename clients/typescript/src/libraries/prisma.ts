@@ -7,7 +7,7 @@ import { currentContext, runBlock, runWith } from "../core/context.js";
 import type { Context, Route } from "../core/context.js";
 import { runAsQuery, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import { alreadyBegun, wrongDriver } from "./errors.js";
 import { admitAtPool, announceLoan } from "./hidden-pool.js";
 import { findRoute, markLocal } from "./route.js";

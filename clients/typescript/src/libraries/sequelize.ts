@@ -9,7 +9,7 @@ import { runBlock, runDetached, runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import { createHelper, runNested } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import type { Connector } from "./connector.js";
 import { wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";
@@ -130,7 +130,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
       return detached;
     });
   };
-  return { key: sequelize, commitsAlone: connector === mysql2, install };
+  return { key: sequelize, install };
 }
 
 /**

@@ -6,7 +6,7 @@ import { runWith } from "../core/context.js";
 import type { Route } from "../core/context.js";
 import { runAsQuery } from "../core/helpers.js";
 import type { Admit, Lease } from "../core/lease.js";
-import type { Routing } from "../core/policy.js";
+import type { Routing } from "../core/registry.js";
 import type { Connector } from "./connector.js";
 import { catchError, wrongDriver } from "./errors.js";
 import { mysql2 } from "./mysql2.js";
@@ -75,7 +75,7 @@ export function routeTypeOrm(source: DataSource): Routing {
       return obtained;
     });
   };
-  return { key: source, commitsAlone: connector === mysql2, install };
+  return { key: source, install };
 }
 
 function findRunner(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {

@@ -38,8 +38,8 @@ const strayEnd = "COMMIT, ROLLBACK or a statement that commits implicitly (such 
 const hiddenDeadlock = "the server has ended the branch, probably for a deadlock whose error a procedure's handler has caught";
 const hiddenEnd = "START TRANSACTION, COMMIT, ROLLBACK or DDL in a stored procedure";
 const unprovenRollback = `the cause is ${hiddenEnd}, or a deadlock or lost session that the client cannot tell from those; check the data`;
-const noGrant = "the coordinator cannot grant the commit of an ordinary transaction here, for example because it is older or runs with " +
-  "--classic; the next attempt uses XA";
+const noGrant = "the coordinator cannot grant the commit of an ordinary transaction here, for example because it runs with --classic; " +
+  "the next attempt uses XA";
 const lateMode = "MySQL and MariaDB reject SET TRANSACTION within a transaction: use gavel's options";
 
 /**
@@ -340,8 +340,6 @@ export class MysqlBranch implements Branch, Delegate, Owner {
   async #probeSession(): Promise<void> {
     const [state, session] = [this.#state, this.#session];
     if (state.isTest || state.isPart || state.delegate || this.#answer?.readOnly) return;
-    // An older copy of this package may have created the session.
-    if (!("probe" in session)) return;
     if (!session.mayDelegate) {
       await state.watch(this.resource, this.#runOutsideTransaction(() => session.probe()));
       this.#status = "clean";
@@ -376,7 +374,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
     this.#status = "open";
     if (answer) await this.#delegate?.lock(answer);
     state.sessions.push({ resource: this.resource, session: session.server.session, joinedAt: this.#joinedAt });
-    if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch, false);
+    if (state.isIsolated && answer) this.#barrier = new Barrier(state, this.resource, answer.branch);
   }
 
   /** Runs statements that fail if the connection has an open transaction. */
@@ -517,7 +515,7 @@ export class MysqlBranch implements Branch, Delegate, Owner {
       this.#mayBeRolledBack = false;
       await this.#state.watch(this.resource, this.#bulk.check(this.#session, error));
     }
-    if (!this.#state.policy.ignoresSavepoints) for (const command of commands) this.#savepoints.record(error ? undefined : command);
+    for (const command of commands) this.#savepoints.record(error ? undefined : command);
   }
 
   async #prepareXa(xa: XaTransaction): Promise<void> {

@@ -42,11 +42,10 @@ const inFailedTransaction = "25P02";
  *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
  *       └───────────────┴── the transaction fails ──────────▲
  *
- * Without a lock or earlier work, `begin` sends nothing: BEGIN and the guard wait for the first statement.
+ * Without a lock, `begin` sends nothing: BEGIN and the guard wait for the first statement.
  *
- * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
- * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
- * one of a `Lead`.
+ * The guard's cursor takes the snapshot. Where that is too early, the transaction begins again without the cursor. It gets
+ * the cursor before the first statement that is not one of a `Lead`.
  */
 export class Branch implements Delegate, Owner {
   guard: Guard | undefined;
@@ -363,53 +362,46 @@ export class Branch implements Delegate, Owner {
     if (this.#session.status === undefined) await this.#run([""]);
     const isOpen = this.#session.status !== "I";
     if (this.lease.isBegun && !isOpen) throw new TypeError("the library has not begun a transaction on its connection");
-    // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
-    const canRestart = !isOpen || this.lease.isBegun === true;
-    if (!canRestart) this.#history = "queries";
-    if (!this.#state.policy.adoptsOpenTransactions && !canRestart) {
+    if (isOpen && !this.lease.isBegun) {
       // The transaction belongs to the program, so it is neither committed nor rolled back.
       this.#isPinned = false;
       throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
     }
-    if (this.#state.settings.hasRetries && !canRestart) {
-      throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
-    }
     const { snapshots } = this.#state;
-    await snapshots?.checkBranch(this.#branch, !canRestart, () => (isOpen ? this.#show([], "transaction_isolation") : this.lease.isolation));
+    await snapshots?.checkBranch(this.#branch, () => (isOpen ? this.#show([], "transaction_isolation") : this.lease.isolation));
     let level = this.#state.isolation ?? this.lease.isolation;
     // Raising a token ends the library's transaction.
     if (this.lease.isBegun && this.#state.locks.length > 0) level ??= await this.#show([], "transaction_isolation");
     if (this.#state.isIsolated) {
       level ??= isOpen ? await this.#show([], "transaction_isolation") : "read committed";
       if (!/^read /i.test(level)) throw new TypeError(otherLevel);
-      this.#barrier = new Barrier(this.#state, this.resource, this.#branch.branch, !canRestart);
+      this.#barrier = new Barrier(this.#state, this.resource, this.#branch.branch);
     }
     const begin = ["BEGIN", ...sql.setIsolation(level)];
     const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
     if (locks.length > 0 && !this.#branch.readOnly) {
-      if (!canRestart) throw new TypeError("under a lock, a client must join before its BEGIN");
       await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
       for (const lock of locks) lock.raised.add(this.resource);
     }
     const first = this.#session.status === "I" ? begin : begin.slice(1);
     if (this.#session.lost) throw this.#session.lost;
     if (snapshots) await this.#beginOnSnapshot(first, snapshots);
-    else if (canRestart && this.#state.locks.length === 0) this.#deferredBegin = first;
-    else await this.#sendBegin(first, canRestart);
+    else if (this.#state.locks.length === 0) this.#deferredBegin = first;
+    else await this.#sendBegin(first);
   }
 
   async #beginOnSnapshot(first: string[], snapshots: Snapshots): Promise<void> {
     await snapshots.importAt(this.resource, (snapshot) => this.#run([...first, ...sql.importSnapshot(snapshot)]));
-    await this.#sendBegin([], true);
+    await this.#sendBegin([]);
     // A restart would lose the snapshot.
     this.#restart = undefined;
     // A serializable transaction does not depend on table locks.
     this.#isOpening = snapshots.level !== "serializable";
   }
 
-  async #sendBegin(first: string[], canRestart: boolean): Promise<void> {
+  async #sendBegin(first: string[]): Promise<void> {
     try {
-      await (canRestart || this.#state.locks.length > 0 ? this.#setGuard(first) : this.#postponeCursor(first));
+      await this.#setGuard(first);
     } catch (error) {
       // A failover may have lost the token.
       for (const lock of this.#state.locks) lock.raised.delete(this.resource);
@@ -417,7 +409,7 @@ export class Branch implements Delegate, Owner {
     }
     if (this.#session.status !== "T") throw new TypeError("the connection keeps no transaction open");
     // The name comes before any savepoint of the program.
-    if (canRestart) this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
+    this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
   }
 
   #guardStatements(): sql.Statement[] {
@@ -551,7 +543,7 @@ export class Branch implements Delegate, Owner {
   async #prepareOpening(
     statement: string, begin: string[] | undefined, usage: SettingsUsage | undefined,
   ): Promise<{ lead: Lead; restart: string[] | undefined }> {
-    if (begin) await this.#sendBegin(begin, true);
+    if (begin) await this.#sendBegin(begin);
     if (usage) await this.#enterSettings(usage);
     // A guard directly before the first query has taken the snapshot at the right time.
     const restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
@@ -599,7 +591,7 @@ export class Branch implements Delegate, Owner {
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
   async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
     const statement = textOf(query, this.guard?.client) ?? "";
-    if (this.#state.policy.joinsByContext && !this.#state.failure && this.#session.status !== "E") await this.#checkSequences(statement, query);
+    if (!this.#state.failure && this.#session.status !== "E") await this.#checkSequences(statement, query);
     const refusal = this.#state.refuseIfFailed(statement);
     if (refusal) {
       this.guard?.refuse(query, refusal);
@@ -649,7 +641,7 @@ export class Branch implements Delegate, Owner {
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    if (!this.#state.policy.ignoresSavepoints) trackSavepoints(this.#savepoints, tags, textOf(query, this.guard?.client) ?? "");
+    trackSavepoints(this.#savepoints, tags, textOf(query, this.guard?.client) ?? "");
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

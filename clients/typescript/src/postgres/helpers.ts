@@ -41,7 +41,7 @@ export class Helpers {
   constructor(private readonly resource: string, private readonly state: State, steps: StepQueue, private readonly host: HelpersHost) {
     this.settings = new LocalSettings(resource, host);
     this.turns = new Turns(resource, state, steps, (helper) => this.#endHelper(helper));
-    this.#catalog = Catalog.of(state.policy.sources.get(resource) ?? this);
+    this.#catalog = Catalog.of(state.registry.sources.get(resource) ?? this);
     this.#leftovers = new Leftovers({ run: (statements) => host.write(statements), enterRole: (role) => this.settings.enterRole(role) });
   }
 

@@ -32,7 +32,7 @@ export interface Limits {
   signal?: AbortSignal;
 }
 
-/** Facts about a call. An older coordinator ignores their request headers. */
+/** Facts about a call, which become request headers. */
 export interface Hints {
   /** The transaction may hold rows. A stopping coordinator must still admit it, and it does not wait for an outage to end. */
   hasWork?: boolean;
