@@ -46,8 +46,10 @@ func TestJavaSettingMutants(t *testing.T) {
 	for _, m := range []struct{ class, old, new, check string }{
 		{"jta/SessionCoordinator", `isCalledBy(SESSION, "beginTransaction")`, "false",
 			"ownSessionEndsItsSettings"},
-		{"jta/LazyConnection", "Borrowers.isHelper()", "false", "jdbiTransactionEndsItsSettings"},
-		{"jta/LazyConnection", "Borrowers.isHelper()", "true", helpers + "springCannotCommit"},
+		{"jta/LazyConnection", "borrower == Kind.HELPER", "false",
+			"jdbiTransactionEndsItsSettings"},
+		{"jta/LazyConnection", "borrower == Kind.HELPER", "session == null",
+			helpers + "springCannotCommit"},
 		{"jta/SessionCoordinator", "if (!isInSpringManager())", "if (true)",
 			"secondJpaManagerKeepsItsSettings"},
 		{"jta/SessionCoordinator", "transactions.reopenLast();", "",

@@ -15,6 +15,11 @@ import (
 func TestJavaHelpers(t *testing.T) {
 	t.Parallel()
 	s := newJTASuite(t)
+	_, err := s.w.admin[bankB].Exec(t.Context(), `CREATE ROLE guest; GRANT guest TO app;
+		REVOKE SELECT ON pg_policy FROM PUBLIC; GRANT SELECT ON pg_policy TO app`)
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Run("boot3", func(t *testing.T) {
 		path := s.mappers(t, "boot3")
 		const units = "/client/src/test/java/io/github/gaveltx/"

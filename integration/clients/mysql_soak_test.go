@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
@@ -94,6 +95,10 @@ func checkWithoutCoordinator(t *testing.T, w *world) {
 		func(jar string) bool { return strings.HasPrefix(filepath.Base(jar), "postgresql") })
 	command := append(languages.JVM(append(jars, checks)...), junit(".MysqlChecks")...)
 	for bank, m := range w.mysql {
+		if productOf(m) == "mysql" {
+			rig.Must(t, m.Exec(t.Context(),
+				"GRANT SELECT ON performance_schema.user_variables_by_thread TO stranger"))
+		}
 		env := []string{"GAVEL_URL=http://" + testmain.RefusingAddr(t),
 			"JDBC_URL=" + formatJDBC(m, productOf(m), "stranger", bank)}
 		testproc.MustRun(t, testproc.Command(env, command...))

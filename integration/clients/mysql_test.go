@@ -78,8 +78,8 @@ func TestSampledMySQL(t *testing.T) {
 		languages.Output(t, python(sessionsAtMySQL)...)
 	})
 	t.Run("java", func(t *testing.T) {
-		checks := append(junit(".ReconnectChecks", ".StateChecks", ".ImportChecks"),
-			"--exclude-tag=soak")
+		checks := append(junit(".ReconnectChecks", ".StateChecks", ".ImportChecks",
+			".VariableChecks"), "--exclude-tag=soak")
 		languages.Output(t, w.javaSessionChecks(t, checks)...)
 	})
 	t.Run("node", func(t *testing.T) {

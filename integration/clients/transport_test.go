@@ -175,7 +175,7 @@ func renewedCertificate(c *trial) {
 // configuration of a server that trusts only this authority.
 func (c *trial) issueCertificates(clientDir string) *tls.Config {
 	dir := filepath.Join(c.t.TempDir(), "certs")
-	if out, err := exec.Command(c.Gavel, "certs", "dev", dir, "--client", "app",
+	if out, err := exec.Command(c.Gavel, "init", "certs", dir, "--client", "app",
 		"--server", "server,127.0.0.1").CombinedOutput(); err != nil {
 		c.errorf("create certificates: %w\n%s", err, out)
 	}

@@ -17,15 +17,19 @@ import java.util.concurrent.FutureTask;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import net.ttddyy.dsproxy.support.ProxyDataSource;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.jdbi.v3.core.statement.StatementException;
 import org.jdbi.v3.sqlobject.statement.SqlQuery;
 import org.jdbi.v3.sqlobject.statement.SqlUpdate;
 import org.jdbi.v3.sqlobject.transaction.Transaction;
 import org.junit.jupiter.api.Test;
+import org.postgresql.PGConnection;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.jdbc.core.ConnectionCallback;
+import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -243,7 +247,7 @@ final class HelperChecks extends Comparisons {
     };
   }
 
-  /** The wrapper is above gavel's DataSource, below it or below a tracer. */
+  /** The wrapper is above gavel's DataSource, below it, below a tracer, or an aspect. */
   @Test
   void wrapperSetsEachTenant() {
     newRunner(true).run(context -> {
@@ -252,7 +256,14 @@ final class HelperChecks extends Comparisons {
       DataSource hook = withTenants(new DriverManagerDataSource(B));
       ProxyFactory bean = new ProxyFactory(new ProxyDataSource(hook));
       bean.setProxyTargetClass(true);
+      ProxyFactory aspect = new ProxyFactory(new DriverManagerDataSource(B));
+      aspect.setProxyTargetClass(true);
+      aspect.addAdvice((MethodInterceptor) call ->
+          call.getMethod().getName().equals("getConnection")
+              ? hook.getConnection()
+              : call.proceed());
       for (DataSource pool : List.of(withTenants(app.pool()), jta.dataSource("bank_b", hook),
+          jta.dataSource("bank_b", (DataSource) aspect.getProxy()),
           jta.dataSource("bank_b", (DataSource) bean.getProxy()))) {
         App tenants = new App(pool, app.manager());
         for (boolean isBlockFirst : List.of(true, false)) {
@@ -378,6 +389,108 @@ final class HelperChecks extends Comparisons {
         outer.commit();
       }
     }));
+  }
+
+  @Test
+  void sharedSequenceIsRefused() {
+    String create = "CREATE TEMP SEQUENCE shared; CREATE TEMP TABLE one (id int DEFAULT "
+        + "nextval('shared')); CREATE TEMP TABLE two (LIKE one INCLUDING DEFAULTS)";
+    for (String text : List.of("INSERT INTO two DEFAULT VALUES", "SELECT nextval('shared')")) {
+      withGavel(app -> expectRefusal(app, "the value of another helper", () -> {
+        app.jdbc().execute(create);
+        try (Connection outer = begin(app)) {
+          send(outer, "INSERT INTO one DEFAULT VALUES", "SELECT currval('shared')");
+          commit(app, text);
+          send(outer, "UPDATE one SET id = id", "SELECT currval('shared')");
+          throw new AssertionError("expected a refusal");
+        }
+      }));
+    }
+  }
+
+  @Test
+  void repeatedAttemptIsRefused() {
+    String lock = "SELECT FROM " + DOCS + " FOR UPDATE ";
+    withGavel(app -> {
+      for (String text : List.of(lock + "SKIP LOCKED", lock + "NOWAIT",
+          "SELECT pg_try_advisory_xact_lock(7)", "SELECT pg_try_advisory_lock(8)")) {
+        expectRefusal(app, "would not notice the locks", () -> {
+          try (Connection outer = begin(app)) {
+            send(outer, text, text);
+            commit(app, text);
+            outer.commit();
+          }
+        });
+      }
+    });
+  }
+
+  @Test
+  void attemptAtAFreeLockPasses() {
+    String next = "SELECT FROM " + DOCS + " FOR UPDATE SKIP LOCKED";
+    withGavel(app -> app.inTransaction(() -> {
+      try (Connection outer = begin(app)) {
+        send(outer, next, "SELECT pg_advisory_lock(11)");
+        assertEquals("t", commit(app, "SELECT pg_try_advisory_xact_lock(12)"));
+        send(outer, "SELECT pg_advisory_unlock(11)");
+        outer.commit();
+        assertEquals("t", commit(app, next, "SELECT pg_try_advisory_xact_lock(11)"));
+      }
+    }));
+  }
+
+  /** The role guest may not read the catalog. The sleep makes the next statement read it. */
+  @Test
+  void deniedCatalogKeepsItsEarlierResult() {
+    String function = DOCS + "_lock()";
+    new JdbcTemplate(plain).execute("CREATE FUNCTION " + function + " RETURNS void "
+        + "LANGUAGE plpgsql AS $$BEGIN PERFORM FROM " + DOCS + " FOR UPDATE; END$$");
+    withGavel(app -> expectRefusal(app, "would not notice the locks", () -> {
+      commit(app, "SELECT 1", "SET LOCAL ROLE guest", "SELECT pg_sleep(1.1)", "SELECT 2");
+      try (Connection outer = begin(app)) {
+        send(outer, "SELECT " + function);
+        commit(app, "SELECT FROM " + DOCS + " FOR UPDATE NOWAIT");
+        outer.commit();
+      }
+    }));
+  }
+
+  @Test
+  void rollbackAfterUnwrapFailsEverything() {
+    withGavel(app -> {
+      for (boolean rollsBack : List.of(true, false)) {
+        expectRefusal(app, "after \"unwrap", () -> {
+          try (Connection connection = app.pool().getConnection()) {
+            Connection driver = (Connection) connection.unwrap(PGConnection.class);
+            connection.setAutoCommit(false);
+            if (rollsBack) {
+              connection.commit();
+            }
+            write(driver, entry);
+            if (rollsBack) {
+              connection.rollback();
+            }
+          }
+        });
+      }
+      assertEquals("", where(entry));
+    });
+  }
+
+  @Test
+  void transactionOnALazyProxyIsRefused() {
+    withGavel(app -> {
+      App lazy = new App(new LazyConnectionDataSourceProxy(app.pool()), app.manager());
+      lazy.inTransaction(() -> {
+        assertEquals(0, lazy.countDocs());
+        lazy.jdbi().useHandle(handle -> write(handle.getConnection(), entry));
+      });
+      assertEquals("b", where(entry));
+      expectRefusal(lazy, "LazyConnectionDataSourceProxy", () -> lazy.jdbi().useHandle(handle -> {
+        handle.execute(COUNT);
+        handle.useTransaction(inner -> inner.execute(SET));
+      }));
+    });
   }
 
   @Test

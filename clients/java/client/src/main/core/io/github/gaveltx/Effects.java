@@ -1,5 +1,6 @@
 package io.github.gaveltx;
 
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
@@ -32,6 +33,10 @@ final class Effects {
   private static final Pattern VARIABLE = compile("^(?:SET\\s+)?(USE|NAMES|ROLE|CHARSET|CHARACTER)"
       + "\\b|(?:^SET|,)\\s*(?:SESSION\\s+|LOCAL\\s+|@@(?:SESSION\\.|LOCAL\\.)?)?"
       + "(@?[\\w$]+)\\s*:?=");
+  private static final Pattern USER_VARIABLE = compile("(?<!@)@[\\w$]+");
+  /** Finds the user variables that a query assigns, and those that a procedure may assign. */
+  private static final Pattern TARGETS = compile("@[\\w$]+\\s*:=(\\s*(?:-?\\d|''|NULL\\b|\\?))?"
+      + "|\\bINTO\\s+@[\\w$@,\\s]+|(?:^|;)\\s*CALL\\b[^;]*");
   /** Finds a statement that is neither a query nor limited to its transaction. */
   private static final Pattern LASTING = compile("(?:^|;)[\\s(]*+(?!$|;|(?:SELECT|WITH|VALUES|SHOW"
       + "|SET\\s+(?:LOCAL|CONSTRAINTS|TRANSACTION)|SAVEPOINT|RELEASE|ROLLBACK|LOCK|DECLARE|FETCH"
@@ -51,8 +56,12 @@ final class Effects {
   final Set<String> words = new HashSet<>();
   final Set<String> calls = new HashSet<>();
   final Set<String> written = new HashSet<>();
-  /** What SET or USE assigns at MySQL, such as "time_zone", "@tenant" or "use". */
+  /** What the code assigns at MySQL, such as "time_zone", "@tenant" or "use". */
   final Set<String> variables = new HashSet<>();
+  /** The user variables of MySQL whose earlier values the code reads. */
+  final List<String> readVariables = new ArrayList<>();
+  /** The code itself has a locking clause. The locks of a function have no known table. */
+  final boolean showsLocks;
   /** The code is not only a query, so a rollback would have to undo it. */
   final boolean isLasting;
   /** It is false only if a rollback would have no data to restore. */
@@ -66,7 +75,8 @@ final class Effects {
         calls.add(toKey(word.group(1)));
       }
     });
-    addIf(LOCK.matcher(code).find() || isMysql && PROCEDURE.matcher(code).find(), Kind.LOCKS);
+    showsLocks = LOCK.matcher(code).find();
+    addIf(showsLocks || isMysql && PROCEDURE.matcher(code).find(), Kind.LOCKS);
     addIf(CONSTRAINTS.matcher(code).find(), Kind.CONSTRAINTS);
     addIf(RECALL.matcher(code).find(), Kind.RECALLS);
     addIf(isMysql && CONFIGURE.matcher(code).results()
@@ -86,11 +96,33 @@ final class Effects {
   }
 
   private void addVariables() {
+    readVariables.addAll(listUserVariables(code));
     for (Matcher statement = SETTER.matcher(code); statement.find(); ) {
       VARIABLE.matcher(statement.group(1)).results()
-          .forEach(match -> variables.add(toKey(match.group(match.group(1) == null ? 2 : 1))));
+          .forEach(match -> addVariable(toKey(match.group(match.group(1) == null ? 2 : 1))));
     }
     variables.remove("autocommit");
+    for (Matcher target = TARGETS.matcher(SETTER.matcher(code).replaceAll("")); target.find(); ) {
+      List<String> names = listUserVariables(target.group());
+      names.forEach(this::addVariable);
+      if (target.group(1) != null) {
+        readVariables.removeAll(names); // The query initializes its own counter.
+      }
+    }
+  }
+
+  private void addVariable(String name) {
+    variables.add(name);
+    readVariables.remove(name);
+  }
+
+  private static List<String> listUserVariables(String code) {
+    return USER_VARIABLE.matcher(code).results().map(name -> toKey(name.group())).toList();
+  }
+
+  /** Reports whether the variables get results of a query or procedure, and configure nothing. */
+  boolean assignsResults() {
+    return !SETTER.matcher(code).find() && (words.contains("from") || words.contains("call"));
   }
 
   /** Returns the called functions that may write. */

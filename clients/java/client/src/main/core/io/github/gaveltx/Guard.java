@@ -46,7 +46,7 @@ final class Guard implements InvocationHandler {
   private static final Pattern MAY_CHANGE_SESSION =
       Pattern.compile("execute|prepare|createStatement|set(?!Savepoint)");
 
-  private static final Pattern SETTING = Effects.compile("set_config|^\\s*SET\\b");
+  private static final Pattern SETTING = Effects.compile("set_config|:=|^\\s*SET\\b");
 
   /** The JTA module sets this client info after a join. It never reaches the driver. */
   private static final String FRAMEWORK = "io.github.gaveltx.framework";
@@ -207,7 +207,7 @@ final class Guard implements InvocationHandler {
       }
       if (method.getName().equals("unwrap") && target instanceof Connection
           && findHelper() != null) {
-        findHelper().uncommitted = "unwrap"; // The driver can write unseen, as with COPY.
+        loan.noteUnwrap();
       }
       return result;
     }

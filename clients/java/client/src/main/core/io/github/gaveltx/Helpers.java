@@ -10,6 +10,7 @@ import java.util.regex.Pattern;
  */
 final class Helpers {
   private static final Pattern MAY_CONFIGURE = Effects.compile("\\s*(?:SET|USE)\\b");
+  private static final Pattern MAY_ASSIGN = Effects.compile("@[\\w$]+\\s*:=|INTO\\s+@|^\\s*CALL");
 
   /** Sends a call. The effects are null while the branch has had no helper. */
   interface Send<T> {
@@ -40,7 +41,7 @@ final class Helpers {
         interference.noteEarlierWrites();
       }
     }
-    if (call.texts().isEmpty() || !isActive && !MAY_CONFIGURE.matcher(call.first()).lookingAt()) {
+    if (call.texts().isEmpty() || !isActive && !mayAssign(call.first())) {
       return branch.whileHolding(() -> send.run(null));
     }
     Effects effects = branch.findEffects(call);
@@ -50,6 +51,16 @@ final class Helpers {
           ? sendWrite(call, effects, send)
           : send.run(effects);
     }));
+  }
+
+  private static boolean mayAssign(String text) {
+    return MAY_CONFIGURE.matcher(text).lookingAt()
+        || text.indexOf('@') >= 0 && MAY_ASSIGN.matcher(text).find();
+  }
+
+  /** Reports whether a statement of the transaction has assigned a variable of MySQL. */
+  boolean hasAssigned(String variable) {
+    return interference.hasAssigned(variable);
   }
 
   private <T> T sendWrite(Sender.Texts call, Effects effects, Send<T> send)

@@ -19,7 +19,7 @@ import java.util.concurrent.locks.ReentrantLock;
  * a session of MySQL, all their statements wait.
  *
  * <p>Helpers in one thread never wait. If their locks conflicted, the program would hang without
- * gavel.
+ * gavel. {@link HeldLocks} covers the statements that would not wait.
  */
 final class Turns {
   private static final Duration IDLE_LIMIT = Duration.ofSeconds(5);

@@ -25,6 +25,8 @@ public final class Loan {
   private volatile Helper inner;
   private volatile Helper lastInner;
   private volatile boolean isClosed;
+  /** The program has the driver's connection, and can write unseen at any time, as with COPY. */
+  private volatile boolean isUnwrapped;
 
   /** Creates a loan that has no connection yet. */
   public Loan() {}
@@ -94,6 +96,14 @@ public final class Loan {
     return inner == null ? loan : inner;
   }
 
+  void noteUnwrap() {
+    isUnwrapped = true;
+    Helper sender = findSender();
+    if (sender.uncommitted == null) {
+      sender.uncommitted = "unwrap";
+    }
+  }
+
   /** Returns the mode. It starts as true, so libraries mark where their transactions begin. */
   public boolean getAutoCommit() {
     if (autoCommit == null && inner == null) {
@@ -110,6 +120,9 @@ public final class Loan {
     }
     if (!isOn) {
       loan.forgetWork(); // Without gavel, the earlier statements have committed.
+      if (isUnwrapped && inner == null && !isClosed) {
+        noteUnwrap();
+      }
     }
   }
 
@@ -123,6 +136,9 @@ public final class Loan {
 
   /** Ends the inner transaction. If work is uncommitted, the outer transaction fails. */
   public void rollback() throws SQLException {
+    if (isUnwrapped && !isClosed) {
+      noteUnwrap();
+    }
     String work = findUncommitted(inner == null ? loan : inner);
     if (work != null) {
       branch.refuse("a helper has sent ROLLBACK after " + Helper.quote(work) + ", and gavel cannot "

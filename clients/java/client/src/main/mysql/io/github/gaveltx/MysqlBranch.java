@@ -5,9 +5,12 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
+import java.util.TreeSet;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -30,6 +33,10 @@ abstract class MysqlBranch extends Branch {
   private static final Set<String> DRIVERS = Set.of("MySQL Connector/J", "MariaDB Connector/J");
   /** The groups are the gtrid and the bqual. Neither needs escaping. */
   private static final Pattern NAME = Pattern.compile("([\\w.-]+)\\.(\\w+)");
+  private static final List<String> SETTINGS =
+      List.of("database", "account", "role", "time_zone", "sql_mode");
+  private static final String USER_VARIABLES = "performance_schema.user_variables_by_thread";
+  private static final String NO_ACCESS = "42000";
 
   final MysqlSession session;
   final Failover failover;
@@ -287,21 +294,49 @@ abstract class MysqlBranch extends Branch {
   @Override
   Effects findEffects(Sender.Texts call) throws SQLException {
     transaction.checkOpen();
-    MysqlText text = new MysqlText(call.join(), isMariaDb(), false);
-    return new Effects(String.join(";", text.statements), true);
+    return new Effects(MysqlText.extractCode(call.join(), isMariaDb()), true);
   }
 
   @Override
   void copySettings(Helper loan, Connection sample) throws SQLException {
-    String query = "SELECT DATABASE(), CURRENT_USER(), @@time_zone";
-    List<String> wanted = new MysqlSession(new Wrapped(sample, null, sample)).query(query);
+    MysqlSession other = new MysqlSession(new Wrapped(sample, null, sample));
+    Map<String, String> wanted = readSettings(other);
     runForHelper(() -> {
-      if (!wanted.equals(session.query(query))) {
-        throw refuse("the DataSource has chosen the database, account and time zone " + wanted
-            + " for another connection, but the transaction has one session: make each database "
-            + "a resource");
+      Map<String, String> current = readSettings(session);
+      Set<String> names = new TreeSet<>(wanted.keySet());
+      names.addAll(current.keySet());
+      names.removeIf(name -> Objects.equals(wanted.get(name), current.get(name))
+          || name.startsWith("@gavel") || name.startsWith("@") && helpers.hasAssigned(name));
+      if (!names.isEmpty()) {
+        throw refuse("the DataSource has chosen other values of " + names + " for another "
+            + "connection to " + wanted.get("database") + ", but the transaction has one session: "
+            + "put your DataSource around gavel's, or make each database a resource");
       }
     });
+  }
+
+  /** Returns what a DataSource may have set for a tenant. */
+  private Map<String, String> readSettings(MysqlSession at) throws SQLException {
+    Map<String, String> values = new HashMap<>();
+    try {
+      at.readCounters(isMariaDb()
+          ? "SELECT * FROM information_schema.USER_VARIABLES"
+          : "SELECT VARIABLE_NAME, VARIABLE_VALUE FROM " + USER_VARIABLES
+              + " WHERE THREAD_ID = PS_CURRENT_THREAD_ID()")
+          .forEach((name, value) -> values.put("@" + Effects.toKey(name), value));
+    } catch (SQLException e) {
+      if (!NO_ACCESS.equals(e.getSQLState())) {
+        throw e;
+      }
+      throw refuse("gavel cannot see which variables your DataSource sets for a helper: put your "
+          + "DataSource around gavel's, or grant SELECT on " + USER_VARIABLES).causedBy(e);
+    }
+    List<String> row =
+        at.query("SELECT DATABASE(), CURRENT_USER(), CURRENT_ROLE(), @@time_zone, @@sql_mode");
+    for (int i = 0; i < SETTINGS.size(); i++) {
+      values.put(SETTINGS.get(i), row.get(i));
+    }
+    return values;
   }
 
   /** Only a stored function can write, and the account sees those that it may call. */

@@ -35,11 +35,15 @@ final class MysqlText {
   private final String text;
 
   MysqlText(String text, boolean isMariaDb, boolean isAmbiguous) {
+    this(text, isMariaDb, isAmbiguous, MAX_PLAIN_HEAD);
+  }
+
+  private MysqlText(String text, boolean isMariaDb, boolean isAmbiguous, int maxHead) {
     Pattern skipped = isMariaDb ? SKIPPED_BY_MARIADB : SKIPPED_BY_MYSQL;
     this.text = text.contains("/*") ? skipped.matcher(text).replaceAll("/* ") : text;
     this.isAmbiguous = isAmbiguous;
     for (int at = 0; at < this.text.length(); ) {
-      at = addStatement(at) + 1;
+      at = addStatement(at, maxHead) + 1;
     }
     int greatest = MysqlSql.PLAIN;
     int limit = MysqlSql.XA;
@@ -53,6 +57,11 @@ final class MysqlText {
       }
     }
     this.effect = greatest;
+  }
+
+  /** Returns the whole text without comments and literals. A locking clause comes at its end. */
+  static String extractCode(String text, boolean isMariaDb) {
+    return String.join(";", new MysqlText(text, isMariaDb, false, Integer.MAX_VALUE).statements);
   }
 
   /** Takes a generated pattern. */
@@ -102,7 +111,7 @@ final class MysqlText {
   }
 
   /** Adds the statement that starts at a position, and returns its end. */
-  private int addStatement(int start) {
+  private int addStatement(int start, int maxHead) {
     StringBuilder statement = new StringBuilder();
     Matcher comment = COMMENT.matcher(text);
     Matcher kept = KEPT_QUOTE.matcher(text);
@@ -114,7 +123,7 @@ final class MysqlText {
       boolean isQuote = c == '\'' || c == '"' || c == '`';
       boolean isComment = "/*#-".indexOf(c) >= 0 && comment.region(at, text.length()).lookingAt();
       end = isQuote ? skipQuoted(at) : isComment ? comment.end() : at + 1;
-      if (!isLong && statement.length() > MAX_PLAIN_HEAD) {
+      if (!isLong && statement.length() > maxHead) {
         isLong = true;
         isComplete = findEffect(statement.toString()) == MysqlSql.PLAIN;
       }

@@ -58,19 +58,22 @@ final class Catalog {
     if (!last.number.isEmpty()) {
       readAtNanos = startNanos; // Other transactions use the last version meanwhile.
     }
-    List<List<String>> rows;
     try {
-      rows = session.queryAndUndo(List.of(BranchSql.PREPARE_CATALOG_READ, BranchSql.LIFT_TIMEOUT,
-          Sql.inlineArgs(BranchSql.READ_CATALOG, last.number)));
+      Version next = parse(session.queryAndUndo(List.of(BranchSql.PREPARE_CATALOG_READ,
+          BranchSql.LIFT_TIMEOUT, Sql.inlineArgs(BranchSql.READ_CATALOG, last.number))));
+      if (!next.number.equals(last.number)) {
+        version = next;
+      }
     } catch (SQLException e) {
       if (!NO_PRIVILEGE.equals(e.getSQLState())) {
         throw e;
       }
-      rows = List.of(List.of("", "version", "unreadable"), List.of("*", "sets", ""));
-    }
-    Version next = parse(rows);
-    if (!next.number.equals(last.number)) {
-      version = next;
+      // Only the current role may lack the permission, so the earlier result stays.
+      Map<String, Set<Effect>> effects = new HashMap<>(last.effects);
+      Set<Effect> ofEveryText = new HashSet<>(effects.getOrDefault("*", Set.of()));
+      ofEveryText.add(new Effect(Kind.SETS, ""));
+      effects.put("*", ofEveryText);
+      version = new Version("unreadable", effects, last.names, new ConcurrentHashMap<>());
     }
     readAtNanos = startNanos;
   }

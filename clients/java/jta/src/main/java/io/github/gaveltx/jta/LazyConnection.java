@@ -1,6 +1,7 @@
 package io.github.gaveltx.jta;
 
 import io.github.gaveltx.Loan;
+import io.github.gaveltx.jta.Borrowers.Kind;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.sql.Connection;
@@ -19,9 +20,12 @@ final class LazyConnection implements InvocationHandler {
   private final JtaTransaction transaction;
   private final EnlistingDataSource source;
   private final DataSource chosenTarget;
-  /** This field and the next are null for other borrowers. */
+  /** It is null unless a session of Hibernate has borrowed the connection. */
   private final SessionTransactions session = SessionTransactions.findBorrower();
-  private final Loan direct = session == null && Borrowers.isHelper() ? new Loan() : null;
+  private final Kind borrower = session == null ? Borrowers.findKind() : Kind.FRAMEWORK;
+  private final Loan direct = borrower == Kind.HELPER ? new Loan() : null;
+  /** With false, a helper behind a lazy proxy would omit its begin, commit and rollback. */
+  private volatile boolean showsAutoCommit = borrower == Kind.UNKNOWN;
   private volatile boolean closed;
 
   private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
@@ -55,7 +59,7 @@ final class LazyConnection implements InvocationHandler {
         // Hibernate closes it after doWork, and applications keep it for the transaction.
         return closed && !transaction.isOpen();
       case "getAutoCommit":
-        return direct != null && !closed && direct.getAutoCommit();
+        return showsAutoCommit || direct != null && !closed && direct.getAutoCommit();
       case "getWarnings", "clearWarnings":
         return null;
       case "isWrapperFor", "unwrap":
@@ -67,6 +71,10 @@ final class LazyConnection implements InvocationHandler {
         boolean isRollback = method.getName().equals("rollback");
         if (direct != null && !closed && (!isRollback || args == null)) {
           controlLoan(method.getName(), args);
+          return null;
+        }
+        if (borrower == Kind.UNKNOWN && !isRollback) {
+          controlLazyProxy(args);
           return null;
         }
         if (!transaction.connections.hasJoined(source)) {
@@ -92,6 +100,21 @@ final class LazyConnection implements InvocationHandler {
       case "commit" -> direct.commit();
       case "rollback" -> direct.rollback();
       default -> direct.setAutoCommit((Boolean) args[0]);
+    }
+  }
+
+  /** Takes the arguments of setAutoCommit, or null for a commit. */
+  private void controlLazyProxy(Object[] args) throws SQLException {
+    boolean commits = args == null || (Boolean) args[0] && !showsAutoCommit;
+    if (commits && transaction.connections.hasJoined(source) && transaction.isOpen()) {
+      SQLException refusal = new SQLException(source.resource() + ": a helper or a second "
+          + "transaction manager has sent COMMIT through a LazyConnectionDataSourceProxy, which "
+          + "hides its borrower: put that proxy below gavel's DataSource", "25000");
+      transaction.markRollbackOnly(refusal);
+      throw refusal;
+    }
+    if (args != null) {
+      showsAutoCommit = (Boolean) args[0];
     }
   }
 

@@ -11,6 +11,7 @@ import javax.sql.DataSource;
 /** Finds a DataSource of the application that may set a tenant on each connection that it lends. */
 final class PoolHooks {
   private static final int MAX_LAYERS = 16;
+  private static final String SPRING_AOP = "org.springframework.aop.";
   /** The packages of pools and drivers, whose getConnection sets no tenant. */
   private static final List<String> LIBRARIES = List.of("com.zaxxer.", "org.apache.",
       "com.alibaba.", "com.mchange.", "io.agroal.", "org.postgresql.", "software.amazon.",
@@ -55,18 +56,24 @@ final class PoolHooks {
         .filter(Field::trySetAccessible).toList();
   }
 
-  /** Reports whether the application implements getConnection of a pool or of its targets. */
+  /** Reports whether the application implements or advises getConnection of any layer. */
   static boolean arePresent(DataSource pool) {
     List<DataSource> layers = new ArrayList<>(List.of(pool));
     for (int i = 0; i < Math.min(layers.size(), MAX_LAYERS); i++) {
       DataSource source = layers.get(i);
       Layer layer = LAYER.get(source.getClass());
-      if (layer.hasHook) {
+      boolean isProxy = Stream.of(source.getClass().getInterfaces())
+          .anyMatch(type -> type.getName().equals(SPRING_AOP + "framework.Advised"));
+      if (layer.hasHook || isProxy && hasAspect(source)) {
         return true;
       }
       List<Object> targets = new ArrayList<>();
       targets.add(Routes.findNext(source));
-      layer.fields.forEach(field -> targets.add(read(field, source)));
+      if (isProxy) { // The fields of a proxy are empty.
+        targets.add(findProxyTarget(source));
+      } else {
+        layer.fields.forEach(field -> targets.add(read(field, source)));
+      }
       for (Object target : targets) {
         if (target instanceof DataSource next && layers.stream().noneMatch(seen -> seen == next)) {
           layers.add(next);
@@ -76,15 +83,35 @@ final class PoolHooks {
     return false;
   }
 
-  /** Returns the next layer. The fields of a proxy from Spring are empty, so that is its bean. */
+  private static boolean hasAspect(DataSource proxy) {
+    return Stream.of((Object[]) callSpring(proxy, "framework.Advised", "getAdvisors"))
+        .map(advisor -> callSpring(advisor, "Advisor", "getAdvice").getClass().getName())
+        .anyMatch(advice -> advice.startsWith(SPRING_AOP + "aspectj.")
+            || advice.startsWith(SPRING_AOP + "framework.adapter.")
+            || Stream.concat(LIBRARIES.stream(), TRACERS.stream()).noneMatch(advice::startsWith));
+  }
+
+  /** This module does not depend on Spring. */
+  private static Object callSpring(Object target, String type, String getter) {
+    try {
+      return Class.forName(SPRING_AOP + type, true, target.getClass().getClassLoader())
+          .getMethod(getter).invoke(target);
+    } catch (ReflectiveOperationException e) {
+      throw new IllegalStateException(e);
+    }
+  }
+
+  /** Returns null if the proxy looks its target up for each call. */
+  private static Object findProxyTarget(DataSource proxy) {
+    Object source = callSpring(proxy, "framework.Advised", "getTargetSource");
+    return (Boolean) callSpring(source, "TargetSource", "isStatic")
+        ? callSpring(source, "TargetSource", "getTarget")
+        : null;
+  }
+
   private static Object read(Field field, Object tracer) {
     try {
-      if (!isSpringProxy(tracer.getClass())) {
-        return field.get(tracer);
-      }
-      return Class.forName("org.springframework.aop.framework.AopProxyUtils", true,
-          tracer.getClass().getClassLoader()).getMethod("getSingletonTarget", Object.class)
-          .invoke(null, tracer);
+      return field.get(tracer);
     } catch (ReflectiveOperationException e) {
       throw new IllegalStateException(e);
     }
