@@ -72,7 +72,7 @@ FIRST_TIER := quick
 run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --format pkgname --jsonfile $(EVENTS).$$$$ \
 	--post-run-command integration/report/report.sh --raw-command -- \
 	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=60m \
-	-exec="'$(CURDIR)/scripts/run-test-binary' $(FIRST_TIER)" $(1) $(TESTFLAGS)
+	-exec="'$(CURDIR)/scripts/run-test-binary' $(FIRST_TIER)" $(1) $(SELECTION) $(TESTFLAGS)
 # $(call packages_with,REGEXP) lists the packages in which a test file matches.
 packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go' ':!*/testdata/*'))))
 
@@ -88,8 +88,6 @@ RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./pr
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants released) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
-# The soak of this package must sustain a fixed rate, so test-release runs it alone.
-ALONE   := ./txlog/pglog
 slow_first = $(filter $(1),$(SLOW)) $(filter-out $(SLOW),$(1))
 
 GATE_TOOLS := etcd clients peers browser mariadb-11.8 mysql-8.4 grpcurl
@@ -116,17 +114,20 @@ test-race: ## the coordinator, logs, the SDK, adapters, replicas and the relay u
 	@scripts/install-tools etcd mariadb-11.8 mysql-8.4
 	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,$(call slow_first,$(RACED)))
 
-test-release: FIRST_TIER := soak
-test-release: ## what a release needs in addition to the gate: cross builds, test-race, the soak tier and test-compose
-	$(MAKE) cross test-race
-	@scripts/install-tools $(SOAK_TOOLS)
-	@$(call run_tests,-tags=soak -timeout=4h,$(call slow_first,$(filter-out $(ALONE),$(SOAKED))))
-	@$(if $(PKG),,$(MAKE) test-alone test-compose)
+# Some of the parts in scripts/release-parts.txt: make test-release ONLY='faults guides'
+ONLY ?=
+test-release: ## what a release needs in addition to the gate, in parts; a new run skips the parts that have passed
+	@MAKE='$(MAKE)' scripts/test-release scripts/release-parts.txt $(ONLY)
 
-.PHONY: test-alone
-test-alone: FIRST_TIER := soak
-test-alone:
-	@$(call run_tests,-tags=soak,$(ALONE))
+# The parts of test-release set OMITTED and SELECTION.
+.PHONY: test-race-rest test-soak
+test-race-rest: FIRST_TIER := integration
+test-race-rest: test-race
+
+test-soak: FIRST_TIER := soak
+test-soak:
+	@scripts/install-tools $(SOAK_TOOLS)
+	@$(call run_tests,-tags=soak,$(call slow_first,$(filter-out $(OMITTED),$(SOAKED))))
 
 # $(call test_area,TOOLS,PACKAGES[,TAG])
 test_area = scripts/install-tools $(1) && $(call run_tests,-tags=$(or $(3),integration),$(2))
@@ -306,12 +307,12 @@ CROSS = $(GO) build -gcflags='all=-N -l -dwarf=false'
 .PHONY: cross
 cross: ## compile for Windows and macOS
 	GOOS=windows GOARCH=amd64 $(CROSS) ./client/... ./coordinator/... ./participant/... ./proto/... ./txlog/... ./txn/... \
-		./docs ./outbox ./cmd/gavel/outbox ./examples/...
+		./docs ./outbox ./examples/...
 	GOOS=darwin GOARCH=arm64 $(CROSS) ./...
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,run-test-binary,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
+	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,pin-newest,run-test-binary,test-release,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
 		$(PEERS)/workers/{*.sh,run} benchmarks/overhead/{python,spring/run}
 	shellcheck -x -a integration/deploy/compose/engine/run.sh
 
