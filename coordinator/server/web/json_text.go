@@ -2,14 +2,14 @@ package web
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 var errEncoding = errors.New("the request must be UTF-8, or UTF-16 with a byte-order mark")
@@ -17,12 +17,7 @@ var errEncoding = errors.New("the request must be UTF-8, or UTF-16 with a byte-o
 // decodeBody returns a request as valid JSON in UTF-8. Windows programs write a byte-order mark,
 // and some write UTF-16.
 func decodeBody(body []byte) (text []byte, err error) {
-	text = bytes.TrimPrefix(body, []byte("\ufeff"))
-	if rest, ok := bytes.CutPrefix(body, []byte{0xff, 0xfe}); ok {
-		text, err = decodeUTF16(rest, binary.LittleEndian)
-	} else if rest, ok := bytes.CutPrefix(body, []byte{0xfe, 0xff}); ok {
-		text, err = decodeUTF16(rest, binary.BigEndian)
-	}
+	text, err = usertext.DecodeBOM(body)
 	switch {
 	case err != nil || !utf8.Valid(text) || slices.Contains(text, 0):
 		return nil, errEncoding
@@ -35,19 +30,6 @@ func decodeBody(body []byte) (text []byte, err error) {
 		return nil, describeSyntaxError(text, max(int(bad.Offset)-1, 0))
 	}
 	return text, err
-}
-
-// decodeUTF16 rejects an incomplete character, because replacing it would change the SQL text.
-func decodeUTF16(body []byte, order binary.ByteOrder) ([]byte, error) {
-	units := make([]uint16, len(body)/2)
-	for i := range units {
-		units[i] = order.Uint16(body[2*i:])
-	}
-	runes := utf16.Decode(units)
-	if len(body)%2 != 0 || !slices.Equal(utf16.Encode(runes), units) {
-		return nil, errEncoding
-	}
-	return []byte(string(runes)), nil
 }
 
 // describeSyntaxError says where the text stops being JSON, and what to write there.

@@ -34,11 +34,15 @@ func DecodeText(body []byte) (string, error) {
 }
 
 // DecodeBOM returns a file that begins with a byte-order mark as UTF-8 without the mark, and any
-// other file unchanged.
+// other file unchanged. It refuses broken UTF-16, and so also U+FFFD in UTF-16.
 func DecodeBOM(body []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), body)
 	if err != nil {
 		return nil, fmt.Errorf("decode the text: %w", err)
+	}
+	if isConverted := !bytes.HasSuffix(body, text); isConverted &&
+		bytes.Contains(text, []byte("\ufffd")) {
+		return nil, errors.New("the text has an incomplete UTF-16 character: save it as UTF-8")
 	}
 	return text, nil
 }

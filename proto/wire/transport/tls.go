@@ -10,12 +10,10 @@ import (
 	"net"
 	"sync"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/gavel-tx/gavel/internal/base/userfile"
+	"github.com/gavel-tx/gavel/internal/base/usertext"
 )
 
 // TLS names the files of one side of a connection. The zero TLS means plaintext.
@@ -192,10 +190,9 @@ func readPEM(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	decoder := unicode.BOMOverride(encoding.Nop.NewDecoder())
-	text, _, err := transform.Bytes(decoder, body)
+	text, err := usertext.DecodeBOM(body)
 	if err != nil {
-		return nil, fmt.Errorf("decode %s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return bytes.ReplaceAll(text, []byte("\ufeff"), nil), nil
 }

@@ -20,7 +20,7 @@ func TestCheckDisk(t *testing.T) {
 			continue
 		}
 		if len(found) != 1 || found[0].Level != level ||
-			!strings.Contains(found[0].What, "needs 64.0 MiB") ||
+			!strings.Contains(found[0].What, "needs 64 MiB") ||
 			!strings.Contains(found[0].Fix, "/var/lib/gavel") {
 			t.Errorf("%d left: %+v", left, found)
 		}

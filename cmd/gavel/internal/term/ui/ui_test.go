@@ -106,7 +106,7 @@ func TestBarElsewhere(t *testing.T) {
 		bar.Set(int64(i)<<20, 10<<20)
 	}
 	bar.Done()
-	want := "Reading log: 5.0 MiB of 10.0 MiB\nReading log: 10.0 MiB of 10.0 MiB\n"
+	want := "Reading log: 5.0 MiB of 10 MiB\nReading log: 10 MiB of 10 MiB\n"
 	if b.String() != want {
 		t.Errorf("%q, want %q", b.String(), want)
 	}
@@ -140,7 +140,7 @@ func TestBarOnATerminal(t *testing.T) {
 
 func TestSizeText(t *testing.T) {
 	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB",
-		1536: "1.5 KiB", 64 << 20: "64.0 MiB", 3 << 40: "3.0 TiB", 5 << 50: "5120.0 TiB"} {
+		1536: "1.5 KiB", 64 << 20: "64 MiB", 3 << 40: "3.0 TiB", 5 << 50: "5.0 PiB"} {
 		if got := FormatSize(n); got != want {
 			t.Errorf("%d: %s, want %s", n, got, want)
 		}

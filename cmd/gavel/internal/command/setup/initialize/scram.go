@@ -1,13 +1,11 @@
 package initialize
 
 import (
-	"crypto/hmac"
-	"crypto/pbkdf2"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 
+	"github.com/xdg-go/scram"
 	"golang.org/x/text/secure/precis"
 )
 
@@ -24,17 +22,14 @@ func loginAttributes(password string) string {
 	if prepared, err := precis.OpaqueString.String(password); err == nil {
 		password = prepared
 	}
-	salt := []byte(rand.Text())
-	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
+	client, _ := scram.SHA256.NewClientUnprepped("", password, "") // It never fails.
+	salt := rand.Text()
+	keys, err := client.GetStoredCredentialsWithError(
+		scram.KeyFactors{Salt: salt, Iters: scramIterations})
 	if err != nil {
 		panic(err) // It refuses only lengths of salt and key, which are constant.
 	}
-	sign := func(text string) []byte {
-		mac := hmac.New(sha256.New, salted)
-		mac.Write([]byte(text))
-		return mac.Sum(nil)
-	}
-	stored, encode := sha256.Sum256(sign("Client Key")), base64.StdEncoding.EncodeToString
-	return fmt.Sprintf("LOGIN PASSWORD 'SCRAM-SHA-256$%d:%s$%s:%s'", scramIterations, encode(salt),
-		encode(stored[:]), encode(sign("Server Key")))
+	encode := base64.StdEncoding.EncodeToString
+	return fmt.Sprintf("LOGIN PASSWORD 'SCRAM-SHA-256$%d:%s$%s:%s'", scramIterations,
+		encode([]byte(salt)), encode(keys.StoredKey), encode(keys.ServerKey))
 }
