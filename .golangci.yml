@@ -75,11 +75,11 @@ linters:
     # integration/tidy shows that each rule can fail, and checks indirect imports.
     depguard:
       rules:
-        # The product imports no test code. txn/point is a released name for a test utility.
+        # The product imports no test code.
         product:
           files:
             - $all
-            - '!${config-path}/{integration,benchmarks,internal/testutil,txn/point}/**'
+            - '!${config-path}/{integration,benchmarks,internal/testutil}/**'
             - '!${config-path}/cmd/gavel/internal/{testing,lab/drill}/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/internal/testutil

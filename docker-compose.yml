@@ -87,7 +87,6 @@ services:
         }
         for bank in bank_a bank_b; do
           cd "/secrets/$$bank"
-          if [ -e dsn ] && [ ! -e teller-dsn ]; then touch had-sidecar; fi # See the service upgrade.
           create_login teller teller-password teller-dsn
           create_login bank password dsn
         done
@@ -183,24 +182,6 @@ services:
       - secret_b:/secrets/bank_b:ro
     networks: [gavel, bank_a, bank_b]
 
-  # Changes only volumes from gavel 0.4.0 or earlier, whose sidecars connected as bank. The coordinator takes over
-  # that role, so it can finish the branches that programs prepare as bank.
-  upgrade:
-    <<: *psql
-    command:
-      - |
-        for bank in a b; do
-          cd "/secrets/bank_$$bank"
-          [ -e had-sidecar ] || continue
-          PGPASSWORD=$$(cat password) psql -h "bank-$$bank" -c 'GRANT bank TO gavel'
-          rm had-sidecar
-        done
-    depends_on:
-      init: {condition: service_completed_successfully}
-    volumes:
-      - secret_a:/secrets/bank_a
-      - secret_b:/secrets/bank_b
-
   coordinator:
     <<: *gavel
     command:
@@ -212,7 +193,7 @@ services:
       - --execute=bank_b=file:/secrets/bank_b/teller-dsn
       - --insecure
     depends_on:
-      upgrade: {condition: service_completed_successfully}
+      init: {condition: service_completed_successfully}
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7441/readyz"]

@@ -131,12 +131,9 @@ func (c *Client) askForRelease(
 	}
 }
 
-// errNoAttach is the reply of an older coordinator, which ignores the attached branches of a Begin.
-var errNoAttach = errors.New("client: the coordinator does not support attached branches")
-
 // isLastReply reports whether a repeated request would get the same error.
 func isLastReply(err error) bool {
-	return isFinalRefusal(err) || errors.Is(err, retryable.ErrClosed) || errors.Is(err, errNoAttach)
+	return isFinalRefusal(err) || errors.Is(err, retryable.ErrClosed)
 }
 
 // decision is the result of askForRelease.
@@ -236,7 +233,7 @@ func (t *transaction) awaitPhaseTwo(ctx context.Context, all attachments) {
 		result, _ = t.client.askForRelease(callCtx, func() (txn.Result, error) {
 			begun, err := t.client.decider.Begin(callCtx, r)
 			if err != nil || begun.Existing == nil {
-				return txn.Result{}, cmp.Or(err, errNoAttach)
+				return txn.Result{}, cmp.Or(err, errors.New("client: the response has no outcome"))
 			}
 			return *begun.Existing, nil
 		})

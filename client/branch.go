@@ -63,7 +63,7 @@ type OwnedBranch interface {
 // identityChecker is implemented by branches that refuse to prepare at an unregistered database. No
 // coordinator would find such a branch, so it would keep its locks indefinitely.
 type identityChecker interface {
-	// SetRegistered is called before Prepare. The identity is zero with an older coordinator.
+	// SetRegistered is called before Prepare.
 	SetRegistered(id txn.Identity)
 	// IsAtWrongDatabase reports whether Prepare has refused the database.
 	IsAtWrongDatabase() bool

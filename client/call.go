@@ -186,8 +186,7 @@ func (t *transaction) checkCallResult(votes []txn.BranchVote, err error) error {
 	for _, v := range votes {
 		if hasVote(t.mu.remoteVotes, v.Branch) {
 			return &CallError{Err: fmt.Errorf("client: branch %d has two votes; install the "+
-				"interceptors once on each side, and update the coordinator if it is too old for "+
-				"calls", v.Branch)}
+				"interceptors once on each side", v.Branch)}
 		}
 	}
 	return nil
@@ -215,17 +214,4 @@ func (t *transaction) remoteVotes() (votes []txn.BranchVote, called bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.mu.remoteVotes, t.mu.madeCalls
-}
-
-// checkNoSharedBranch rejects a local branch for which a called process has also voted. An older
-// coordinator gives both processes the same branch and prepared name.
-func checkNoSharedBranch(voters []*voter, votes []txn.BranchVote) error {
-	for _, v := range voters {
-		if hasVote(votes, v.branchNo) {
-			return withResource(v.resource, fmt.Errorf("client: the coordinator gave the branch "+
-				"at %s to a called process too; update the coordinator, which is too old for "+
-				"calls within a transaction", v.resource))
-		}
-	}
-	return nil
 }

@@ -202,34 +202,22 @@ func TestACallUnderWayRollsBack(t *testing.T) {
 // Two processes with one branch would have one name to prepare, and one vote for the work of both.
 func TestABranchVotesOnce(t *testing.T) {
 	votes := []txn.BranchVote{foreign(2)}
-	for name, f := range map[string]func(context.Context, *database) error{
-		"two calls": func(ctx context.Context, a *database) error {
-			_ = carry(ctx, t).Done(votes, nil)
-			_ = carry(ctx, t).Done(votes, nil)
-			return a.do(ctx)
-		},
-		"a call and its caller": func(ctx context.Context, a *database) error {
-			_ = a.do(ctx)
-			return carry(ctx, t).Done([]txn.BranchVote{foreign(1)}, nil)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			d, a := &decider{}, writer("bank_a")
-			err := client.New(rollbacker{d}).InTx(t.Context(), func(ctx context.Context) error {
-				return f(ctx, a)
-			})
-			if wantAborted(t, err); !strings.Contains(err.Error(), "too old") {
-				t.Error(err)
-			}
-			if _, commits := d.calls(); len(commits) != 0 {
-				t.Errorf("commits %+v", commits)
-			}
-			for _, act := range a.history() {
-				if strings.HasPrefix(act, "prepare") {
-					t.Errorf("it was prepared: %q", a.history())
-				}
-			}
-		})
+	d, a := &decider{}, writer("bank_a")
+	err := client.New(rollbacker{d}).InTx(t.Context(), func(ctx context.Context) error {
+		_ = carry(ctx, t).Done(votes, nil)
+		_ = carry(ctx, t).Done(votes, nil)
+		return a.do(ctx)
+	})
+	if wantAborted(t, err); !strings.Contains(err.Error(), "two votes") {
+		t.Error(err)
+	}
+	if _, commits := d.calls(); len(commits) != 0 {
+		t.Errorf("commits %+v", commits)
+	}
+	for _, act := range a.history() {
+		if strings.HasPrefix(act, "prepare") {
+			t.Errorf("it was prepared: %q", a.history())
+		}
 	}
 }
 

@@ -160,9 +160,6 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	if err == nil {
 		err = assignNames(voters, begun)
 	}
-	if votes, _ := t.remoteVotes(); err == nil {
-		err = checkNoSharedBranch(voters, votes)
-	}
 	if err != nil {
 		return t.abort(ctx, entries, t.newRefusedAbort(err))
 	}

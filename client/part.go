@@ -140,9 +140,6 @@ func (t *transaction) finishPart(
 		err = assignNames(voters, begun)
 	}
 	if err == nil {
-		err = checkNoSharedBranch(voters, votes)
-	}
-	if err == nil {
 		if t.settings.global.hasBarriers() {
 			prepareReadersToo(voters) // The caller may have written.
 		}

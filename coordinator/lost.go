@@ -81,13 +81,9 @@ type Working struct {
 	participant.Coordinator
 }
 
-// listWithoutLog lists prepared branches with the zero fence. Older participants reject that fence,
-// so the call is retried with an unused log id, which the participant then remembers.
+// listWithoutLog lists prepared branches with the zero fence.
 func listWithoutLog(ctx context.Context, r Resource) (participant.Listing, error) {
 	l, err := r.Manager.List(ctx, txn.Fence{})
-	if txn.ReasonOf(err) == txn.ReasonInvalid {
-		l, err = r.Manager.List(ctx, txn.Fence{Log: 1, Epoch: 1})
-	}
 	if err != nil {
 		return l, fmt.Errorf("resource %s: list: %w", r.Name, err)
 	}

@@ -41,8 +41,7 @@ func TestLinksHaveTargets(t *testing.T) {
 }
 
 func TestIndexListsEveryPage(t *testing.T) {
-	// operations.md only forwards the links of released alert rules.
-	listed := append(listLinks(t, "docs/README.md"), "docs/README.md", "docs/operations.md")
+	listed := append(listLinks(t, "docs/README.md"), "docs/README.md")
 	for _, page := range glob(t, "docs/*.md", "docs/*/*.md") {
 		if !slices.Contains(listed, page) {
 			t.Errorf("docs/README.md does not list %s", page)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// removedMode matches the entry points and switches that only the changelog may name.
-var removedMode = regexp.MustCompile(`(?i:native-?mysql|strict-?pools)|` +
+// olderMode matches the entry points and switches that new programs do not need.
+var olderMode = regexp.MustCompile(`(?i:plain[_-]?commit|native-?mysql|strict-?pools)|` +
 	`gavel\.(jta|resources)\b|jta: true|gavel\.Client\(|new Gavel\(|Gavel\.builder\(`)
 
 // listUserPages returns all pages except the index and the internals.
@@ -29,10 +29,23 @@ func TestUserPagesDoNotLinkToInternals(t *testing.T) {
 	}
 }
 
-func TestManualNamesNoRemovedMode(t *testing.T) {
-	for _, page := range glob(t, "docs/*.md", "docs/*/*.md") {
-		if name := removedMode.FindString(readFile(t, page)); name != "" {
-			t.Errorf("%s names %q", page, name)
+func TestSwitchesAppearOnlyInSettingsAndOlderModes(t *testing.T) {
+	for _, page := range listUserPages(t) {
+		if page == "docs/reference/older-modes.md" {
+			continue
+		}
+		isInSettings := false
+		for line := range strings.Lines(readFile(t, page)) {
+			if strings.HasPrefix(line, "## ") {
+				isInSettings = line == "## Settings\n" && strings.HasPrefix(page, "docs/reference/")
+			}
+			if isInSettings && strings.HasPrefix(line, "|") {
+				continue
+			}
+			text := rowAnchor.ReplaceAllString(link.ReplaceAllString(line, ""), "")
+			if name := olderMode.FindString(text); name != "" {
+				t.Errorf("%s names %q outside a table of settings: %s", page, name, line)
+			}
 		}
 	}
 }

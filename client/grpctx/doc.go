@@ -75,8 +75,7 @@
 // The sessions do not see each other's work. A row that one session has written is locked for the
 // others until the transaction ends: a call that needs it waits until the deadline, and then
 // everything is rolled back. So write a row in only one call. The coordinator gives each call
-// separate branches. An older coordinator assigns the same branch twice. The client detects that,
-// and the transaction rolls back.
+// separate branches.
 //
 // The options of InTx, such as Isolation or Delegate, apply to the caller's own branches. A
 // transaction that makes a call is never decided by a delegate: if the coordinator has already

@@ -24,7 +24,6 @@ func (r *groupRun) noneAcceptedError() error {
 }
 
 // addDeferralHint names the cure if a statement has violated a constraint that could be deferred.
-// Version 0.3.0 deferred all constraints of a member, so programs may rely on that.
 func (g *Group) addDeferralHint(f *failure) {
 	db := f.statement.db
 	e, ok := errors.AsType[*pgconn.PgError](f.err)

@@ -18,7 +18,7 @@ func (c *Client) AwaitCommits(ctx context.Context, b txn.Barrier) error {
 		call := &gavelv1.SessionCall{Call: &gavelv1.SessionCall_AwaitCommits{AwaitCommits: r}}
 		_, err := dispatchCall(ctx, c.dispatcher, call, r, c.dispatcher.service.AwaitCommits,
 			(*gavelv1.SessionAnswer).GetAwaitCommits)
-		return mapUnimplemented(err, "give read committed over databases")
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("client/remote: await commits: %w", err)

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/gavel-tx/gavel/internal/base/retryable"
@@ -294,8 +292,7 @@ func (c *Client) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, e
 			resp, err := c.admin.ForgetTransaction(ctx, &gavelv1.ForgetTransactionRequest{
 				TransactionId: r.ID.String(), Reason: r.Reason, Operator: r.Principal,
 			})
-			return decodeResult(r.ID, resp.GetTransaction(),
-				mapUnimplemented(err, "close transactions"))
+			return decodeResult(r.ID, resp.GetTransaction(), err)
 		})
 }
 
@@ -307,8 +304,7 @@ func (c *Client) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
 			operator, _ := txn.OperatorOf(ctx)
 			resp, err := c.admin.RetryTransaction(ctx, &gavelv1.RetryTransactionRequest{
 				TransactionId: id.String(), Operator: operator.Name, Reason: operator.Reason})
-			return decodeResult(id, resp.GetTransaction(),
-				mapUnimplemented(err, "try a transaction again"))
+			return decodeResult(id, resp.GetTransaction(), err)
 		})
 }
 
@@ -332,7 +328,7 @@ func (c *Client) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolut
 			Etag: r.ETag, ContradictLog: r.ContradictLog, Reason: r.Reason, Operator: r.Principal,
 		})
 		if err != nil {
-			return mapUnimplemented(err, "resolve transactions")
+			return err
 		}
 		if resolution, err = wire.DecodeResolution(resp); err != nil {
 			return &invalidResponse{err}
@@ -343,15 +339,6 @@ func (c *Client) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolut
 		return txn.Resolution{}, fmt.Errorf("client/remote: resolve %s: %w", r.ID, err)
 	}
 	return resolution, nil
-}
-
-// mapUnimplemented converts UNIMPLEMENTED to a refusal that advises updating the coordinator.
-func mapUnimplemented(err error, action string) error {
-	if status.Code(err) != codes.Unimplemented {
-		return err
-	}
-	return status.Convert(wire.Status(txn.Refusef(txn.ReasonNotClosable, "", "this coordinator is "+
-		"too old to %s; update it", action))).Err()
 }
 
 // callForResult makes a call about one transaction. Errors other than refusals wrap txn.ErrUnknown.
@@ -390,7 +377,7 @@ func (c *Client) List(ctx context.Context, r txn.ListRequest) ([]txn.Result, err
 }
 
 // Notices returns the problems that need an operator and belong to no transaction that List
-// returns, one sentence each. It is empty for a coordinator that is too old to have notices.
+// returns, one sentence each.
 func (c *Client) Notices(ctx context.Context) ([]string, error) {
 	var notices []string
 	err := c.retry(ctx, func(ctx context.Context) error {

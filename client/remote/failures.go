@@ -91,7 +91,7 @@ func (r *reporter) run() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.ctx, reportTimeout)
-		// A retry could count the batch twice, and an older coordinator lacks the method.
+		// A retry could count the batch twice.
 		_, _ = r.service.ReportFailures(ctx, batch)
 		cancel()
 	}

@@ -24,7 +24,7 @@ func (c *Client) OpenSnapshots(
 			Call: &gavelv1.SessionCall_OpenSnapshots{OpenSnapshots: request}}
 		response, err = dispatchCall(ctx, c.dispatcher, call, request,
 			c.dispatcher.service.OpenSnapshots, (*gavelv1.SessionAnswer).GetOpenSnapshots)
-		return mapUnimplemented(err, "open snapshots")
+		return err
 	})
 	if err != nil {
 		return lease, fmt.Errorf("client/remote: open snapshots: %w", err)
@@ -55,7 +55,7 @@ func (c *Client) ValidateBranch(ctx context.Context, resource, mark string) erro
 			Call: &gavelv1.SessionCall_ValidateBranch{ValidateBranch: request}}
 		_, err := dispatchCall(ctx, c.dispatcher, call, request,
 			c.dispatcher.service.ValidateBranch, (*gavelv1.SessionAnswer).GetValidateBranch)
-		return mapUnimplemented(err, "validate branches")
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("client/remote: validate a branch: %w", err)

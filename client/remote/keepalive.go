@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
@@ -17,10 +15,8 @@ import (
 const (
 	// keepAliveWait is how long the coordinator holds a call.
 	keepAliveWait = time.Second
-	// keepAlivePause follows a failed call, and unsupportedPause follows the refusal of an older
-	// coordinator.
-	keepAlivePause   = 250 * time.Millisecond
-	unsupportedPause = time.Minute
+	// keepAlivePause follows a failed call.
+	keepAlivePause = 250 * time.Millisecond
 )
 
 // KeepAlive shows the coordinator that this process lives, until release is called once. It does
@@ -88,10 +84,7 @@ func (k *keepAlive) shouldContinue() bool {
 // run only retries after an error. The calls of the transactions report a lasting fault.
 func (k *keepAlive) run() {
 	for k.shouldContinue() {
-		switch err := k.callWithOverlap(); {
-		case status.Code(err) == codes.Unimplemented:
-			pause.For(k.ctx, unsupportedPause)
-		case err != nil:
+		if k.callWithOverlap() != nil {
 			pause.For(k.ctx, keepAlivePause)
 		}
 	}

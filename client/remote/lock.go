@@ -55,7 +55,7 @@ func (c *Client) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
 	err := c.retry(ctx, func(ctx context.Context) error {
 		_, err := c.locks.ReleaseLock(ctx, &gavelv1.ReleaseLockRequest{Name: r.Name,
 			Session: r.Session, Token: r.Token})
-		return mapUnimplemented(err, "lock")
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("client/remote: release lock %q: %w", r.Name, err)
@@ -74,7 +74,7 @@ func (c *Client) callForLock(
 	err = c.retryFor(ctx, c.retryTimeout+max(0, wait), func(ctx context.Context) error {
 		resp, err := call(ctx)
 		if err != nil {
-			return mapUnimplemented(err, "lock")
+			return err
 		}
 		if lock, err = wire.DecodeLock(resp); err != nil {
 			return &invalidResponse{err}

@@ -10,9 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// checkReadsAction completes the error message for a coordinator that is too old.
-const checkReadsAction = "check consistent reads"
-
 // StartRead returns the token with which a client reads several databases as they were at one
 // moment: see coordinator.Coordinator.StartRead. A failed call has no lasting effect.
 func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, err error) {
@@ -20,7 +17,7 @@ func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, 
 		resp, err := c.dispatcher.service.StartRead(ctx,
 			&gavelv1.StartReadRequest{Resources: slices.Clone(r.Resources), Hold: r.Hold})
 		token = resp.GetToken()
-		return mapUnimplemented(err, checkReadsAction)
+		return err
 	})
 	if err != nil {
 		return "", fmt.Errorf("client/remote: start a read: %w", err)
@@ -35,7 +32,7 @@ func (c *Client) CheckRead(ctx context.Context, r txn.ReadCheck) (behind []strin
 	err = c.retry(ctx, func(ctx context.Context) error {
 		resp, err := c.dispatcher.service.CheckRead(ctx, request)
 		behind = resp.GetBehind()
-		return mapUnimplemented(err, checkReadsAction)
+		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client/remote: check a read: %w", err)

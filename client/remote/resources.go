@@ -100,7 +100,7 @@ func callAdmin[T any](
 	var answer T
 	err := retry(ctx, func(ctx context.Context) (err error) {
 		answer, err = call(ctx)
-		return mapUnimplemented(err, action)
+		return err
 	})
 	if err != nil {
 		err = fmt.Errorf("client/remote: %s: %w", action, err)

@@ -39,6 +39,8 @@ type place struct {
 	work, wait statement
 	// wrong is refused at once, late when the branch ends, and lost ends the session.
 	wrong, late, lost failing
+	// survivesErrors is true if a failed statement undoes only itself.
+	survivesErrors bool
 }
 
 // places has one of each kind of database object, and a coordinator of all.
@@ -100,6 +102,8 @@ func mariaPlace(stock *sqltx.DB) place {
 		resource: "stock", work: do(take, 30), wait: do(`DO SLEEP(600)`),
 		wrong: failing{do(take, 200), "23000"},
 		lost:  failing{do(`KILL CONNECTION_ID()`), "70100"},
+
+		survivesErrors: true,
 	}
 }
 
@@ -134,13 +138,17 @@ func (p *places) aborts(at place) map[string]abort {
 	const soon = 200 * time.Millisecond
 	work := failing{run: at.work}
 	conflict := failing{at.work, "40001"}
+	handled := at.wrong
+	if at.survivesErrors {
+		handled = failing{}
+	}
 	return map[string]abort{
 		"a statement fails": {failing: at.wrong, end: returned},
 		"its error is wrapped": {failing: at.wrong,
 			end: func(err error) error { return fmt.Errorf("pay: %w", err) }},
-		"its error is put into other words": {failing: at.wrong,
+		"its error is put into other words": {failing: handled,
 			end: func(error) error { return errPoor }},
-		"its error is ignored":     {failing: at.wrong, end: ignored},
+		"its error is ignored":     {failing: handled, end: ignored},
 		"the branch cannot end":    {failing: at.late, end: returned},
 		"the session is lost":      {failing: at.lost, end: returned},
 		"nobody notices the loss":  {failing: at.lost, end: ignored},

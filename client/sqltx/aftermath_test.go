@@ -58,10 +58,9 @@ func newUntidyShop(t *testing.T, way string) *untidyShop {
 	switch way {
 	case "Open":
 		// With autocommit, a retry of database/sql could commit a statement alone.
-		stock := sqltx.New("stock", s.goods, sqltx.MySQL, sqltx.NativeMySQL(),
-			sqltx.AllowAutocommit())
+		stock := sqltx.NewMySQL("stock", s.goods, sqltx.AllowAutocommit())
 		s.atBank, s.atStock = execOn(openDoor(t, s.bank)), execOn(openDoor(t, stock))
-	case "pgxtx and default mode":
+	case "pgxtx":
 		pool, err := pgxpool.New(t.Context(), banktest.Rig.Database("bank_a").AppURL())
 		if err != nil {
 			t.Fatal(err)
@@ -72,7 +71,6 @@ func newUntidyShop(t *testing.T, way string) *untidyShop {
 			_, err := bank.Exec(ctx, text)
 			return err
 		}
-		s.atStock = execOn(sqltx.New("stock", s.goods, sqltx.MySQL))
 	}
 	return s
 }
@@ -186,7 +184,7 @@ func (s *untidyShop) listMishaps() map[string]func(context.Context) error {
 }
 
 func TestFailureDoesNotOutliveItsTransaction(t *testing.T) {
-	for _, way := range []string{"New", "Open", "pgxtx and default mode"} {
+	for _, way := range []string{"New", "Open", "pgxtx"} {
 		t.Run(way, func(t *testing.T) {
 			s := newUntidyShop(t, way)
 			for name, mishap := range s.listMishaps() {

@@ -31,7 +31,7 @@ func (a attachedBranch) Finish(ctx context.Context, commit bool) error {
 func (a attachedBranch) Detach() { a.release(false) }
 
 func (a attachedBranch) release(hasFinished bool) {
-	a.s.isAttached, a.s.isReusable = false, hasFinished && !a.s.isChanged
+	a.s.isAttached, a.s.isReusable = false, hasFinished
 	a.b.ReleaseSession(true)
 }
 

@@ -89,7 +89,7 @@ func TestClientRollsBackAttachedBranchAfterTheOutcome(t *testing.T) {
 
 func TestClientDetachesWithoutRelease(t *testing.T) {
 	for name, alter := range map[string]func(*spiedShop){
-		"older coordinator": func(s *spiedShop) {
+		"no permission": func(s *spiedShop) {
 			s.decider.begin = func(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 				begun, err := s.Begin(ctx, r)
 				begun.Branches = slices.Clone(begun.Branches)
@@ -99,7 +99,7 @@ func TestClientDetachesWithoutRelease(t *testing.T) {
 				return begun, err
 			}
 		},
-		"older standby": func(s *spiedShop) {
+		"no release": func(s *spiedShop) {
 			s.decider.commit = func(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 				if len(r.Attached) > 0 && r.Ack != txn.AckDecided {
 					s.t.Error("the standby would wait for the attached branch")
@@ -137,10 +137,12 @@ func (s *shop) wantClosed() {
 	}
 }
 
-func TestServiceDetachesAtOlderStandby(t *testing.T) {
+func TestServiceDetachesWithoutAnOutcome(t *testing.T) {
 	s := newSpiedShop(t, maria)
 	s.decider.begin = func(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-		r.Attached = nil
+		if len(r.Attached) > 0 {
+			return txn.Begun{}, txn.Refusef(txn.ReasonInvalid, "attached", "is refused")
+		}
 		return s.Begin(ctx, r)
 	}
 	s.mustCommit(func(ctx context.Context) error {
@@ -159,9 +161,9 @@ func TestUnknownXIDProvesNoCommit(t *testing.T) {
 		}
 		return false
 	}
-	s.mustCommit(s.deliver)
+	s.mustCommit(s.buy)
 	s.wantClosed()
-	s.wantValue(apples, 70)
+	s.want(70, 70)
 	s.wantSent("XA ROLLBACK", 0)
 }
 
@@ -176,11 +178,12 @@ func TestLateFinishClosesTheConnection(t *testing.T) {
 				<-time.After(delay)
 				return s.Commit(ctx, r)
 			}
-			if err := s.client.InTx(t.Context(), s.deliver); (err == nil) != commit {
+			if err := s.client.InTx(t.Context(), s.buy); (err == nil) != commit {
 				t.Errorf("error %v", err)
 			}
 			s.wantSent("RELEASE_LOCK", 1)
 			s.wantClosed()
+			s.Settle()
 		})
 	}
 }
@@ -213,9 +216,9 @@ func TestPausedClientLosesItsBranchWithoutKill(t *testing.T) {
 		if seconds > 3 {
 			return fmt.Errorf("the idle limit is %d seconds", seconds)
 		}
-		return errors.Join(err, s.deliver(ctx))
+		return errors.Join(err, s.buy(ctx))
 	}, client.Timeout(time.Minute))
-	s.want(100, 70)
+	s.want(70, 70)
 }
 
 func TestServiceCommitsInTheBackground(t *testing.T) {
@@ -243,7 +246,7 @@ func TestServiceTakesMoreCallsThanConnections(t *testing.T) {
 				for j := range 4 {
 					insert := fmt.Sprintf(`INSERT INTO goods VALUES ('%d.%d', 1)`, i, j)
 					err = errors.Join(err, s.call(ctx, func(ctx context.Context) error {
-						db := sqltx.New("stock", s.goods, sqltx.MariaDB) // They share the pool.
+						db := sqltx.NewMySQL("stock", s.goods) // They share the pool.
 						_, err := db.ExecContext(ctx, insert)
 						return err
 					}))
@@ -268,17 +271,6 @@ func TestServiceYieldsToQueryOutsideTransactions(t *testing.T) {
 	s.want(70, 70)
 }
 
-func TestSessionStateEndsWithThePreparedBranch(t *testing.T) {
-	s := newShop(t)
-	s.goods.SetMaxOpenConns(1)
-	for _, text := range []string{`CREATE TEMPORARY TABLE scratch (i INT)`, `SET @n = 1`,
-		`SELECT 1 INTO @n`, `DO GET_LOCK('mine', 0)`} {
-		s.mustCommit(s.run(text))
-		s.mustCommit(s.run(text))
-		s.wantValue(`SELECT COALESCE(@n, RELEASE_LOCK('mine'), 0)`, 0)
-	}
-}
-
 func TestReusedConnectionNoticesChanges(t *testing.T) {
 	s := newShop(t)
 	s.goods.SetMaxOpenConns(1)
@@ -286,13 +278,13 @@ func TestReusedConnectionNoticesChanges(t *testing.T) {
 		return maria.Exec(t.Context(),
 			fmt.Sprint("SET GLOBAL innodb_flush_log_at_trx_commit = ", n))
 	}
-	s.mustCommit(s.deliver)
+	s.mustCommit(s.buy)
 	s.Settle()
 	err := s.client.InTx(t.Context(), func(ctx context.Context) error {
-		return errors.Join(s.deliver(ctx), setFlush(2))
+		return errors.Join(s.buy(ctx), setFlush(2))
 	})
 	s.mustCommit(func(ctx context.Context) error {
-		return errors.Join(s.deliver(ctx), setFlush(1))
+		return errors.Join(s.buy(ctx), setFlush(1))
 	})
 	_ = wantAborted(t, err)
 	if _, err := s.goods.Exec("USE other"); err != nil {
@@ -301,5 +293,5 @@ func TestReusedConnectionNoticesChanges(t *testing.T) {
 	if err := s.client.InTx(t.Context(), s.run("DO 1")); !errors.Is(err, xabranch.ErrIdentity) {
 		t.Errorf("in another database: %v", err)
 	}
-	s.want(100, 40)
+	s.want(40, 40)
 }

@@ -25,10 +25,8 @@ const (
 	// PostgreSQL is the dialect of the driver github.com/jackc/pgx/v5/stdlib. Other PostgreSQL
 	// drivers cannot open a branch.
 	PostgreSQL Dialect = 1
-	// MariaDB is the dialect of the driver github.com/go-sql-driver/mysql, and no other.
-	MariaDB Dialect = 2
-	// MySQL is an alias of MariaDB. The kind of server is detected automatically.
-	MySQL = MariaDB
+	// mySQL is the dialect of [NewMySQL].
+	mySQL Dialect = 2
 )
 
 // DB is one database that takes part in transactions, with the application's *sql.DB. It is safe
@@ -46,7 +44,6 @@ type DB struct {
 	credentials  login.Source
 	fences       *postgres.Fences
 	watchers     *serializable.Watchers
-	isNative     bool
 	places       *xabranch.Cache
 	catalog      *pglocal.Catalog
 	// needsXA is true if the last branch could not be a delegate. The next branch is then enlisted
@@ -87,12 +84,6 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // crash. Defaults to a refusal when the transaction commits.
 func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true } }
 
-// NativeMySQL gives a DB from [New] the behaviour of [NewMySQL], which new programs use instead. It
-// has no effect at PostgreSQL. Without it, each failed statement rolls the transaction back, and
-// each commit takes two phases. The commit also closes a connection that has used SET, CALL, a user
-// variable, GET_LOCK or a temporary table.
-func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
-
 // NewMySQL returns a DB for a pool of github.com/go-sql-driver/mysql, at MySQL or MariaDB. It opens
 // no connection. The arguments are as for [New].
 //
@@ -109,7 +100,7 @@ func NativeMySQL() Option { return func(db *DB) { db.isNative = true } }
 // If the response to a commit in one phase is lost, the error is client.ErrInDoubt. The coordinator
 // cannot tell that outcome, so check the data before a retry.
 func NewMySQL(resource string, pool *sql.DB, opts ...Option) *DB {
-	return New(resource, pool, MySQL, append([]Option{NativeMySQL()}, opts...)...)
+	return New(resource, pool, mySQL, opts...)
 }
 
 // New returns a DB that uses pool. Resource is the database's name at the coordinator. The caller
@@ -119,7 +110,7 @@ func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}, watchers: &serializable.Watchers{},
 		places: &xabranch.Cache{}, needsXA: &atomic.Bool{}, catalog: &pglocal.Catalog{}}
-	if d == MySQL {
+	if d == mySQL {
 		db.catalog.Dialect = pglocal.MySQL
 	}
 	for _, o := range opts {

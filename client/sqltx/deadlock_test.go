@@ -133,7 +133,7 @@ func TestMariaDBStatementEndsWithItsContext(t *testing.T) {
 // After a restart of the server, its session numbers belong to others.
 func TestOnlyTheSessionOfTheBranchIsEnded(t *testing.T) {
 	pool := openMaria(t)
-	db := sqltx.New("stock", pool, sqltx.MariaDB)
+	db := sqltx.NewMySQL("stock", pool)
 	var conns [2]*sql.Conn
 	var branches [2]*xabranch.Branch
 	for i := range conns {
@@ -218,7 +218,7 @@ func TestDeadlockOfTwoMariaDBServersEnds(t *testing.T) {
 			}
 		})
 		resources = append(resources, gaveltest.Of(name, r))
-		db := sqltx.New(name, pool, sqltx.MariaDB)
+		db := sqltx.NewMySQL(name, pool)
 		first[i] = func(ctx context.Context) error {
 			_, err := db.ExecContext(ctx, take, 30)
 			return err

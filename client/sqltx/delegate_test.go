@@ -14,7 +14,6 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
-	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -206,10 +205,8 @@ func (s *delegateShop) testCasesWithXA() {
 	s.mustCommit(s.buy, client.Delegate("bank_a"))
 	s.mustCommit(func(ctx context.Context) error { return s.call(ctx, s.run(takeOne)) })
 	s.awaitIdlePool()
-	s.stock = sqltx.New("stock", s.goods, sqltx.MySQL)
-	s.mustCommit(s.buy, client.Delegate("stock"))
-	s.want(10, 9)
-	s.wantSent("XA PREPARE", 4)
+	s.want(40, 39)
+	s.wantSent("XA PREPARE", 3)
 	s.wantSent(sentMarker, 0)
 }
 

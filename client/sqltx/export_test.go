@@ -19,11 +19,11 @@ var Spare = (*DB).spareConnLender
 
 // ScanText runs all scanners of this package.
 func ScanText(text string) {
-	MariaDB.controlKeyword(text)
+	mySQL.controlKeyword(text)
 	PostgreSQL.controlKeyword(text)
 	isReadStatement(text)
 	readsDiagnostics(text)
 	mayCallProcedure(text)
 	pglocal.MayConcernHelpers(text)
-	xabranch.Classify(text)
+	xabranch.MayEnd(text)
 }

@@ -17,7 +17,7 @@ func TestWrongDatabaseIsRefusedBeforePrepare(t *testing.T) {
 	s := newShop(t)
 	// The names are swapped. The error is from the branch that was used first.
 	s.bank = sqltx.New("stock", s.payments, sqltx.PostgreSQL)
-	s.stock = sqltx.New("bank_a", s.goods, sqltx.MariaDB)
+	s.stock = sqltx.NewMySQL("bank_a", s.goods)
 	for want, order := range map[error][]*sqltx.DB{
 		pgbranch.ErrIdentity: {s.bank, s.stock}, xabranch.ErrIdentity: {s.stock, s.bank},
 	} {

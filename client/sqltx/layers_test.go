@@ -144,7 +144,7 @@ func TestWrappedDrivers(t *testing.T) {
 			shop := *s
 			shop.bank = sqltx.New("bank_a", payments, sqltx.PostgreSQL,
 				sqltx.OwnerRole("gavel_owner"))
-			shop.stock = sqltx.New("stock", goods, sqltx.MariaDB)
+			shop.stock = sqltx.NewMySQL("stock", goods)
 			err := s.client.InTx(t.Context(), func(ctx context.Context) error {
 				var n int
 				row := shop.stock.QueryRowContext(ctx, `SELECT n FROM goods WHERE id = ?`, "apples")

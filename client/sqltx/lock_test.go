@@ -230,21 +230,17 @@ func TestMariaLockWait(t *testing.T) {
 	})
 	c := client.New(gaveltest.New(t, gaveltest.Of("stock", openStock(t, maria)),
 		gaveltest.Of("twin", openStock(t, maria))))
-	twin := sqltx.New("twin", s.goods, sqltx.MariaDB)
-	for _, end := range []func(error) error{
-		func(err error) error { return err }, func(error) error { return nil },
-	} {
-		a := wantAborted(t, c.InTx(t.Context(), func(ctx context.Context) error {
-			if _, err := s.stock.ExecContext(ctx, take, 1); err != nil {
-				return err
-			}
-			_, err := twin.ExecContext(ctx, take, 1)
-			return end(err)
-		}))
-		const says = "perhaps another call of this transaction holds the row"
-		if a.Resource != "twin" || a.SQLState != "40001" ||
-			strings.Count(a.Error(), says) != 1 || !strings.Contains(a.Error(), "at stock") {
-			t.Errorf("at %s: %v", a.Resource, a)
+	twin := sqltx.NewMySQL("twin", s.goods)
+	a := wantAborted(t, c.InTx(t.Context(), func(ctx context.Context) error {
+		if _, err := s.stock.ExecContext(ctx, take, 1); err != nil {
+			return err
 		}
+		_, err := twin.ExecContext(ctx, take, 1)
+		return err
+	}))
+	const says = "perhaps another call of this transaction holds the row"
+	if a.Resource != "twin" || a.SQLState != "40001" ||
+		strings.Count(a.Error(), says) != 1 || !strings.Contains(a.Error(), "at stock") {
+		t.Errorf("at %s: %v", a.Resource, a)
 	}
 }

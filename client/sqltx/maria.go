@@ -42,9 +42,6 @@ type mariaSession struct {
 	isReusable bool
 	// isAttached is true while the prepared branch keeps the connection.
 	isAttached bool
-	// isChanged is true if a statement may have left state in the session. Without NativeMySQL,
-	// programs can rely on that state to end with a prepared branch.
-	isChanged bool
 	// unjudged is the last statement's error, until judgeError has found its effect.
 	unjudged error
 	// boundaries has the result of CountEndsSQL before the first CALL, or is empty.
@@ -96,7 +93,7 @@ func beginXA(
 	ctx context.Context, db *DB, conn *sql.Conn, o *beginOptions,
 ) (b *xabranch.Branch, err error) {
 	if !o.isEnlisted {
-		if o.grant, err = xa.Enlist(ctx, db.isNative); err != nil {
+		if o.grant, err = xa.Enlist(ctx, true); err != nil {
 			return nil, fmt.Errorf("begin a branch: %w", err)
 		}
 	}
@@ -104,7 +101,7 @@ func beginXA(
 		return xabranch.BeginOrdinary(ctx, conn, o.xaOptions(db))
 	}
 	b, err = xabranch.Begin(ctx, conn, o.grant.Name, o.xaOptions(db))
-	if err == nil && db.isNative && !o.ReadOnly && !b.CanCommitOnePhase() {
+	if err == nil && !o.ReadOnly && !b.CanCommitOnePhase() {
 		_, err = xa.Enlist(ctx, false)
 	}
 	return b, err
@@ -126,7 +123,7 @@ func (s *mariaSession) State() branches.State {
 	}
 	busy, err := s.proxy.takeRowsState()
 	s.Note(err)
-	state := branches.State{Busy: busy, Transaction: branches.Running, JudgesErrors: s.db.isNative}
+	state := branches.State{Busy: busy, Transaction: branches.Running, JudgesErrors: true}
 	if s.xa.Failed() != nil {
 		state.Transaction = branches.Failed
 	}
@@ -137,13 +134,9 @@ func (s *mariaSession) State() branches.State {
 }
 
 // Note implements branches.Reporter. MariaDB lets a transaction continue after a statement failed,
-// so the branch records the failure.
+// so judgeError decides whether the branch has failed.
 func (s *mariaSession) Note(err error) (fromServer bool) {
-	if s.db.isNative {
-		s.unjudged = cmp.Or(s.unjudged, err)
-	} else {
-		s.xa.Fail(err)
-	}
+	s.unjudged = cmp.Or(s.unjudged, err)
 	return xabranch.Number(err) != 0
 }
 
@@ -164,38 +157,30 @@ func (s *mariaSession) judgeError(ctx context.Context) error {
 func (s *mariaSession) statementError() error { return cmp.Or(s.xa.Failed(), s.unjudged) }
 
 func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
-	if !s.db.isNative {
-		if !s.isChanged {
-			_, s.isChanged = xabranch.Classify(text)
-		}
-		return s.runHooks(ctx, text, s.hooks.OverrideChecks, s.hooks.GuardChecks)
-	}
 	if readsDiagnostics(text) {
 		return nil // The check would replace the diagnostics, and the statement changes nothing.
 	}
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
-	if err := s.runHooks(ctx, text, s.hooks.OverrideChecks); err != nil {
+	if err := s.runHook(ctx, text, s.hooks.OverrideChecks); err != nil {
 		return err
 	}
 	if err := s.admitToBranch(ctx, text); err != nil {
 		return err
 	}
-	return s.runHooks(ctx, text, s.hooks.GuardChecks)
+	return s.runHook(ctx, text, s.hooks.GuardChecks)
 }
 
-// runHooks fails the branch after an error.
-func (s *mariaSession) runHooks(
-	ctx context.Context, text string, hooks ...func(context.Context, string) error,
+// runHook fails the branch after an error.
+func (s *mariaSession) runHook(
+	ctx context.Context, text string, hook func(context.Context, string) error,
 ) error {
 	ctx, end := s.proxy.withStop(ctx)
 	defer end()
-	for _, hook := range hooks {
-		if err := hook(ctx, text); err != nil {
-			s.xa.Fail(err)
-			return err
-		}
+	if err := hook(ctx, text); err != nil {
+		s.xa.Fail(err)
+		return err
 	}
 	return nil
 }
@@ -205,11 +190,9 @@ func (s *mariaSession) admitToBranch(ctx context.Context, text string) error {
 	if s.delegate != nil {
 		return s.admitToDelegate(ctx, text)
 	}
-	if s.grant.IsOrdinary {
-		if mayEnd, _ := xabranch.Classify(text); mayEnd {
-			client.Fail(s.ctx, xa.ErrOrdinary)
-			return xa.ErrOrdinary
-		}
+	if s.grant.IsOrdinary && xabranch.MayEnd(text) {
+		client.Fail(s.ctx, xa.ErrOrdinary)
+		return xa.ErrOrdinary
 	}
 	return s.watchProcedures(ctx, text)
 }
@@ -326,7 +309,7 @@ func (s *mariaSession) prepare(
 	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental,
 		KeepConnection: true})
 	s.isAttached = s.xa.IsAttached() && s.grant.MayStayAttached
-	s.isReusable = v.Vote == txn.VoteYes && !s.xa.IsAttached() && !s.isChanged
+	s.isReusable = v.Vote == txn.VoteYes && !s.xa.IsAttached()
 	return endingOf(v)
 }
 

@@ -57,12 +57,10 @@ var errGuardLost = errors.New("sqltx: a statement has ended the transaction; rem
 
 // enlistBeforeConnecting enlists a MySQL branch, unless it will probably need no coordinator.
 func (db *DB) enlistBeforeConnecting(ctx context.Context, o *beginOptions) (err error) {
-	if db.isNative {
-		o.offer = xa.OfferFrom(ctx)
-	}
+	o.offer = xa.OfferFrom(ctx)
 	if !o.offer.IsAlone || db.needsXA.Load() {
 		o.isEnlisted = true
-		o.grant, err = xa.Enlist(ctx, db.isNative)
+		o.grant, err = xa.Enlist(ctx, true)
 	}
 	return err
 }

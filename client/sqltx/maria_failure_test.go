@@ -29,7 +29,10 @@ type wrong struct {
 }
 
 // rollsBack: whatever goes wrong, no branch commits.
-func (s *shop) rollsBack(cases map[string]wrong) {
+func (s *shop) rollsBack(cases map[string]wrong) { s.rollsBackWith(new(error), cases) }
+
+// rollsBackWith is rollsBack for a function that returns the error which its work has stored.
+func (s *shop) rollsBackWith(result *error, cases map[string]wrong) {
 	for name, c := range cases {
 		s.t.Run(name, func(t *testing.T) {
 			err := s.client.InTx(t.Context(), func(ctx context.Context) error {
@@ -37,7 +40,7 @@ func (s *shop) rollsBack(cases map[string]wrong) {
 					return err
 				}
 				c.work(ctx)
-				return nil
+				return *result
 			})
 			a := wantAborted(t, err)
 			if c.is != nil && !errors.Is(err, c.is) || a.SQLState != c.code ||
@@ -54,32 +57,35 @@ func (s *shop) rollsBack(cases map[string]wrong) {
 
 func TestMariaStatementFails(t *testing.T) {
 	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })
+	var last error
 	exec := func(text string, args ...any) func(context.Context) {
-		return func(ctx context.Context) { _, _ = s.stock.ExecContext(ctx, text, args...) }
+		return func(ctx context.Context) { _, last = s.stock.ExecContext(ctx, text, args...) }
 	}
 	const advice = "before or after"
-	s.rollsBack(map[string]wrong{
+	s.rollsBackWith(&last, map[string]wrong{
 		"an error of the server":   {exec(take, 500), nil, "23000", "CONSTRAINT"},
-		"an error of the driver":   {exec(take, struct{}{}), nil, "", "unsupported type"},
-		"a COMMIT":                 {exec(`COMMIT`), sqltx.ErrControl, "", "COMMIT was not sent"},
-		"a branch":                 {exec(`XA END 'x'`), sqltx.ErrControl, "", "XA was not sent"},
 		"a COMMIT behind":          {exec(`DO 1; COMMIT`), nil, "XAE07", advice},
 		"a table":                  {exec(`CREATE TABLE t (i INT)`), nil, "XAE07", advice},
 		"a lock":                   {exec(`LOCK TABLES goods READ`), nil, "XAE07", advice},
-		"another database":         {exec(`USE other`), nil, "", "leave USE out"},
-		"a session that is gone":   {exec(`KILL CONNECTION_ID()`), nil, "70100", "killed"},
 		"a statement that is gone": {exec(`KILL QUERY CONNECTION_ID()`), nil, "70100", ""},
+	})
+	s.rollsBack(map[string]wrong{
+		"a COMMIT":               {exec(`COMMIT`), sqltx.ErrControl, "", "COMMIT was not sent"},
+		"a branch":               {exec(`XA END 'x'`), sqltx.ErrControl, "", "XA was not sent"},
+		"another database":       {exec(`USE other`), nil, "", "leave USE out"},
+		"a session that is gone": {exec(`KILL CONNECTION_ID()`), nil, "70100", "killed"},
 	})
 }
 
-func TestMariaRowsFail(t *testing.T) {
+func TestMariaRowsReportTheirErrors(t *testing.T) {
 	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })
-	s.rollsBack(map[string]wrong{
+	var last error
+	s.rollsBackWith(&last, map[string]wrong{
 		"an error of a query": {func(ctx context.Context) {
-			_, _ = s.stock.QueryContext(ctx, `SELECT 1 FROM nowhere`)
+			_, last = s.stock.QueryContext(ctx, `SELECT 1 FROM nowhere`)
 		}, nil, "42S02", "nowhere"},
 		"an error of a row": {func(ctx context.Context) {
-			_ = s.stock.QueryRowContext(ctx, `SELECT fails(?)`, 2)
+			last = s.stock.QueryRowContext(ctx, `SELECT fails(?)`, 2).Scan(new(int))
 		}, nil, "45000", "one too many"},
 		"an error behind a row": {func(ctx context.Context) {
 			rows, err := s.stock.QueryContext(ctx, `SELECT fails(seq) FROM seq_1_to_3`)
@@ -88,13 +94,14 @@ func TestMariaRowsFail(t *testing.T) {
 			}
 			for rows.Next() {
 			}
+			last = rows.Err()
 		}, nil, "45000", "one too many"},
 		"an error of rows that are closed": {func(ctx context.Context) {
 			rows, err := s.stock.QueryContext(ctx, `SELECT fails(seq) FROM seq_1_to_3`)
 			if err != nil {
 				t.Error("no first row", err)
 			}
-			_ = rows.Close()
+			last = rows.Close()
 		}, nil, "45000", "one too many"},
 		"an error of the second result": {func(ctx context.Context) {
 			rows, err := s.stock.QueryContext(ctx, `SELECT 1; SELECT fails(2)`)
@@ -104,8 +111,14 @@ func TestMariaRowsFail(t *testing.T) {
 			if rows.NextResultSet() && rows.Next() {
 				t.Error("a second result")
 			}
-			_ = rows.Close()
+			last = errors.Join(rows.Err(), rows.Close())
 		}, nil, "45000", "one too many"},
+	})
+}
+
+func TestMariaRowsFail(t *testing.T) {
+	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })
+	s.rollsBack(map[string]wrong{
 		"two at once": {func(ctx context.Context) {
 			rows, err := s.stock.QueryContext(ctx, series)
 			_, second := s.stock.ExecContext(ctx, take, 30)
@@ -325,7 +338,7 @@ func TestReadOfMariaDBIsRefused(t *testing.T) {
 	}
 	defer pool.Close()
 	err = client.New(nil).ReadTx(t.Context(), func(context.Context) error { return nil },
-		sqltx.New("stock", pool, sqltx.MariaDB))
+		sqltx.NewMySQL("stock", pool))
 	if !errors.Is(err, client.ErrNoSnapshot) || !strings.Contains(err.Error(), "SHARE MODE") {
 		t.Errorf("error %v", err)
 	}

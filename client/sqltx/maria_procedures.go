@@ -32,7 +32,7 @@ func containsWord(text string, words ...string) bool {
 }
 
 func (s *mariaSession) watchProcedures(ctx context.Context, text string) (err error) {
-	if mayEnd, _ := xabranch.Classify(text); mayEnd && s.boundaries == "" &&
+	if xabranch.MayEnd(text) && s.boundaries == "" &&
 		mayCallProcedure(text) {
 		s.boundaries, err = s.readBoundaries(ctx)
 	}

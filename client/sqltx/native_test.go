@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -23,7 +22,7 @@ import (
 
 const takeOne = `UPDATE goods SET n = n - 1 WHERE id = 'apples'`
 
-// nativeShop is a shop whose stock comes from NewMySQL.
+// nativeShop is a shop at a chosen server.
 type nativeShop struct {
 	*spiedShop
 	server *mariahost.Server
@@ -33,7 +32,6 @@ type nativeShop struct {
 
 func (s *nativeShop) open(t *testing.T) {
 	s.spiedShop = newSpiedShop(t, s.server)
-	s.stock = sqltx.NewMySQL("stock", s.goods)
 }
 
 func refuseBegin(context.Context, txn.BeginRequest) (txn.Begun, error) {
@@ -89,7 +87,6 @@ func (s *nativeShop) runWithAndWithoutXA(t *testing.T, name string, test func())
 
 // testReuse also finds a deadlock across databases on the reused connections.
 func (s *nativeShop) testReuse() {
-	s.stock = sqltx.New("stock", s.goods, sqltx.MySQL)
 	// A busy machine can make a branch late, which costs its connection.
 	const rounds = 10
 	for range rounds {

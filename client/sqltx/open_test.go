@@ -540,7 +540,7 @@ func TestOpenedDBReturnsErrorsOfTheDriver(t *testing.T) {
 // TestOpenedDBReportsErrorOfLaterResult, whether the application asks for that result or not.
 func TestOpenedDBReportsErrorOfLaterResult(t *testing.T) {
 	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })
-	db := openDoor(t, sqltx.New("stock", s.goods, sqltx.MariaDB, sqltx.AllowAutocommit()))
+	db := openDoor(t, sqltx.NewMySQL("stock", s.goods, sqltx.AllowAutocommit()))
 	for name, end := range map[string]func(*sql.Rows) error{
 		"Close": (*sql.Rows).Close,
 		"NextResultSet": func(rows *sql.Rows) error {

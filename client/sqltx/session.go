@@ -64,7 +64,7 @@ type beginOptions struct {
 func (d Dialect) beginSession(
 	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
 ) (session, error) {
-	if d == MariaDB {
+	if d == mySQL {
 		return beginMaria(ctx, db, conn, o)
 	}
 	return beginPostgres(ctx, db, conn, o)
@@ -72,14 +72,14 @@ func (d Dialect) beginSession(
 
 // controlKeyword returns the first word of a transaction control statement, or "" for other SQL.
 func (d Dialect) controlKeyword(text string) string {
-	if d == MariaDB {
+	if d == mySQL {
 		return mariaControlKeyword(text)
 	}
 	return pgbranch.Controls(text)
 }
 
 // needsNameAtBegin reports whether a branch needs its prepared name before its first statement.
-func (d Dialect) needsNameAtBegin() bool { return d == MariaDB }
+func (d Dialect) needsNameAtBegin() bool { return d == mySQL }
 
 // pingSQL is a statement that takes no snapshot, and does not change FOUND_ROWS().
 func (d Dialect) pingSQL() string {

@@ -45,8 +45,7 @@ type member struct {
 	owned *node.Owner
 	api   *server.Server
 	// roster lists the replicas that have joined owned.
-	roster   *roster
-	watchers watcherSet
+	roster *roster
 	// console may be nil. Its listeners do not change after startConsole.
 	console   node.Console
 	listeners map[string]*sharedListener
@@ -58,7 +57,6 @@ func newMember(cfg Config, s *standby) *member {
 	m := &member{standby: s, cfg: cfg}
 	m.server = grpc.NewServer(append(
 		transport.ServerOptions(transport.Limits{}, s.router.creds, m.logPanic),
-		grpc.ChainStreamInterceptor(m.watchers.interceptStream),
 		grpc.UnknownServiceHandler(m.serveStream), grpc.WaitForHandlers(true))...)
 	m.health = transport.RegisterHealth(m.server, server.Service)
 	return m
@@ -164,7 +162,7 @@ func (m *member) countVotes(ctx context.Context, outvoted chan<- struct{}) {
 	for lost := 0; pause.For(ctx, voteInterval); {
 		// The log's client reports outages.
 		reports, err := m.notifier.Notifications(ctx, m.channel)
-		if err != nil || !m.roster.isOutvoted(ctx, reports, m.watchers.list()) {
+		if err != nil || !m.roster.isOutvoted(ctx, reports) {
 			lost = 0
 		} else if lost++; lost == votesToYield {
 			close(outvoted)

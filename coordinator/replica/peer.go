@@ -17,7 +17,7 @@ import (
 )
 
 // The methods that replicas call on each other. They affect only which replica tries to take the
-// log, and the log's fence makes any such choice safe. Version 0.3.0 does not implement them.
+// log, and the log's fence makes any such choice safe.
 const (
 	// identifyMethod returns peer.ID. Every replica serves it.
 	identifyMethod = "/gavel.replica.Peer/Identify"

@@ -10,10 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
-
-	"github.com/gavel-tx/gavel/internal/node"
 )
 
 const (
@@ -137,18 +134,14 @@ func (r *roster) serveDrain(_ any, stream grpc.ServerStream) error {
 
 // isOutvoted reports whether more replicas fail to reach the owner than reach it. Each report is
 // "ID ADDRESS". A report counts only if the owner can reach its sender, so an isolated replica
-// cannot take the log from a healthy owner. watchers has the addresses of a [watcherSet].
-func (r *roster) isOutvoted(ctx context.Context, reports, watchers []string) bool {
+// cannot take the log from a healthy owner.
+func (r *roster) isOutvoted(ctx context.Context, reports []string) bool {
 	joined := r.list()
-	for _, e := range joined {
-		watchers = subtract(watchers, []string{e.Address})
-	}
 	var votes atomic.Int64
 	var checks sync.WaitGroup
 	for _, report := range reports {
 		id, address, _ := strings.Cut(report, " ")
 		joined = slices.DeleteFunc(joined, func(e *rosterEntry) bool { return e.ID == id })
-		watchers = subtract(watchers, []string{address})
 		checks.Go(func() {
 			if (peer{ID: id, Address: address}).checkAddress(ctx, r.creds) == nil {
 				votes.Add(1)
@@ -156,31 +149,5 @@ func (r *roster) isOutvoted(ctx context.Context, reports, watchers []string) boo
 		})
 	}
 	checks.Wait()
-	return int(votes.Load()) > len(joined)+len(watchers)
-}
-
-// watcherSet has the replicas that watch this process with [node.AwaitProcessExit]. A replica of
-// version 0.3.0 never joins the roster, so only its watch shows that it reaches the owner. A watch
-// can start before the tenure. The set is safe for concurrent use.
-type watcherSet struct {
-	// addresses has one key, a *string, for each watch.
-	addresses sync.Map
-}
-
-// interceptStream lists a watcher until its call ends.
-func (w *watcherSet) interceptStream(
-	service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
-) error {
-	if values := metadata.ValueFromIncomingContext(stream.Context(), node.Header); len(values) > 0 {
-		w.addresses.Store(&values[0], nil)
-		defer w.addresses.Delete(&values[0])
-	}
-	return next(service, stream)
-}
-
-func (w *watcherSet) list() (addresses []string) {
-	for address := range w.addresses.Range {
-		addresses = append(addresses, *address.(*string))
-	}
-	return addresses
+	return int(votes.Load()) > len(joined)
 }

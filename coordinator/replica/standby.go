@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -149,23 +148,16 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 	if err := sendJSON(stream, s.self); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	for isLegacy := false; !isLegacy || pause.For(ctx, heartbeatInterval); {
-		// An owner of version 0.3.0 sends no assignments, so all replicas are candidates. Such an
-		// owner does not check this replica's address, so a claim could cut off all other replicas.
+	for {
 		var a assignment
-		if !isLegacy {
-			err := receiveJSON(stream, &a)
-			if isLegacy = status.Code(err) == codes.Unimplemented; err != nil && !isLegacy {
-				return err
-			}
+		if err := receiveJSON(stream, &a); err != nil {
+			return err
 		}
 		s.lastHeartbeat.Store(new(time.Now()))
-		if !isLegacy {
-			s.recordReachability(a)
-			s.isNominated.Store(!a.IsFollower)
-			if hasMore && s.canClaim() {
-				return nil
-			}
+		s.recordReachability(a)
+		s.isNominated.Store(!a.IsFollower)
+		if hasMore && s.canClaim() {
+			return nil
 		}
 		if len(missing) > 0 {
 			s.logger.Warn("the owner of the log lacks resources of this replica; transactions "+
@@ -175,7 +167,6 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 		s.router.startForwarding()
 		s.isFollower.Store(a.IsFollower)
 	}
-	return ctx.Err()
 }
 
 func (s *standby) canClaim() bool {

@@ -23,9 +23,8 @@ x-gavel: &gavel
   security_opt: ["no-new-privileges:true"]
   environment:
     LOG_URL: ${LOG_URL:?must be the URL of the database for the log}
-    # Up to 0.5.0, the names were BANK_A and BANK_B.
-    COORD_A: ${COORD_A:-${BANK_A:-}}
-    COORD_B: ${COORD_B:-${BANK_B:-}}
+    COORD_A: ${COORD_A:-}
+    COORD_B: ${COORD_B:-}
 
 x-coordinator: &coordinator
   <<: *gavel

@@ -57,9 +57,8 @@ x-coordinator: &coordinator
     - --resource=bank_b=env:COORD_B
     - --insecure
   environment:
-    # Up to 0.5.0, the names were BANK_A and BANK_B.
-    COORD_A: ${COORD_A:-${BANK_A:-}}
-    COORD_B: ${COORD_B:-${BANK_B:-}}
+    COORD_A: ${COORD_A:-}
+    COORD_B: ${COORD_B:-}
   depends_on:
     log-init: {condition: service_completed_successfully}
   healthcheck:

@@ -28,8 +28,8 @@ func TestPayment(t *testing.T) {
 	gavel := testdb.Gavel(t)
 	env := append(os.Environ(), "BANK_A="+banktest.A.DSN("postgres"),
 		"BANK_B="+banktest.B.DSN("postgres"))
-	setUp := exec.CommandContext(t.Context(), gavel, "outbox", "--resource", "bank_a=env:BANK_A",
-		"--resource", "bank_b=env:BANK_B", "--apply")
+	setUp := exec.CommandContext(t.Context(), gavel, "init", "outbox",
+		"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B", "--apply")
 	setUp.Env = env
 	testproc.MustRun(t, setUp)
 	processed := make(chan struct{}, 10)

@@ -38,7 +38,7 @@ func surviveWithoutVolumes(t *testing.T, all []box, env map[string]string) {
 		t.Fatalf("want three coordinators and what makes the log, got %+v", all)
 	}
 	s := newSite(t, all)
-	setUp := exec.CommandContext(t.Context(), s.programs["gavel"], "witness", "--apply",
+	setUp := exec.CommandContext(t.Context(), s.programs["gavel"], "init", "witness", "--apply",
 		"--resource=bank_a=env:BANK_A", "--resource=bank_b=env:BANK_B")
 	setUp.Env = append(os.Environ(), "BANK_A="+env["BANK_A"], "BANK_B="+env["BANK_B"])
 	testproc.MustRun(t, setUp)

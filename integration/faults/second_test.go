@@ -20,7 +20,7 @@ func TestRealSecondCoordinator(t *testing.T) {
 		copied := filepath.Join(s.Dir, "copy")
 		s.must(runCommand("cp", "-a", s.Log, copied))
 		s.expectSecondRefused(copied)
-		s.expectRefused("recover", "--log", copied, "--apply")
+		s.expectRefused("recover", "--data", copied, "--apply")
 		if after := s.listPrepared(); len(before) != 2 || !slices.Equal(before, after) {
 			s.t.Fatalf("prepared before: %v, and after: %v; want the same two", before, after)
 		}

@@ -66,7 +66,7 @@ func main() {
 		options = append(options, remote.WithTLS(transport.Folder(dir)))
 	}
 	conn, _ := remote.Dial(os.Getenv("GAVEL_ADDR"), options...)
-	a, b := pgxtx.New("bank_a", poolA), %[1]s.New("bank_b", poolB%[4]s)
+	a, b := pgxtx.New("bank_a", poolA), %[1]s.%[4]s("bank_b", poolB)
 	err := client.New(conn).InTx(ctx, func(ctx context.Context) error { return work(ctx, a, b) })
 	if err != nil {
 		panic(err)
@@ -75,10 +75,9 @@ func main() {
 `
 
 func (r *setupReader) pasteGo(said string, hasMariaDB bool) string {
-	program := fmt.Sprintf(goProgram, "pgxtx", "Exec", "pgxpool.New(ctx", "")
+	program := fmt.Sprintf(goProgram, "pgxtx", "Exec", "pgxpool.New(ctx", "New")
 	if hasMariaDB {
-		program = fmt.Sprintf(goProgram, "sqltx", "ExecContext", `sql.Open("mysql"`,
-			", sqltx.MariaDB, sqltx.NativeMySQL()")
+		program = fmt.Sprintf(goProgram, "sqltx", "ExecContext", `sql.Open("mysql"`, "NewMySQL")
 	}
 	return r.writeProgram(said, filepath.Join(r.dir, "main.go"), program) +
 		`go run -C "$CLONE" "$PWD/main.go"` + "\n"

@@ -27,7 +27,7 @@ func TestSecuredClients(t *testing.T) {
 	if err := os.WriteFile(in("access.yaml"), []byte(policy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(t, nil, gavel, "certs", "dev", in("certs"))
+	must(t, nil, gavel, "init", "certs", in("certs"))
 	must(t, nil, gavel, "log", "init", in("log"))
 	server := testproc.Serve(t, testproc.Command(
 		nil, gavel, "coordinator", "--data", in("log"), "--tls",

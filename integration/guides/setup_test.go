@@ -103,7 +103,7 @@ func (r *reader) startCoordinator(resources ...string) *testproc.Process {
 // down, and g2 requires the certificate in certs/app.
 func (r *reader) startTLSProxy() {
 	r.Helper()
-	r.run("gavel certs dev certs")
+	r.run("gavel init certs certs")
 	dir := filepath.Join(r.dir, "certs", "coordinator")
 	certificate, err := tls.LoadX509KeyPair(dir+"/cert.pem", dir+"/key.pem")
 	r.must(err)

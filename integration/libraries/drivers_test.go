@@ -35,7 +35,7 @@ func openOtelsql(t *testing.T, _ *banktest.World) libraries.Move {
 		return pool
 	}
 	a := sqltx.New("bank_a", open("pgx", banktest.A.DSN("postgres")), sqltx.PostgreSQL)
-	m := sqltx.New("bank_m", open("mysql", banktest.M.DSN("app", "bank_m")), sqltx.MariaDB)
+	m := sqltx.NewMySQL("bank_m", open("mysql", banktest.M.DSN("app", "bank_m")))
 	return func(ctx context.Context, amount int) error {
 		if _, err := a.ExecContext(ctx, banktest.Debit, amount); err != nil {
 			return err

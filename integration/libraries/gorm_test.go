@@ -35,7 +35,7 @@ func gormAt(t *testing.T, s *pghost.Server) *gorm.DB {
 
 func gormAtMaria(t *testing.T) *gorm.DB {
 	t.Helper()
-	db := openDB(t, sqltx.New("bank_m", banktest.MariaPool(t), sqltx.MariaDB))
+	db := openDB(t, sqltx.NewMySQL("bank_m", banktest.MariaPool(t)))
 	return openGormWith(t, mysql.New(mysql.Config{Conn: db}))
 }
 

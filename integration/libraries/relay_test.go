@@ -30,7 +30,7 @@ func build(s *testmain.Shared) error {
 		return err
 	}
 	certs = filepath.Join(dir, "certs")
-	_, err = runProgram(s.Context(), gavel, "certs", "dev", certs)
+	_, err = runProgram(s.Context(), gavel, "init", "certs", certs)
 	return err
 }
 

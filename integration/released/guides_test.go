@@ -72,7 +72,9 @@ func applyUpgradeSteps(t *testing.T, tree string) {
 // The wanted tests must be among those that pass.
 func runReleasedTests(t *testing.T, tree, pkg string, want []string, flags ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), releases.Previous().BuildTests(t, "./"+pkg),
+	source := releases.Previous().Extract(t)
+	applyUpgradeSteps(t, source)
+	cmd := exec.CommandContext(t.Context(), releases.Previous().BuildTests(t, source, "./"+pkg),
 		append(flags, "-test.v", "-test.timeout=50m")...)
 	cmd.Dir = filepath.Join(tree, pkg)
 	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))

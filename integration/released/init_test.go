@@ -114,7 +114,7 @@ func restoreInit(t *testing.T, store string) (*pghost.Server, string) {
 	}
 	must(t, testdb.InitLog(filepath.Join(dir, "log")))
 	// The certificates last 90 days. A renewal keeps their keys and names, also after that time.
-	output(t, dir, 0, gavel(t), "certs", "dev", "secrets/certs", "--renew")
+	output(t, dir, 0, gavel(t), "init", "certs", "secrets/certs", "--renew")
 	return server, dir
 }
 

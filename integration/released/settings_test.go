@@ -163,7 +163,7 @@ func TestStoredAccess(t *testing.T) {
 		make: func(*testing.T) string { return "-- access.yaml --\n" + principals() + issuers },
 		tell: func(t *testing.T, store string) string {
 			dir := unpack(t, store)
-			output(t, dir, 0, gavel(t), "certs", "dev", "tls")
+			output(t, dir, 0, gavel(t), "init", "certs", "tls")
 			return sorted(output(t, dir, 0, gavel(t), "released", "access", "access.yaml"))
 		},
 		damage: []planted{{"groups: teams", "groups: roles", "bob of sre forgets was allowed"}},

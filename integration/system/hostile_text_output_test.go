@@ -63,9 +63,10 @@ func TestTextsInTerminals(t *testing.T) {
 
 	grpc := []string{"--coordinator", s.grpc}
 	lines := [][]string{{"tx", "ls"}, {"tx", "ls", "--finished"}, {"resource", "ls"},
-		{"top", "--once", "--every", "10ms", "--http", s.http},
+		{"status", "top", "--once", "--every", "10ms", "--http", s.http},
 		{"status", "--details", "--http", s.http},
-		{"check", "--http", s.http}, {"check", "-o", "prometheus", "--http", s.http}}
+		{"status", "check", "--http", s.http}, {"status", "check", "-o", "prometheus", "--http",
+			s.http}}
 	for i := range lines[:3] {
 		lines[i] = append(lines[i], grpc...)
 	}

@@ -187,5 +187,5 @@ func (d paymentLoad) openDatabase(t *testing.T, name string, dial dialFunc) *sql
 	must(t, err)
 	pool := sql.OpenDB(connector)
 	t.Cleanup(func() { must(t, pool.Close()) })
-	return sqltx.New(name, pool, sqltx.MariaDB)
+	return sqltx.NewMySQL(name, pool)
 }

@@ -41,8 +41,8 @@ func TestOddMariaDB(t *testing.T) {
 	const latin1 = "charset=latin1"
 	at, err := driver.ParseDSN(srv.DSN("root", ""))
 	must(t, err)
-	runGavel(t, "schema", "--resource", "db=mysql://root@/"+database+"?"+latin1+"&socket="+
-		url.QueryEscape(at.Addr), "--user", "gavel@localhost", "--application",
+	runGavel(t, "init", "schema", "--resource", "db=mysql://root@/"+database+"?"+latin1+"&socket="+
+		url.QueryEscape(at.Addr), "--role", "gavel@localhost", "--application",
 		account+"@localhost", "--apply").wantOK(t)
 
 	name := txn.Name{Log: 7, Seq: 1, Branch: 1}

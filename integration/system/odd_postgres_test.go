@@ -73,7 +73,7 @@ func newOddDatabase(t *testing.T, server *pghost.Server, stored, sent string) od
 		execSQL(t, d.Database, "ALTER ROLE gavel IN DATABASE "+name+" SET "+s)
 	}
 	for _, command := range []string{"markers", "outbox", "fence"} {
-		runGavel(t, command, "--resource", "db="+d.address("postgres"), "--role", "gavel",
+		runGavel(t, "init", command, "--resource", "db="+d.address("postgres"), "--role", "gavel",
 			"--application", "app", "--apply").wantOK(t)
 	}
 	return d
@@ -224,7 +224,8 @@ func TestTextArrivesThroughPgbouncer(t *testing.T) {
 	pooled := "postgres://app@" + pooler + "/pooled?sslmode=disable"
 	admin := d.connect(t)
 	execOn(t, admin, "GRANT CREATE ON DATABASE "+name+" TO app; DROP SCHEMA gavel CASCADE")
-	runGavel(t, "outbox", "--resource", "db="+pooled, "--role", "gavel", "--apply").wantOK(t)
+	runGavel(t, "init", "outbox", "--resource", "db="+pooled, "--role", "gavel", "--apply").
+		wantOK(t)
 	other, err := pgx.Connect(t.Context(), pooled)
 	must(t, err)
 	defer other.Close(context.Background())

@@ -42,7 +42,7 @@ func TestOperatorsSeeALoss(t *testing.T) {
 
 	must(t, running.Stop(t.Context()))
 	wantFailure([]string{"doctor", "--data", r.Log}, lossText, last, repair)
-	recovery := append([]string{"recover", "--log", r.Log}, listResourceFlags(r)...)
+	recovery := append([]string{"recover", "--data", r.Log}, listResourceFlags(r)...)
 	wantFailure(recovery, lossText, last)
 	wantFailure(append(recovery, "--restored", "a"), "a lacks 20 transactions", last)
 }

@@ -47,7 +47,8 @@ func TestRotationUnderLoadLeavesNothingInDoubt(t *testing.T) {
 	log := "file:" + keeper.addFile(t, keeper.url(":%s", r.LogDatabase))
 	const byCommand = "&gavel_password_command=cat "
 	admin := newLogin(t, a, "SUPERUSER")
-	runGavel(t, "outbox", "--resource", "a="+admin.url("", a)+byCommand+admin.addFile(t, "%s"),
+	runGavel(t, "init", "outbox",
+		"--resource", "a="+admin.url("", a)+byCommand+admin.addFile(t, "%s"),
 		"--role", "gavel", "--application", "app", "--apply").wantOK(t)
 	execSQL(t, a, publishTransfersSQL)
 	messages, broker := startReceiver(t)

@@ -52,7 +52,7 @@ func checkTransferBetweenNames(t *testing.T, r *rig.Rig) {
 	must(t, client.New(c).InTx(t.Context(), func(ctx context.Context) (err error) {
 		const insert = "INSERT INTO ledger VALUES (1, 0)"
 		if d.MariaDB != nil {
-			_, err = sqltx.New(alias.Name, d.SQL, sqltx.MariaDB).ExecContext(ctx, insert)
+			_, err = sqltx.NewMySQL(alias.Name, d.SQL).ExecContext(ctx, insert)
 		} else {
 			_, err = pgxtx.New(alias.Name, d.Pool).Exec(ctx, insert)
 		}

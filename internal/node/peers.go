@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// uptimeHeader accompanies [Header] with the age of the standby's process. Standbys up to 0.5.0
-	// send no uptime and do not announce their stop, so they never count as lost.
+	// uptimeHeader accompanies [Header] with the age of the standby's process.
 	uptimeHeader = "gavel-standby-uptime"
 	// stopHeader has the address of a standby that stops in order.
 	stopHeader = "gavel-standby-stop"

@@ -247,7 +247,7 @@ func decodeFindings(
 }
 
 // List implements participant.Resource. A stream that ends early is an error rather than a partial
-// listing. Participants of older versions refuse a zero fence.
+// listing.
 func (c *Client) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	r := &gavelv1.ListInDoubtRequest{Resource: c.resource}
 	if f != (txn.Fence{}) {

@@ -28,20 +28,6 @@ func TestHighlyAvailable(t *testing.T) {
 	}
 }
 
-func TestReleasedVariablesAreTheFallback(t *testing.T) {
-	env := types.Mapping{"LOG_URL": "log", "BANK_A": "old", "BANK_B": "app", "COORD_B": "new"}
-	for _, file := range []string{"compose.yaml", "compose.postgres.yaml"} {
-		p, err := loadIn(t.Context(), "deploy/ha", read(t, "deploy/ha/"+file), env)
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := p.Services["gavel-1"].Environment
-		if a, b := *got["COORD_A"], *got["COORD_B"]; a != "old" || b != "new" {
-			t.Errorf("%s: got the URLs %q and %q, want old and new", file, a, b)
-		}
-	}
-}
-
 // TestLogInPostgres holds the file without volumes to the same facts.
 func TestLogInPostgres(t *testing.T) {
 	env := databases()

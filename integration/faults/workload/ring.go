@@ -34,7 +34,7 @@ func (a *application) connectRing() error {
 		return err
 	}
 	store, err := DialStore(a.config.KV)
-	a.mariaDB, a.kv = sqltx.New(MariaDB.String(), pool, sqltx.MariaDB), kvtx.New(KV.String(), store)
+	a.mariaDB, a.kv = sqltx.NewMySQL(MariaDB.String(), pool), kvtx.New(KV.String(), store)
 	return err
 }
 

@@ -140,7 +140,7 @@ func measures() error {
 	}
 	defer os.RemoveAll(dir)
 	quiet := ui.IO{Out: io.Discard, Err: os.Stderr, Getenv: os.Getenv, Now: time.Now}
-	if code := cli.Run(context.Background(), quiet, []string{"certs", "dev", dir}); code != 0 {
+	if code := cli.Run(context.Background(), quiet, []string{"init", "certs", dir}); code != 0 {
 		return fmt.Errorf("gavel certs dev: exit code %d", code)
 	}
 	families, err := serve.NewRegistry("1", m, attempts, serve.NewCallLimiter(0, nil),

@@ -62,23 +62,23 @@ func (r Release) Extract(t testing.TB, paths ...string) string {
 // Build compiles a main package of the release, such as ./cmd/gavel, and returns the binary's path.
 func (r Release) Build(t testing.TB, pkg string) string {
 	t.Helper()
-	return r.compile(t, pkg, "build")
+	return r.compile(t, r.Extract(t), pkg, "build")
 }
 
 // BuildTests compiles the tests of all tiers in a package of the release, and returns the binary's
-// path.
-func (r Release) BuildTests(t testing.TB, pkg string) string {
+// path. source is the result of [Release.Extract], which the caller may have changed.
+func (r Release) BuildTests(t testing.TB, source, pkg string) string {
 	t.Helper()
-	return r.compile(t, pkg, "test", "-c", "-vet=off", "-tags=soak")
+	return r.compile(t, source, pkg, "test", "-c", "-vet=off", "-tags=soak")
 }
 
-func (r Release) compile(t testing.TB, pkg string, command ...string) string {
+func (r Release) compile(t testing.TB, source, pkg string, command ...string) string {
 	t.Helper()
 	binary := filepath.Join(t.TempDir(), filepath.Base(pkg))
 	// With -trimpath, the build cache does not depend on the temporary directory.
 	cmd := exec.CommandContext(t.Context(), "go",
 		append(command, "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, pkg)...)
-	cmd.Dir = r.Extract(t)
+	cmd.Dir = source
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build %s of release %s: %v\n%s", pkg, r.Version, err, out)
 	}

@@ -113,9 +113,8 @@ type DatabaseConfig struct {
 	MariaDB bool
 	// MariaDBServer is the caller's server of MariaDB or MySQL, and implies MariaDB.
 	MariaDBServer *mariahost.Server
-	// Markers runs [Database.InitMarkers] before the coordinators start, and gives [Database.SQLTx]
-	// the option NativeMySQL. It implies MariaDB. Without MariaDBServer, it also implies a private
-	// server with a synced binary log.
+	// Markers runs [Database.InitMarkers] before the coordinators start. It implies MariaDB.
+	// Without MariaDBServer, it also implies a private server with a synced binary log.
 	Markers bool
 
 	// Proxy puts [Database.Proxy] into all URLs except the administrator's. Standby implies it.

@@ -42,11 +42,7 @@ func (d *Database) createAtMariaDB(ctx context.Context) (err error) {
 			return (*pool).Close()
 		})
 	}
-	var options []sqltx.Option
-	if d.config.Markers {
-		options = append(options, sqltx.NativeMySQL())
-	}
-	d.SQLTx = sqltx.New(d.Name, d.SQL, sqltx.MariaDB, options...)
+	d.SQLTx = sqltx.NewMySQL(d.Name, d.SQL)
 	var port int
 	err = d.AdminSQL.QueryRowContext(ctx, "SELECT @@socket, IF(@@skip_networking, 0, @@port)").
 		Scan(&d.mariaDBSocket, &port)
@@ -73,8 +69,7 @@ func (r *Rig) initMarkers(ctx context.Context) error {
 	return nil
 }
 
-// InitMarkers runs gavel init markers for AppRole. It always uses the binary of this tree, because
-// older releases refuse MySQL and MariaDB.
+// InitMarkers runs gavel init markers for AppRole. It always uses the binary of this tree.
 func (d *Database) InitMarkers(ctx context.Context) error {
 	gavel, err := d.rig.servers.gavel()
 	if err != nil {

@@ -40,20 +40,14 @@ func compileRules() (rules []rule) {
 	return rules
 }
 
-// Classify reports whether text may end an ordinary transaction, and whether it may leave a
-// variable, a user lock or a temporary table in its session. It cannot see into a stored function
-// or a trigger, neither of which can commit. An executable comment counts as SQL.
-func Classify(text string) (mayEnd, mayChangeSession bool) {
-	s := scanText(text)
-	mayEnd = s.effect != branchsql.Plain
-	return mayEnd, mayEnd || s.namesSessionState
-}
+// MayEnd reports whether text may end an ordinary transaction. A stored function or a trigger
+// cannot commit. An executable comment counts as SQL.
+func MayEnd(text string) bool { return scanText(text).effect != branchsql.Plain }
 
 // scannedText is a text after the steps that package branchsql describes.
 type scannedText struct {
-	statements        []string
-	effect            branchsql.Effect
-	namesSessionState bool
+	statements []string
+	effect     branchsql.Effect
 	// buffer is reused for each statement.
 	buffer []byte
 }
@@ -94,10 +88,6 @@ func (s *scannedText) cutStatement(text string) (statement, rest string) {
 		n, isComment := measureToken(text)
 		token := text[:n]
 		text = text[n:]
-		if token == "@" || strings.EqualFold(token, "GET_LOCK") ||
-			strings.EqualFold(token, "foreign_key_checks") {
-			s.namesSessionState = true
-		}
 		if !isLong && len(b) > maxPlainHead {
 			isLong, isComplete = true, findEffect(string(b)) == branchsql.Plain
 			if size := len(b) + n + len(text); !isComplete && size > cap(b) {

@@ -8,19 +8,17 @@ import (
 )
 
 func TestStatementsAreClassified(t *testing.T) {
-	type class struct{ mayEnd, mayChangeSession bool }
-	for want, texts := range map[class][]string{
-		{}: {"", "(select @@version) union select 'a@b; drop'", "rollback work to s",
-			"# drop\n-- drop\n/* drop */ update t set s = 'it\\'s; drop';", "select 'unclosed\\"},
-		{false, true}: {"select 1 into @n", "do get_lock('a', 0)", "SET foreign_key_checks=0",
+	for want, texts := range map[bool][]string{
+		false: {"", "(select @@version) union select 'a@b; drop'", "rollback work to s",
+			"# drop\n-- drop\n/* drop */ update t set s = 'it\\'s; drop';", "select 'unclosed\\",
+			"select 1 into @n", "do get_lock('a', 0)", "SET foreign_key_checks=0",
 			"insert into t values " + strings.Repeat("(1, 'a'), ", 500) + "(@n := 1, '')"},
-		{true, true}: {"create temporary table t (i int)", "set autocommit = 1", "call p()",
+		true: {"create temporary table t (i int)", "set autocommit = 1", "call p()",
 			"do 1--1; commit", "do 1; rollback", "rollback; do 1", "/*!40000 truncate t */",
 			"/*M! commit */", "do " + strings.Repeat("1, ", 500) + "1; commit"},
 	} {
 		for _, text := range texts {
-			var got class
-			if got.mayEnd, got.mayChangeSession = xabranch.Classify(text); got != want {
+			if got := xabranch.MayEnd(text); got != want {
 				t.Errorf("%q: got %+v, want %+v", text, got, want)
 			}
 		}
@@ -30,6 +28,6 @@ func TestStatementsAreClassified(t *testing.T) {
 func BenchmarkClassifyLargeInsert(b *testing.B) {
 	text := "INSERT INTO t VALUES " + strings.Repeat("(12345, 'some text'),", 500_000)
 	for b.Loop() {
-		xabranch.Classify(text)
+		xabranch.MayEnd(text)
 	}
 }

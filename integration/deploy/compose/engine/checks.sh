@@ -157,8 +157,8 @@ commit_rows() { prepare_rows "$@" && prints OUTCOME_COMMITTED post CommitTransac
 
 as_administrator=("compose exec -T bank-a psql -U bank" "compose exec -T bank-b psql -U bank")
 
-# Until 0.4.0, docker-compose.yml had the services and volumes of sidecars.yaml. Its log, data and prepared branches must
-# carry over, even if the sidecars' containers are left running. Programs of that time prepare as the administrator.
+# Until 0.4.0, docker-compose.yml had the services and volumes of sidecars.yaml. Its log and data must carry over, even if
+# the sidecars' containers are left running.
 check_upgrade() {
   local -x COMPOSE_PROJECT_NAME=gavel
   local file=deploy/compose/sidecars.yaml set_role='' committed
@@ -166,15 +166,12 @@ check_upgrade() {
   query_banks 'CREATE TABLE moved (key text)' >/dev/null
   check "a commit" commit_rows "${as_administrator[@]}"
   committed=$request
-  check "prepare, and leave it open" prepare_rows "${as_administrator[@]}"
   check "kill the coordinator" compose kill coordinator
   file="docker-compose.yml"
   check "up with today's file" compose up --build --wait || return
   check "the transfer" prints 'OUTCOME_COMMITTED.*970.*1030' run_comment 'curl -sS'
   check "the log knows the old commit" prints OUTCOME_COMMITTED post GetTransaction "$committed"
-  check "the open transaction is rolled back" retry_for 60 prints '^0 0$' count_prepared
-  check "a commit as the administrator" commit_rows "${as_administrator[@]}"
-  check "both commits are kept" prints '^2 2$' query_banks 'SELECT count(*) FROM moved'
+  check "the old commit is kept" prints '^1 1$' query_banks 'SELECT count(*) FROM moved'
 }
 
 check_sidecars() {

@@ -117,10 +117,7 @@ func (o *options) runChecks(ctx context.Context, now time.Time) ([]result, error
 	}
 	defer c.Close()
 	found := o.evaluateMetrics(c.Addr, c.Metrics)
-	if !c.Metrics.HasVerdict() {
-		return found, nil
-	}
-	report, err := c.Health(ctx, now)
+	report, err := c.Health(ctx)
 	switch {
 	case err != nil:
 		return append(found, result{Check: string(health.HealthUnknown), Status: statusUnknown,

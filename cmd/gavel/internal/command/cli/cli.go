@@ -6,7 +6,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -107,7 +106,6 @@ Run gavel demo to see a recovery, and gavel init to set up your own databases.`,
 	root.SetOut(io.Out)
 	root.SetErr(io.Err)
 	addCommands(root, io)
-	addFormerNames(root, io)
 	root.SetFlagErrorFunc(explainFlagError)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -132,27 +130,6 @@ func addCommands(root *cobra.Command, io ui.IO) {
 		snapshot.Command(io), tx.Command(io), versionCommand(io))
 }
 
-// addFormerNames keeps the released names of moved commands working. They print no warning, because
-// monitoring systems and cron jobs read the output.
-func addFormerNames(root *cobra.Command, io ui.IO) {
-	certsDev := certs.Command(io)
-	certsDev.Use = "dev DIR"
-	certsGroup := &cobra.Command{Use: "certs", Short: certsDev.Short, Example: certsDev.Example}
-	certsGroup.AddCommand(certsDev)
-	for parent, moved := range map[string][]*cobra.Command{
-		"init": {certsGroup, fence.Command(io), markers.Command(io), schema.Command(io),
-			witness.Command(io)},
-		"status": {check.Command(io), top.Command(io)},
-	} {
-		for _, c := range moved {
-			c.Hidden = true
-			c.Long = fmt.Sprintf("This is another name for gavel %s %s.\n\n%s", parent, c.Name(),
-				c.Long)
-			root.AddCommand(c)
-		}
-	}
-}
-
 // rejectUnknownArgs makes a group refuse what it does not know. Cobra prints the help of a group
 // and exits with 0 when its command is misspelt.
 func rejectUnknownArgs(c *cobra.Command) {
@@ -163,18 +140,8 @@ func rejectUnknownArgs(c *cobra.Command) {
 	if !c.HasSubCommands() || c.Runnable() && c.Flags().HasAvailableFlags() {
 		return
 	}
-	// A group with only hidden flags is also the former name of a command.
-	former, formerArgs := c.RunE, c.Args
-	c.Args = func(c *cobra.Command, args []string) error {
-		if former != nil && c.Flags().NFlag() > 0 {
-			return formerArgs(c, args)
-		}
-		return nil
-	}
+	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if former != nil && c.Flags().NFlag() > 0 {
-			return former(c, args)
-		}
 		names := subcommandNames(c)
 		if len(args) == 0 && c == c.Root() {
 			// Somebody who only types the name wants to know what there is.

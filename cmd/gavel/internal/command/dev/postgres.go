@@ -34,10 +34,6 @@ DO $$ BEGIN
 	INSERT INTO acct VALUES ('%[2]s', %[3]d);
 END $$`
 
-// legacyGrantSQL is the only difference from `gavel init`. Programs that were written against
-// earlier releases of this command may prepare branches as app, without taking the owner role.
-const legacyGrantSQL = "GRANT app TO gavel"
-
 // setUpServers runs `gavel init` on both banks. That also upgrades the data of an earlier release.
 func (s *base) setUpServers(ctx context.Context) error {
 	// The servers' sockets need no password.
@@ -63,9 +59,6 @@ func (s *base) setUpServers(ctx context.Context) error {
 	}
 	for i, b := range s.servers {
 		b.coordinatorURL = banks.Databases[i].URL
-		if err := b.Exec(ctx, database, legacyGrantSQL); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -92,8 +92,6 @@ func Command(io ui.IO) *cobra.Command {
 		"least this old, with their owner role and the sessions that they block")
 	fs.BoolVar(&o.showsAll, "all", false, "also print the checks that passed, as the JSON does")
 	o.coordinator.AddFlags(fs, io.Getenv)
-	input.AddAlias(fs, "app", "application")
-	input.AddAlias(fs, "old", "older-than")
 	fs.VarP(&o.format, "output", "o", "output format")
 	return cmd
 }

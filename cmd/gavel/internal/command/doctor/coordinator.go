@@ -43,7 +43,7 @@ func (o *options) checkCoordinator(
 			if err != nil {
 				return err
 			}
-			// An older coordinator has no such list, and a client may lack the right to it.
+			// A client may lack the permission for this list.
 			resources, resourcesErr = c.Resources(ctx)
 			heuristic, err = c.List(ctx, txn.ListRequest{
 				States: []txn.State{txn.StateHeuristic}})

@@ -19,7 +19,7 @@ import (
 // checkVerdict reports the verdict of gavel status, with one finding for each incident.
 //
 // A critical verdict describes the same faults as the coordinator's notices. But the verdict may be
-// unreadable or redacted, and an older coordinator has none. The notices are then shown unchanged.
+// unreadable or redacted. The notices are then shown unchanged.
 func (o *options) checkVerdict(
 	ctx context.Context, now time.Time, notices []string,
 ) (found []checkup.Finding) {

@@ -29,7 +29,8 @@ import (
 
 // Command is `gavel outbox` with its commands.
 func Command(io ui.IO) *cobra.Command {
-	cmd := setupCommand(io)
+	cmd := &cobra.Command{Use: "outbox", Short: "List, retry and drop unsent messages",
+		Example: "  gavel outbox ls --config /etc/gavel/coordinator.yaml"}
 	cmd.AddCommand(listCommand(io), retryCommand(io), dropCommand(io), relayCommand(io))
 	return cmd
 }

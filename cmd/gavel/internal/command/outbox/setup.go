@@ -2,7 +2,6 @@ package outbox
 
 import (
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
@@ -14,16 +13,6 @@ this step, so you need this command only for a manual set-up.
 PostgreSQL cannot prepare a transaction that has run NOTIFY, and most brokers cannot prepare at
 all. Notifications and messages are therefore stored in tables. The coordinator or sidecar sends
 them after the commit. Messages to Kafka, NATS and HTTP need --publish.`
-
-// setupCommand is the parent of the outbox commands. With flags, it is also the former name of
-// [InitCommand].
-func setupCommand(io ui.IO) *cobra.Command {
-	cmd := InitCommand(io)
-	cmd.Use, cmd.Short, cmd.Long = "outbox", "List, retry and drop unsent messages", ""
-	cmd.Example = "  gavel outbox ls --config /etc/gavel/coordinator.yaml"
-	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
-	return cmd
-}
 
 // InitCommand is `gavel init outbox`.
 func InitCommand(io ui.IO) *cobra.Command {

@@ -101,7 +101,6 @@ func Command(io ui.IO) *cobra.Command {
 	fs := cmd.Flags()
 	o.file.AddFlag(fs, "the log, its witnesses, the resources and TLS")
 	place.Var(fs, &o.place, "data", "`PLACE` of the log: "+logstore.Usage)
-	input.AddAlias(fs, "log", "data")
 	settings.AddWitness(fs, &o.witness)
 	settings.AddAcceptNoWitness(fs, &o.acceptNoWitness)
 	settings.AddResources(fs, o.refs)

@@ -143,7 +143,7 @@ func (o *options) measure(ctx context.Context, io ui.IO, c *scrape.Client) (view
 	c.Metrics = after
 	v := newView(before, after, io.Now().Sub(begun))
 	v.Address = c.Addr
-	report, err := c.Health(ctx, io.Now())
+	report, err := c.Health(ctx)
 	if err != nil {
 		return view{}, fmt.Errorf("%s: %w", c.Addr, err)
 	}

@@ -128,7 +128,7 @@ func (v *view) write(io ui.IO) {
 	fmt.Fprintf(w, "%s   running %v   heuristic %v\n", v.Address, v.Running, v.Heuristic)
 	if t := v.Health.Traffic; t.Seconds > 0 {
 		fmt.Fprintf(w, "%-10s %s\n", fmt.Sprintf("last %.0f s", t.Seconds), ui.FormatRates(t))
-	} else { // An older coordinator has no verdict.
+	} else { // The verdict has not measured the traffic yet.
 		fmt.Fprintf(w, "a second   committed %v   rolled back %v   refused %v\n", v.Committed,
 			v.RolledBack, v.Refused)
 	}

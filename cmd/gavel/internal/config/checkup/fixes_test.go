@@ -43,14 +43,6 @@ func TestFixesHaveQuotedValues(t *testing.T) {
 	}
 }
 
-func TestFixOfReleasedSidecarIsCompleted(t *testing.T) {
-	const want = "gavel init witness --resource a=env:ADMIN_URL --role r --apply  #"
-	got := completeSetUpFix("gavel witness --resource NAME=URL --apply", "a", "r")
-	if !strings.HasPrefix(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 func TestFixIsCompletedInEachFormat(t *testing.T) {
 	root, cmd := &cobra.Command{Use: "gavel"}, &cobra.Command{Use: "recover"}
 	root.AddCommand(cmd)

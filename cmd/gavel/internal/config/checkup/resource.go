@@ -16,7 +16,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -100,7 +99,6 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	found[0].isMySQLDelegate = d.Kind == resource.KindMySQL && d.Delegate
 	found[0].delegate, _ = dbsetup.AsDelegate(o.Name, d)
 	for _, c := range d.Findings() {
-		c.Fix = completeSetUpFix(c.Fix, o.Name, d.Owner.Finisher)
 		if strings.HasSuffix(c.Fix, "# prints the fix for that URL") { // See package pgsession.
 			c.Fix = findSessionsFix(ctx, limit, o)
 		}
@@ -115,15 +113,6 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 		return found // The other checks say why.
 	}
 	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, d.Kind, l))
-}
-
-// completeSetUpFix fills in the resource in the fixes of sidecars of earlier releases.
-func completeSetUpFix(fix, name, role string) string {
-	if command, isSetUp := strings.CutSuffix(fix, " --resource NAME=URL --apply"); isSetUp {
-		part := strings.TrimPrefix(strings.TrimPrefix(command, "gavel "), "init ")
-		return shell.SetUp{Part: part, Resource: name, Role: role}.String()
-	}
-	return fix
 }
 
 // findSessionsFix returns the fix for the URL at which a resource fails to run the SQL of clients.

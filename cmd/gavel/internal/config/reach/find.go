@@ -237,7 +237,7 @@ type lookup struct {
 	over  protocol
 	// expected is the second address according to the settings, or according to the default if
 	// named has the default port. It is empty otherwise. It is used only if the coordinator cannot
-	// be asked: it is an older version, requires a client certificate, or is behind a firewall.
+	// be asked: it requires a client certificate, or is behind a firewall.
 	expected string
 }
 

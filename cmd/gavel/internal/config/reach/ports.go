@@ -80,7 +80,7 @@ func askPorts(ctx context.Context, creds Credentials, over protocol, addr string
 func parsePorts(header string, over protocol, addr string, isLocal bool) (string, error) {
 	listeners := strings.Fields(header)
 	if len(listeners) < 2 || portOf(listeners[over.other()]) == "" {
-		return "", errors.New("the server is an older version, or not a coordinator")
+		return "", errors.New("the server is not a coordinator")
 	}
 	if portOf(listeners[over]) != portOf(addr) {
 		return "", errors.New("the coordinator is behind a proxy or a port mapping")

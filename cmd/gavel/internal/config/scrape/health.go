@@ -15,21 +15,8 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
-// HasVerdict reports whether the metrics are those of a version that evaluates its health.
-func (m Metrics) HasVerdict() bool { return len(m.SumBy("gavel_health_state", "")) > 0 }
-
-// Health reads the coordinator's verdict. That of an older version is unknown.
-func (c *Client) Health(ctx context.Context, now time.Time) (health.Report, error) {
-	if !c.Metrics.HasVerdict() {
-		r := health.Report{State: health.Unknown, Role: health.RoleStandby, At: now,
-			Incidents: []health.Incident{{Alert: health.HealthUnknown, State: health.Unknown,
-				Since: now, Command: []string{"gavel", "status", "check", "--http", c.Addr},
-				Text: "The coordinator is of an older version, which has no verdict."}}}
-		if c.isOwner() {
-			r.Role = health.RoleOwner
-		}
-		return r, nil
-	}
+// Health reads the coordinator's verdict.
+func (c *Client) Health(ctx context.Context) (health.Report, error) {
 	var r health.Report
 	body, err := c.Do(ctx, http.MethodGet, "/statusz", "")
 	if err == nil {
@@ -77,7 +64,7 @@ func (c *Coordinators) Verdict(
 	for _, one := range all {
 		var r health.Report
 		if one.Err == nil {
-			r, one.Err = one.Health(ctx, now)
+			r, one.Err = one.Health(ctx)
 		}
 		one.Close()
 		p := Process{Address: one.Addr, Role: r.Role, IsUnasked: reach.IsMismatch(one.Err)}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -47,12 +46,8 @@ func (c *Client) readFromReplica(ctx context.Context, path, body string) ([]byte
 	var response wrapperspb.BytesValue
 	err = c.replica.Invoke(ctx, node.ReadMethod, wrapperspb.Bytes(request), &response,
 		grpc.MaxCallRecvMsgSize(maxReplicaResponse))
-	switch s := status.Convert(err); s.Code() {
-	case codes.OK:
-		return response.GetValue(), nil
-	case codes.Unimplemented:
-		return nil, errors.New("the owner is an older version, which does not report its status")
-	default:
-		return nil, errors.New(transport.Reason(s.Message()))
+	if err != nil {
+		return nil, errors.New(transport.Reason(status.Convert(err).Message()))
 	}
+	return response.GetValue(), nil
 }

@@ -118,7 +118,7 @@ func cures() map[string]func(*operator) {
 			lost := strings.Split(o.prepared(0)[0], ".")[1]
 			o.gavel("log", "init", "--replaces", lost, o.logDir())
 			// The client does not know the outcome, and nothing was paid.
-			o.gavel("recover", "--apply", "--roll-back", lost, "--log", o.logDir(), "--resource",
+			o.gavel("recover", "--apply", "--roll-back", lost, "--data", o.logDir(), "--resource",
 				"bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B")
 			if err := o.restart(o.t.Context()); err != nil {
 				o.t.Fatal(err)
@@ -195,7 +195,7 @@ func (o *operator) shows(words ...string) (id string) {
 // doctor looks at everything, and has to say these words.
 func (o *operator) doctor(words ...string) {
 	o.t.Helper()
-	clitest.Run(o.t, "doctor", "--old", "1ms", "--data", o.logDir(),
+	clitest.Run(o.t, "doctor", "--older-than", "1ms", "--data", o.logDir(),
 		"--coordinator", o.coordinator.GRPC, "--http", o.coordinator.HTTP,
 		"--resource", "bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B", "--tls-ca",
 		o.tls.CA).Want(o.t, exit.Failure, words...)

@@ -43,8 +43,8 @@ func (o *operator) ask(args ...string) clitest.Result {
 
 // surfacesThatSayWell returns the names of those that do, of six.
 func (o *operator) surfacesThatSayWell() (names []string) {
-	status, check := o.ask("status"), o.ask("check")
-	top := o.ask("top", "--once", "--every", "1ms")
+	status, check := o.ask("status"), o.ask("status", "check")
+	top := o.ask("status", "top", "--once", "--every", "1ms")
 	for name, says := range map[string]bool{
 		"console": strings.Contains(o.get("/console/"), allIsWell),
 		"metric":  strings.Contains(o.get("/metrics"), "\ngavel_health_state 0\n"),
@@ -95,7 +95,7 @@ func (o *operator) wantIncident(i incident) {
 		o.t.Errorf("%v say that all is well", names)
 	}
 	clitest.Eventually(o.t, "check has the state of status", func() bool {
-		return int(o.ask("check").Code) == int(o.readVerdict().State)
+		return int(o.ask("status", "check").Code) == int(o.readVerdict().State)
 	})
 	if i.name != "dead-coordinator" {
 		clitest.Eventually(o.t, "the metrics have "+i.alert, func() bool {

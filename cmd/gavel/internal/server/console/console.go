@@ -165,7 +165,6 @@ func (c *Console) registerRoutes() {
 	c.mux.HandleFunc("POST /console/login", c.signIn)
 	c.mux.HandleFunc("POST /console/logout", c.signOut)
 	c.mux.Handle("GET /console/static/", staticHandler())
-	c.mux.Handle("GET /console/docs/bench.svg", imageHandler("peers.svg")) // A released address.
 	c.mux.Handle("GET /console/docs/peers.svg", imageHandler("peers.svg"))
 	c.mux.Handle("GET /console/docs/concepts.svg", imageHandler("concepts.svg"))
 }

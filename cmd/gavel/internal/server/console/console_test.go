@@ -35,10 +35,10 @@ func pages() map[string]string {
 		"/console/coordinators":      "no other coordinator can take it over",
 		"/console/audit":             "gavel log dump",
 		"/console/audit?on=bank_a&action=SET_MODE&operator=ann": "normal → draining",
-		"/console/docs":               "v1.2.3",
-		"/console/docs/operations":    "GavelHeuristicOutcome",
-		"/console/docs/operations.md": "GavelHeuristicOutcome",
-		"/console/docs/bench":         "peers.svg",
+		"/console/docs":                        "v1.2.3",
+		"/console/docs/operations/runbooks":    "GavelHeuristicOutcome",
+		"/console/docs/operations/runbooks.md": "GavelHeuristicOutcome",
+		"/console/docs/reference/benchmarks":   "peers.svg",
 	}
 }
 

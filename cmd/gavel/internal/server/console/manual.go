@@ -2,7 +2,6 @@ package console
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -25,55 +24,6 @@ const repositoryURL = "https://github.com/gavel-tx/gavel/blob/main/"
 // docsPath is the address of the manual's index.
 const docsPath = "/console/docs"
 
-// movedPages maps released page names to their current names. The former page "operations" was
-// split, so a page with that name still forwards each of its anchors.
-func movedPages() map[string]string {
-	return map[string]string{
-		"adapters":      "internals/adapters",
-		"availability":  "operations/availability",
-		"bench":         "reference/benchmarks",
-		"clients":       "internals/clients",
-		"configuration": "reference/commands",
-		"consistency":   "guides/isolation",
-		"databases":     "reference/databases",
-		"design":        "internals/design",
-		"errors":        "reference/errors",
-		"go":            "guides/go",
-		"groups":        "guides/groups",
-		"input":         "reference/settings",
-		"install":       "operations/install",
-		"kv":            "guides/kv",
-		"languages":     "guides/http",
-		"libraries":     "reference/libraries",
-		"limits":        "reference/limits",
-		"messages":      "guides/messages",
-		"performance":   "internals/performance",
-		"promises":      "internals/promises",
-		"replicas":      "guides/replicas",
-		"security":      "operations/security",
-		"setup":         "operations/setup",
-		"testing":       "internals/testing",
-
-		"operations/without-go":        "operations/install",
-		"reference/kv-store":           "guides/kv",
-		"reference/lock-command":       "guides/locks",
-		"reference/group-limits":       "guides/groups",
-		"reference/recovery-labels":    "reference/recovery",
-		"reference/identity-providers": "operations/oidc",
-		"reference/traces":             "operations/monitoring",
-		"reference/embedded":           "guides/replicas",
-		"operations/patroni":           "operations/availability",
-		"internals/glossary":           "internals/design",
-		"operations/connections":       "operations/maintenance",
-		"reference/features":           "reference/versions",
-		"reference/input":              "reference/settings",
-		"guides/python-services":       "guides/services",
-		"guides/java-services":         "guides/services",
-		"internals/keepalive":          "internals/design-features",
-		"reference/typescript-hooks":   "reference/typescript-client",
-	}
-}
-
 func (c *Console) showDocsIndex(*http.Request) (view, error) {
 	v, err := loadManualPage("README")
 	v.Title, v.Template = "Docs", "docs"
@@ -89,8 +39,7 @@ type manualPage struct {
 type heading struct{ ID, Text string }
 
 func (c *Console) showManual(r *http.Request) (view, error) {
-	name := strings.TrimSuffix(r.PathValue("page"), ".md")
-	return loadManualPage(cmp.Or(movedPages()[name], name))
+	return loadManualPage(strings.TrimSuffix(r.PathValue("page"), ".md"))
 }
 
 func loadManualPage(name string) (view, error) {

@@ -46,35 +46,18 @@ func TestDocsLeadSomewhere(t *testing.T) {
 	}
 }
 
-func TestReleasedDocsAddressesStillWork(t *testing.T) {
-	s := newSite(t, &fake{})
-	addresses := []string{"bench.svg", "getting-started", "when-to-use", "go#locks",
-		"messages#when-a-message-does-not-arrive", "operations#labels-of-prepared-branches",
-		"operations#gavelnoowner", "operations#gavelhealthunknown"}
-	for name := range movedPages() {
-		addresses = append(addresses, name, name+".md")
-	}
-	for _, address := range addresses {
-		page, anchor, hasAnchor := strings.Cut(address, "#")
-		code, body, _ := s.do(http.MethodGet, docsPath+"/"+page, nil)
-		if code != http.StatusOK || hasAnchor && !strings.Contains(body, ` id="`+anchor+`"`) {
-			t.Errorf("%s: status %d, or the heading is missing", address, code)
-		}
-	}
-}
-
 // TestRender: the first heading is the title, raw HTML is left out, and files that the program
 // lacks are at the source.
 func TestRender(t *testing.T) {
 	title, m, err := renderMarkdown("guides", []byte("# The `x`\n\n## A b\n\n"+
-		"[s](../../SECURITY.md#a) [o](../operations.md#b) "+
+		"[s](../../SECURITY.md#a) [o](../concepts.md#b) "+
 		"[e](https://example.org)<script>1</script>\n"))
 	body := string(m.HTML)
 	if err != nil || title != "The x" || len(m.Headings) != 1 || m.Headings[0].ID != "a-b" {
 		t.Errorf("%q %+v %v", title, m, err)
 	}
 	for _, want := range []string{`href="` + repositoryURL + `SECURITY.md#a"`,
-		`href="/console/docs/operations#b"`, `href="https://example.org"`} {
+		`href="/console/docs/concepts#b"`, `href="https://example.org"`} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %s in %s", want, body)
 		}

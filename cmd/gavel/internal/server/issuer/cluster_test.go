@@ -134,7 +134,7 @@ func TestIncompletePodIsExplained(t *testing.T) {
 	c := startFakeCluster(t).config
 	token, ca := filepath.Join(c.ServiceAccount, "token"), filepath.Join(c.ServiceAccount, "ca.crt")
 	certs := filepath.Join(t.TempDir(), "certs")
-	clitest.Run(t, "certs", "dev", certs).Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", certs).Want(t, exit.OK)
 	if err := os.Rename(filepath.Join(certs, "app", "ca.pem"), ca); err != nil {
 		t.Fatal(err)
 	}

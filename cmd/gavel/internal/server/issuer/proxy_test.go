@@ -34,7 +34,7 @@ func TestBrowserBehindAProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	certs := filepath.Join(t.TempDir(), "certs")
-	clitest.Run(t, "certs", "dev", certs).Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", certs).Want(t, exit.OK)
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--access", access, "--tls",
 		filepath.Join(certs, "coordinator"))
 	authority := filepath.Join(certs, "operator", "ca.pem")

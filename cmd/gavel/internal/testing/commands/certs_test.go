@@ -48,9 +48,9 @@ func TestCertificatesSecureProcesses(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
 	other := filepath.Join(t.TempDir(), "certs")
-	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK, "coordinator localhost", "VALID UNTIL",
+	clitest.Run(t, "init", "certs", dir).Want(t, exit.OK, "coordinator localhost", "VALID UNTIL",
 		"next:  add --tls "+dir+"/coordinator to gavel coordinator, or to gavel init")
-	clitest.Run(t, "certs", "dev", other).Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", other).Want(t, exit.OK)
 	files(t, dir)
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--tls", dir+"/coordinator")
 	list := func(args ...string) clitest.Result {
@@ -59,7 +59,7 @@ func TestCertificatesSecureProcesses(t *testing.T) {
 	for range 2 {
 		list("--tls", dir+"/app").Want(t, exit.OK)
 		list("--tls", dir+"/sidecar").Want(t, exit.OK)
-		clitest.Run(t, "certs", "dev", dir, "--renew").Want(t, exit.OK, "renewed")
+		clitest.Run(t, "init", "certs", dir, "--renew").Want(t, exit.OK, "renewed")
 	}
 	list("--tls", other+"/app").Want(t, exit.Unreachable, "authority")
 	list("--tls-ca", dir+"/ca/cert.pem").Want(t, exit.Unreachable, "requires a client certificate")
@@ -71,7 +71,7 @@ func TestCertificatesSecureProcesses(t *testing.T) {
 func TestClientCannotServe(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", dir).Want(t, exit.OK)
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--tls", dir+"/app")
 	clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC, "--tls", dir+"/operator").
 		Want(t, exit.Unreachable, "certificate")
@@ -81,7 +81,7 @@ func TestClientCannotServe(t *testing.T) {
 func TestNothingIsOverwritten(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "it's", "new")
-	first := []string{"certs", "dev", dir, "--server", "bank-a,db-a.example.org,10.0.0.7",
+	first := []string{"init", "certs", dir, "--server", "bank-a,db-a.example.org,10.0.0.7",
 		"--client", "shop"}
 	clitest.Run(t, first...).Want(t, exit.OK, "db-a.example.org localhost 10.0.0.7",
 		"bank-a' to gavel participant", `it'\''s`)
@@ -89,13 +89,13 @@ func TestNothingIsOverwritten(t *testing.T) {
 	clitest.Run(t, first...).Want(t, exit.OK, "exists")
 	for _, args := range [][]string{{"--client", "bank-a"}, {"--server", "shop"},
 		{"--client", "new", "--server", "bank-a"}} {
-		clitest.Run(t, append([]string{"certs", "dev", dir}, args...)...).
+		clitest.Run(t, append([]string{"init", "certs", dir}, args...)...).
 			Want(t, exit.Usage, "nothing was overwritten")
 	}
 	if diff := cmp.Diff(before, files(t, dir)); diff != "" {
 		t.Error(diff)
 	}
-	r := clitest.Run(t, "certs", "dev", dir, "--client", "new", "-o", "json").Want(t, exit.OK)
+	r := clitest.Run(t, "init", "certs", dir, "--client", "new", "-o", "json").Want(t, exit.OK)
 	var answer struct {
 		Certificates []struct{ Name, Kind, State, Directory string }
 	}
@@ -125,12 +125,12 @@ func TestCertsUsage(t *testing.T) {
 		{"--server", "a,"}, {"--server", "a,h:7440"}, {"--server", "a,u:hunter2@h"},
 		{"--server", "a@b"}, {"--renew"}, {"--renew", "--client", "a"},
 	} {
-		r := clitest.Run(t, append([]string{"certs", "dev", dir}, args...)...).Want(t, exit.Usage)
+		r := clitest.Run(t, append([]string{"init", "certs", dir}, args...)...).Want(t, exit.Usage)
 		if strings.Contains(r.Out+r.Err, "hunter2") {
 			t.Errorf("%v: %s", args, r.Err)
 		}
 	}
-	clitest.Run(t, "certs", "dev", "").Want(t, exit.Usage)
+	clitest.Run(t, "init", "certs", "").Want(t, exit.Usage)
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("a refused call made the directory")
 	}

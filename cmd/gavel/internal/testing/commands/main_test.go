@@ -17,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	clitest.RunAsGavel("lock", "top")
+	clitest.RunAsGavel("lock", "status")
 	testmain.Run(m, clitest.NoDefaultCoordinator())
 }
 

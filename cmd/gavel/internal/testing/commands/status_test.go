@@ -38,7 +38,7 @@ func TestStatusFollowsTheCoordinator(t *testing.T) {
 		"run: gavel resource resume f")
 	clitest.Run(t, "status", "--http", s.HTTP, "-o", "json").Want(t, exit.Failure,
 		`"state": "warning"`, `"alert": "GavelResourcePaused"`)
-	clitest.Run(t, "check", "--http", s.HTTP).Want(t, 1, "GAVEL WARNING - f is paused")
+	clitest.Run(t, "status", "check", "--http", s.HTTP).Want(t, 1, "GAVEL WARNING - f is paused")
 
 	if err := os.Rename(log, log+".moved"); err != nil {
 		t.Fatal(err)
@@ -71,10 +71,6 @@ func serveFacts(t *testing.T, f health.Facts) string {
 
 func TestOnlyAnOwnerThatDecidesIsWell(t *testing.T) {
 	t.Parallel()
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintln(w, "gavel_log_owner 1")
-	}))
-	defer old.Close()
 	gone := testmain.RefusingAddr(t)
 	standby := serveFacts(t, health.Facts{Role: health.RoleStandby})
 	owner := serveFacts(t, health.Facts{Role: health.RoleOwner})
@@ -92,7 +88,6 @@ func TestOnlyAnOwnerThatDecidesIsWell(t *testing.T) {
 		{[]string{standby, stopped}, exit.Unreachable, "why: the disk hangs"},
 		{[]string{gone, stopped, owner, standby}, exit.OK, gone + " does not answer"},
 		{[]string{owner, blind}, exit.Failure, "This standby cannot read the log"},
-		{[]string{old.URL}, exit.Failure, "older version"},
 	} {
 		clitest.Run(t, "status", "--http", strings.Join(c.addrs, ",")).Want(t, c.code, c.said)
 	}

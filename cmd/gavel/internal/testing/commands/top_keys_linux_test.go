@@ -20,7 +20,8 @@ func TestScreenFollowsTheCoordinatorUntilQ(t *testing.T) {
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=kv:"+t.TempDir())
 	user, program := clitest.OpenTerminal(t)
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "top", "--http", s.HTTP, "--every", "50ms",
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "status", "top", "--http", s.HTTP,
+		"--every", "50ms",
 		"--timeout", "1m")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}

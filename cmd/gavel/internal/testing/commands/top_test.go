@@ -47,11 +47,12 @@ func TestOnce(t *testing.T) {
 		}
 	}()
 	clitest.Eventually(t, "commits are measured", func() bool {
-		r := clitest.Run(t, "top", "--http", s.HTTP, "--once", "--every", "100ms", "-o", "json").
+		r := clitest.Run(t, "status", "top", "--http", s.HTTP, "--once", "--every", "100ms", "-o",
+			"json").
 			Want(t, exit.OK)
 		return measured(t, r.Out, running.ID) || t.Failed()
 	})
-	clitest.Run(t, "top", "--http", s.HTTP, "--once", "--every", "100ms").Want(t, exit.OK,
+	clitest.Run(t, "status", "top", "--http", s.HTTP, "--once", "--every", "100ms").Want(t, exit.OK,
 		"RESOURCE", "bank", running.ID.String(), "transfer", "ACTIVE")
 	close(stop)
 	<-done
@@ -84,8 +85,9 @@ func measured(t *testing.T, answer string, oldest txn.ID) bool {
 func TestNobodyThere(t *testing.T) {
 	t.Parallel()
 	gone := testmain.RefusingAddr(t)
-	clitest.Run(t, "top", "--http", gone).Want(t, exit.Unreachable, gone, "connection refused")
-	clitest.Run(t, "top", "--every", "0s").Want(t, exit.Usage, "--every")
+	clitest.Run(t, "status", "top", "--http", gone).
+		Want(t, exit.Unreachable, gone, "connection refused")
+	clitest.Run(t, "status", "top", "--every", "0s").Want(t, exit.Usage, "--every")
 }
 
 func TestTopSaysWhyADatabaseIsDown(t *testing.T) {
@@ -93,7 +95,7 @@ func TestTopSaysWhyADatabaseIsDown(t *testing.T) {
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
 		"bank=postgres://"+testmain.RefusingAddr(t)+"/x?sslmode=disable")
 	clitest.Eventually(t, "top has the error", func() bool {
-		out := clitest.Run(t, "top", "--http", s.HTTP, "--once", "--every", "10ms").Out
+		out := clitest.Run(t, "status", "top", "--http", s.HTTP, "--once", "--every", "10ms").Out
 		return strings.Contains(out, "bank is not available") &&
 			strings.Contains(out, "connection refused")
 	})

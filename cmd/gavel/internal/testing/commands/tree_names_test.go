@@ -83,39 +83,11 @@ func TestReleasedFlagsParse(t *testing.T) {
 	}
 }
 
-func TestFormerFlagSetsCurrentFlag(t *testing.T) {
+func TestRemovedNamesAreRefused(t *testing.T) {
 	t.Parallel()
-	for former, current := range map[string]string{"recover --log=/a": "recover --data=/a",
-		"doctor --old=1m": "doctor --older-than=1m", "schema --user=a": "init schema --role=a",
-		"doctor --app=a": "doctor --application=a"} {
-		name := regexp.MustCompile(`--(.*)=`).FindStringSubmatch(current)[1]
-		got, want := parse(t, former).Flag(name), parse(t, current).Flag(name)
-		if !got.Changed || got.Value.String() != want.Value.String() {
-			t.Errorf("%s: %+v", former, got)
-		}
+	for _, line := range []string{"certs dev dir", "fence", "markers", "schema", "witness", "check",
+		"top", "outbox --apply", "recover --log=/a", "doctor --old=1m", "doctor --app=a",
+		"init schema --user=a"} {
+		clitest.Run(t, strings.Fields(line)...).Want(t, exit.Usage, "unknown")
 	}
-}
-
-func TestFormerCommandPrintsTheSame(t *testing.T) {
-	t.Parallel()
-	const postgres = " --resource a=postgres://gavel@db/a"
-	for line, c := range map[string]struct {
-		parent string
-		code   exit.Code
-	}{
-		"markers" + postgres: {"init", exit.OK}, "fence" + postgres: {"init", exit.OK},
-		"witness" + postgres: {"init", exit.OK}, "outbox" + postgres: {"init", exit.OK},
-		"schema --resource a=mysql://gavel@db/a": {"init", exit.OK},
-		"check --warn-used 0":                    {"status", 3}, // UNKNOWN in Nagios
-		"top --every 0":                          {"status", exit.Usage},
-	} {
-		former := clitest.Run(t, strings.Fields(line)...).Want(t, c.code)
-		if current := clitest.Run(t, strings.Fields(c.parent+" "+line)...); current != former {
-			t.Errorf("%s: %+v, but below %s: %+v", line, former, c.parent, current)
-		}
-	}
-	dir := t.TempDir()
-	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK)
-	clitest.Run(t, "init", "certs", dir, "--renew").Want(t, exit.OK)
-	clitest.Run(t, "outbox").Want(t, exit.Usage, "needs a command: drop, ls")
 }

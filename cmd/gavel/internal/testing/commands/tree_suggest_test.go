@@ -45,7 +45,7 @@ func TestSuggestionsInheritFlags(t *testing.T) {
 			"--resource a=env:A"},
 		{"tx retry 7", "Ask again with gavel tx show{ ID}+.", "7"},
 		{"doctor --resource a=env:A", "gavel outbox ls+, gavel tx ls", "--resource a=env:A"},
-		{"recover --log /d --resource a=mysql://u@h:1/d", "gavel recover --apply+",
+		{"recover --data /d --resource a=mysql://u@h:1/d", "gavel recover --apply+",
 			"--data /d --resource a=mysql://u@h:1/d"},
 		{"doctor --resource a=mysql://u:12@h/d --resource b=postgres://h/d?password=x",
 			"gavel recover+", "--resource a=URL --resource b=URL"},

@@ -129,10 +129,10 @@ func TestRefusedURLsAreNotRepeated(t *testing.T) {
 		"coordinator --data " + url, "coordinator --timeout " + url,
 		"coordinator --insecure=" + url, "coordinator --resource bank_a " + url,
 		"coordinator --resource " + url + " --data /d",
-		"participant --name " + url, "participant --name a --kv " + url, "recover --log " + url,
+		"participant --name " + url, "participant --name a --kv " + url, "recover --data " + url,
 		"recover --timeout " + url, "demo --clients " + url, "tx " + url, url,
 		"participant --name a --kv-max-size " + url,
-		"recover --log /d --resource a=env:" + url, "recover --log /d --resource a=file:" + url,
+		"recover --data /d --resource a=env:" + url, "recover --data /d --resource a=file:" + url,
 	} {
 		r := clitest.Run(t, strings.Fields(line)...).Want(t, exit.Usage, "error: ")
 		if strings.Contains(r.Out+r.Err, "hunter2") {
@@ -143,7 +143,7 @@ func TestRefusedURLsAreNotRepeated(t *testing.T) {
 
 func TestUnquotedKeywordsAreRefusedWithTheRightForm(t *testing.T) {
 	t.Parallel()
-	r := clitest.Run(t, "fence", "--apply=no", "--resource", "a=host=db", "pwd=hunter2").
+	r := clitest.Run(t, "init", "fence", "--apply=no", "--resource", "a=host=db", "pwd=hunter2").
 		Want(t, exit.Usage, `--resource "bank_a=host=db1 dbname=bank"`)
 	if strings.Contains(r.Out+r.Err, "hunter2") {
 		t.Error(r.Out, r.Err)

@@ -118,8 +118,8 @@ func TestStatusNeedsNoConsole(t *testing.T) {
 	awaitCommand(t, "status --replicas env:LOG", exit.Unreachable, "no replica owns")
 	for _, r := range []*replica.Replica{open(t, bank, nil), open(t, bank, nil)} {
 		awaitCommand(t, "status --replicas env:LOG", exit.OK, "All is well")
-		awaitCommand(t, "check --replicas env:LOG", exit.OK, "GAVEL OK")
-		awaitCommand(t, "top --once --every 1ms --replicas env:LOG", exit.OK, "bank")
+		awaitCommand(t, "status check --replicas env:LOG", exit.OK, "GAVEL OK")
+		awaitCommand(t, "status top --once --every 1ms --replicas env:LOG", exit.OK, "bank")
 		// A check that asks an HTTP address is skipped, with the advice to name another address.
 		doctor := clitest.Run(t, "doctor", "--all", "--replicas", "env:LOG").
 			Want(t, exit.OK, "its verdict has no incident")
@@ -133,7 +133,7 @@ func TestStatusNeedsNoConsole(t *testing.T) {
 func TestEveryReplicaShowsTheOwnerUnderItsRules(t *testing.T) {
 	bank := createLog(t)
 	certs := filepath.Join(t.TempDir(), "certs")
-	clitest.Run(t, "certs", "dev", certs, "--server", "coordinator", "--client", "operator",
+	clitest.Run(t, "init", "certs", certs, "--server", "coordinator", "--client", "operator",
 		"--client", "viewer").Want(t, exit.OK)
 	c := console.Config{TLS: transport.Folder(certs + "/coordinator"), Access: writeAccessFile(t)}
 	var all []*replica.Replica

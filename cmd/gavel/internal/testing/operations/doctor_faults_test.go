@@ -23,7 +23,7 @@ type finding struct{ Subject, Level, What, Fix string }
 // diagnose runs doctor, and returns what is not ok.
 func diagnose(t *testing.T, args ...string) (found []finding) {
 	t.Helper()
-	r := clitest.Run(t, append([]string{"doctor", "-o", "json", "--old", "1ms"}, args...)...)
+	r := clitest.Run(t, append([]string{"doctor", "-o", "json", "--older-than", "1ms"}, args...)...)
 	var all []finding
 	if err := json.Unmarshal([]byte(r.Out), &all); err != nil {
 		t.Fatalf("%v: %s%s", err, r.Out, r.Err)
@@ -113,7 +113,7 @@ func TestFaultsAtADatabase(t *testing.T) {
 	srv := startSoundServer(t)
 	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
 	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
-	args := []string{"--resource", "bank=env:BANK", "--app", "bank=env:APP"}
+	args := []string{"--resource", "bank=env:BANK", "--application", "bank=env:APP"}
 	if found := diagnose(t, args...); len(found) > 0 {
 		t.Fatalf("a good set-up: %+v", found)
 	}

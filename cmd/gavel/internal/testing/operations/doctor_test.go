@@ -75,7 +75,7 @@ func TestDoctorExitCodes(t *testing.T) {
 		found[0].Subject != "log" || !strings.Contains(found[0].Fix, "gavel log init "+empty) {
 		t.Errorf("%+v, %v", found, err)
 	}
-	clitest.Run(t, "doctor", "--app", "a=env:X").Want(t, exit.Usage,
+	clitest.Run(t, "doctor", "--application", "a=env:X").Want(t, exit.Usage,
 		"--application must name a --resource")
 	clitest.Run(t, "doctor", "--resource", "a=env:NOT_SET").Want(t, exit.Usage, "NOT_SET")
 }

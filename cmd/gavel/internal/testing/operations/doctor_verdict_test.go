@@ -24,14 +24,12 @@ func evaluateOwner(f health.Facts) health.Report {
 	return health.Evaluate(f, health.Report{})
 }
 
-// serveVerdict imitates an owner's HTTP address. A zero report imitates a version without verdicts.
+// serveVerdict imitates an owner's HTTP address.
 func serveVerdict(t *testing.T, r health.Report) string {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/metrics", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "gavel_log_owner 1")
-		if !r.At.IsZero() {
-			fmt.Fprintln(w, "gavel_health_state", int(r.State))
-		}
+		fmt.Fprintln(w, "gavel_health_state", int(r.State))
 	})
 	mux.Handle(serve.StatusPath, serve.StatusHandler(func() health.Report { return r }))
 	s := httptest.NewServer(mux)
@@ -68,7 +66,6 @@ func TestDoctorStartsWithTheVerdict(t *testing.T) {
 		// The text of a database's error is never a fix.
 		{serveResource(health.Resource{Problem: "x; run: y"}), "FAIL", "x; run: y",
 			"to check the database"},
-		{serveVerdict(t, health.Report{}), "skip", "older version", "gavel status check"},
 		{testmain.RefusingAddr(t), "skip", "the verdict was not read", "name the HTTP address"},
 	} {
 		t.Run(c.what, func(t *testing.T) {

@@ -68,7 +68,7 @@ func TestAdoptionFencesTheOldPrimary(t *testing.T) {
 	rig.Must(t, primary.Restart(t.Context()))
 	setLogHosts(t, r, primary, standby)
 	testdb.Exec(t, primary, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
-	wantReplaced(t, clitest.Run(t, withResources(r, "recover", "--apply", "--log", r.Log)...))
+	wantReplaced(t, clitest.Run(t, withResources(r, "recover", "--apply", "--data", r.Log)...))
 	wantReplaced(t, runCoordinator(t, r))
 }
 
@@ -89,7 +89,7 @@ func TestAdoptionFencesTheOriginalInEtcd(t *testing.T) {
 	}
 	clitest.Run(t, "log", "adopt", etcd.URL("copy")).Want(t, exit.OK)
 	serveHere(t, "--data", etcd.URL("copy"), "--witness", witness).Stop(t).Want(t, exit.OK)
-	wantReplaced(t, clitest.Run(t, append([]string{"recover", "--apply", "--log", crash.Log,
+	wantReplaced(t, clitest.Run(t, append([]string{"recover", "--apply", "--data", crash.Log,
 		"--witness", witness}, crash.Resources()...)...))
 }
 

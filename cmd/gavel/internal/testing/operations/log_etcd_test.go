@@ -165,7 +165,7 @@ func recoverInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	c := clitest.MakeSharedCrash(t, etcd.URL("crashed"))
 	awaitFree(t, c.Log)
 	command := func(more ...string) []string {
-		return slices.Concat([]string{"recover", "--log", c.Log}, c.Resources(), more)
+		return slices.Concat([]string{"recover", "--data", c.Log}, c.Resources(), more)
 	}
 	clitest.Run(t, command()...).Want(t, exit.Failure, "the log has a commit decision",
 		"presumed abort", "Run this again with --apply")
@@ -203,7 +203,7 @@ func adoptInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	if now := stat(t, c.Log); now["log_id"] == old || now["copy"] != false {
 		t.Errorf("after the adoption: %v", now)
 	}
-	args := append([]string{"recover", "--log", c.Log}, c.Resources()...)
+	args := append([]string{"recover", "--data", c.Log}, c.Resources()...)
 	clitest.Run(t, args...).Want(t, exit.Failure, "the log has a commit decision",
 		"Undecided branches", ": 2.")
 	r := clitest.Run(t, "log", "adopt", c.Log, "-o", "json").Want(t, exit.OK, "new_log_id")
@@ -261,7 +261,7 @@ func moveToEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	clitest.Run(t, "log", "move", at, c.Log).Want(t, exit.OK, "log "+id+" is now in "+c.Log)
 	clitest.Run(t, "log", "stat", at).Want(t, exit.Refused, "was moved to ", c.Log)
 	clitest.Run(t, "log", "verify", c.Log).Want(t, exit.OK, "ok: log "+id)
-	args := append([]string{"recover", "--apply", "--log", c.Log}, c.Resources()...)
+	args := append([]string{"recover", "--apply", "--data", c.Log}, c.Resources()...)
 	clitest.Run(t, args...).Want(t, exit.OK, "0 branches remain.")
 	if got := c.Has(t, "decided"); got != [2]bool{true, true} {
 		t.Errorf("the decided transaction is in %v", got)

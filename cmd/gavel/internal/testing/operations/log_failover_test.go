@@ -259,7 +259,7 @@ func TestLostLogIsRebuiltAtAHiddenTimeline(t *testing.T) {
 	t.Parallel()
 	r, primary := newLogRig(t)
 	rebuild := withResources(r, "recover", "--rebuild", "--apply", "--replaces", loseLog(t, r),
-		"--log", r.Log)
+		"--data", r.Log)
 	testdb.Exec(t, primary, "gavel", testdb.HideWAL())
 	awaitCondition(t, r.Databases[0], `NOT EXISTS (SELECT FROM pg_locks, pg_database d
 		WHERE locktype = 'advisory' AND database = d.oid AND datname = current_database())`)

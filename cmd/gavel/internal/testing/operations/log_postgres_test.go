@@ -142,7 +142,7 @@ func adoptInPostgres(t *testing.T, srv *pghost.Server) {
 		t.Errorf("%s has %v", adopted.Aside, s)
 	}
 	clitest.Run(t, "log", "adopt", adopted.Aside).Want(t, exit.Usage, "can only be read")
-	clitest.Run(t, append([]string{"recover", "--log", c.Log}, c.Resources()...)...).Want(t,
+	clitest.Run(t, append([]string{"recover", "--data", c.Log}, c.Resources()...)...).Want(t,
 		exit.Failure, "the log has a commit decision", "Undecided branches", ": 2.")
 }
 
@@ -157,7 +157,7 @@ func moveToPostgres(t *testing.T, srv *pghost.Server) {
 	clitest.Run(t, "log", "move", c.Log, at).Want(t, exit.OK)
 	testdb.Exec(t, srv, "postgres", `DO $$ BEGIN
 		ASSERT NOT (SELECT lossless FROM gavel.log_head WHERE name = 'moved'); END $$`)
-	clitest.Run(t, slices.Concat([]string{"recover", "--apply", "--log", at, "--witness",
+	clitest.Run(t, slices.Concat([]string{"recover", "--apply", "--data", at, "--witness",
 		t.TempDir()}, c.Resources())...).Want(t, exit.OK, "0 branches remain.")
 	if got := c.Has(t, "decided"); got != [2]bool{true, true} {
 		t.Errorf("the decided transaction is in %v", got)

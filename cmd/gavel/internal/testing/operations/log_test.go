@@ -271,7 +271,7 @@ func TestAdopt(t *testing.T) {
 	if now := stat(t, c.Log); now["log_id"] == old || now["copy"] != false {
 		t.Errorf("after the adoption: %v", now)
 	}
-	args := append([]string{"recover", "--log", c.Log}, c.Resources()...)
+	args := append([]string{"recover", "--data", c.Log}, c.Resources()...)
 	clitest.Run(t, args...).Want(t, exit.Failure, "the log has a commit decision",
 		"Undecided branches", ": 2.")
 	clitest.Run(t, "log", "adopt", clitest.Copy(t, c.Log), "-o", "json").

@@ -21,7 +21,7 @@ import (
 func TestSetupSeparatesRoles(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "news")
 	t.Setenv("A", srv.TCPDSN("news"))
-	line := []string{"outbox", "--resource", "a=env:A", "--role", "gavel", "--application",
+	line := []string{"init", "outbox", "--resource", "a=env:A", "--role", "gavel", "--application",
 		"the app"}
 	testdb.Exec(t, srv, "news", clitest.Run(t, line...).Want(t, exit.OK).Out)
 	for range 2 {

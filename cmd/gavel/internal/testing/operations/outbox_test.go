@@ -143,7 +143,7 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 func TestUnansweredDropMayHaveWorked(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "slow")
 	t.Setenv("A", srv.TCPDSN("slow"))
-	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
+	clitest.Run(t, "init", "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
 	testdb.Exec(t, srv, "slow", `CREATE FUNCTION hang() RETURNS trigger
 			LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
 		CREATE TRIGGER hang AFTER DELETE ON gavel.message EXECUTE FUNCTION hang()`)
@@ -156,7 +156,7 @@ func TestUnansweredDropMayHaveWorked(t *testing.T) {
 func TestServersSend(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "served")
 	t.Setenv("A", srv.TCPDSN("served"))
-	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
+	clitest.Run(t, "init", "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
 	got := make(chan string, 10)
 	site := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		got <- r.Header.Get("Message-Metadata")

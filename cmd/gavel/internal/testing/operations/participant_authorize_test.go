@@ -23,7 +23,7 @@ import (
 func certificates(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", dir).Want(t, exit.OK)
 	return dir
 }
 

@@ -129,7 +129,7 @@ func TestFileNamesLogAndResources(t *testing.T) {
 		clitest.Run(t, "log", "dump", "--config", file, "--tx", text).
 			Want(t, exit.OK, c.Decided.String())
 	}
-	clitest.Run(t, "recover", "--config", file, "--log", t.TempDir()+"/nope").
+	clitest.Run(t, "recover", "--config", file, "--data", t.TempDir()+"/nope").
 		Want(t, exit.Refused, "nope")
 	clitest.Run(t, "recover", "--config", file, "--apply").Want(t, exit.OK)
 	if got := c.Has(t, "decided"); got != [2]bool{true, true} {
@@ -139,10 +139,13 @@ func TestFileNamesLogAndResources(t *testing.T) {
 	fresh := filepath.Join(t.TempDir(), "log")
 	mixed := writeSettings(t, "data: "+fresh, "resource:", "  a: postgres://gavel@db-a/a",
 		"  b: mysql://gavel@db-b/b", "  c: grpc://sidecar:7450")
-	clitest.Run(t, "fence", "--config", mixed).Want(t, exit.OK, "-- a: ", "resource b is left out",
-		"resource c is left out")
-	clitest.Run(t, "schema", "--config", mixed).Want(t, exit.OK, "-- b: ", "resource a is left out")
-	clitest.Run(t, "markers", "--config", file).Want(t, exit.Usage, "names no writable PostgreSQL")
+	clitest.Run(t, "init", "fence", "--config", mixed).
+		Want(t, exit.OK, "-- a: ", "resource b is left out",
+			"resource c is left out")
+	clitest.Run(t, "init", "schema", "--config", mixed).
+		Want(t, exit.OK, "-- b: ", "resource a is left out")
+	clitest.Run(t, "init", "markers", "--config", file).
+		Want(t, exit.Usage, "names no writable PostgreSQL")
 }
 
 // TestFileKeepsALostLogFromBeingReplaced: gavel log init asks the witness of the file.

@@ -56,7 +56,7 @@ func requiredArgs(t *testing.T, words []string) []string {
 	text := map[string]string{
 		"tx show": id, "tx retry": id, "tx rollback": id + " --reason x",
 		"tx forget": id + " --reason x", "tx resolve": id + " --abort --dry-run",
-		"exec": "a select", "lock": "a -- true", "top": "--once", "log move": "to",
+		"exec": "a select", "lock": "a -- true", "log move": "to",
 		"resource add": "a", "resource rm": "a", "resource drain": "a", "resource pause": "a",
 		"resource resume": "a", "resource acknowledge": "a --reason x",
 		"status top": "--once", "outbox retry": "--all", "outbox drop": "1",
@@ -146,7 +146,7 @@ func (r *recorder) takeCalls() string {
 func makeCerts(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "certs")
-	clitest.Run(t, "certs", "dev", dir, "--server", "coordinator", "--client", "flag", "--client",
+	clitest.Run(t, "init", "certs", dir, "--server", "coordinator", "--client", "flag", "--client",
 		"file", "--client", "env").Want(t, exit.OK)
 	return dir
 }

@@ -31,7 +31,7 @@ func TestRebuildBesideItsCoordinator(t *testing.T) {
 		"A coordinator works on log "+lost+": epoch 2 has "+
 			"the right to finish branches at bank_a (session ", "gavel tx ls")
 	place := filepath.Join(t.TempDir(), "new")
-	apply := append(slices.Clone(plan), "--apply", "--replaces", lost, "--log", place)
+	apply := append(slices.Clone(plan), "--apply", "--replaces", lost, "--data", place)
 	clitest.Run(t, apply...).Want(t, exit.Refused, "a coordinator still works on log "+lost,
 		"Nothing was changed.", "add --accept-coordinator")
 	if _, err := os.Stat(place); !os.IsNotExist(err) {
@@ -46,7 +46,7 @@ func TestRebuildBesideItsCoordinator(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.Run(t, consent...).Want(t, exit.Refused, "cannot prove 1 outcome")
-	rollBack := slices.Concat([]string{"recover", "--log", place, "--apply", "--roll-back", lost},
+	rollBack := slices.Concat([]string{"recover", "--data", place, "--apply", "--roll-back", lost},
 		resources)
 	clitest.Run(t, rollBack...).Want(t, exit.Refused, "a coordinator still works on log "+lost)
 	rig.Must(t, co.Close())
@@ -94,7 +94,7 @@ func TestParticipantKnowsItsCoordinator(t *testing.T) {
 		resources...)...)
 	clitest.Eventually(t, "it is noticed", func() bool {
 		r := clitest.Run(t, slices.Concat([]string{"recover", "--rebuild", "--apply", "--replaces",
-			c.Decided.Log().String(), "--log", filepath.Join(t.TempDir(), "new")}, resources)...)
+			c.Decided.Log().String(), "--data", filepath.Join(t.TempDir(), "new")}, resources)...)
 		return r.Code == exit.Refused
 	})
 }

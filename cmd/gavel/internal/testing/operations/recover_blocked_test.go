@@ -111,7 +111,7 @@ func (b *blocked) prepare(e txn.Enlisted) txn.BranchVote {
 
 func (b *blocked) recover(more ...string) clitest.Result {
 	b.t.Helper()
-	args := slices.Concat([]string{"recover", "--log", b.log}, b.resources, more)
+	args := slices.Concat([]string{"recover", "--data", b.log}, b.resources, more)
 	return clitest.Run(b.t, args...)
 }
 

@@ -31,7 +31,7 @@ func TestRecoverInPostgres(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, rig.Config{Schema: []string{doneSchema}})
 	decided, undecided := leaveInDoubt(t, r)
-	args := withResources(r, "recover", "--log", r.Log)
+	args := withResources(r, "recover", "--data", r.Log)
 	clitest.Run(t, args...).Want(t, exit.Failure, txn.NameOf(decided, 1).String(), "commit",
 		txn.NameOf(undecided, 2).String(), "roll back", "presumed abort")
 	if n := countPrepared(t, r.Databases...); n != 4 {
@@ -75,7 +75,7 @@ func TestDecoysSurvive(t *testing.T) {
 			}
 		})
 	}
-	clitest.Run(t, withResources(r, "recover", "--log", r.Log, "--apply")...).
+	clitest.Run(t, withResources(r, "recover", "--data", r.Log, "--apply")...).
 		Want(t, exit.Failure, "LOG_REGRESSION")
 	if n := countPrepared(t, r.Databases...); n != len(decoys)-1 {
 		t.Errorf("%d are prepared in the two databases, want the %d decoys", n, len(decoys)-1)

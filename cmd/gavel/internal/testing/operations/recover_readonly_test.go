@@ -48,7 +48,7 @@ func TestReadOnlyStandby(t *testing.T) {
 	clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC).Want(t, exit.OK)
 	s.Stop(t).Want(t, exit.OK)
 
-	plan := append([]string{"recover", "--log", dir}, resources...)
+	plan := append([]string{"recover", "--data", dir}, resources...)
 	clitest.Run(t, plan...).Want(t, exit.OK, "Nothing is in doubt.")
 	clitest.Run(t, append(plan, "--apply")...).Want(t, exit.OK, "0 branches remain")
 	// What was registered in one role is refused in the other until an operator accepts it.

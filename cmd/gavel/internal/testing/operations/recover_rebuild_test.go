@@ -83,7 +83,8 @@ func TestRebuildInPostgres(t *testing.T) {
 	if !maps.Equal(got, want) || countPrepared(t, r.Databases...) != before {
 		t.Errorf("proposed: %v, want %v", got, want)
 	}
-	apply := append(args, "--apply", "--replaces", lost, "--log", filepath.Join(t.TempDir(), "new"))
+	apply := append(args, "--apply", "--replaces", lost, "--data",
+		filepath.Join(t.TempDir(), "new"))
 	for _, finished := range []string{"2 finished", "0 finished"} {
 		r := clitest.Run(t, apply...).Want(t, exit.Failure, finished, "3 branches remain")
 		if strings.Contains(r.Err, "manual action required") {
@@ -95,7 +96,7 @@ func TestRebuildInPostgres(t *testing.T) {
 			t.Errorf("%s is in %d databases, want %d", key, got, n)
 		}
 	}
-	clitest.Run(t, withResources(r, "recover", "--log", apply[len(apply)-1], "--apply",
+	clitest.Run(t, withResources(r, "recover", "--data", apply[len(apply)-1], "--apply",
 		"--roll-back", lost)...).Want(t, exit.OK)
 }
 
@@ -159,7 +160,8 @@ func delegated(t *testing.T, r *rig.Rig, co *rig.Embedded, key string, commit bo
 func TestTheMemoryOfAStoreProves(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
-	clitest.Run(t, append([]string{"recover", "--log", c.Log, "--apply"}, c.Resources()[:2]...)...).
+	clitest.Run(t, append([]string{"recover", "--data", c.Log, "--apply"},
+		c.Resources()[:2]...)...).
 		Want(t, exit.Failure, "bank_b has unfinished decisions")
 	lost := c.Decided.Log().String()
 	args := append([]string{"recover", "--rebuild"}, c.Resources()...)
@@ -167,7 +169,7 @@ func TestTheMemoryOfAStoreProves(t *testing.T) {
 	if got := proposals(t, args); !maps.Equal(got, want) {
 		t.Errorf("proposed: %v, want %v", got, want)
 	}
-	apply := append(slices.Clone(args), "--apply", "--replaces", lost, "--log",
+	apply := append(slices.Clone(args), "--apply", "--replaces", lost, "--data",
 		filepath.Join(t.TempDir(), "new"))
 	for _, soon := range []string{"1ms", "30ms", "90ms", "270ms"} {
 		// It may end anywhere.
@@ -184,14 +186,14 @@ func TestTheMemoryOfAStoreProves(t *testing.T) {
 func TestASidecarProves(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
-	clitest.Run(t, append([]string{"recover", "--log", c.Log, "--apply"}, c.Resources()[:2]...)...)
+	clitest.Run(t, append([]string{"recover", "--data", c.Log, "--apply"}, c.Resources()[:2]...)...)
 	_, resources := startSidecars(t, c.Stores)
 	args := append([]string{"recover", "--rebuild"}, resources...)
 	want := map[txn.ID]string{c.Decided: "commit", c.Undecided: "roll back"}
 	if got := proposals(t, args); !maps.Equal(got, want) {
 		t.Errorf("proposed: %v, want %v", got, want)
 	}
-	clitest.Run(t, append(args, "--apply", "--replaces", c.Decided.Log().String(), "--log",
+	clitest.Run(t, append(args, "--apply", "--replaces", c.Decided.Log().String(), "--data",
 		filepath.Join(t.TempDir(), "new"))...).Want(t, exit.OK, "2 finished, 0 branches remain")
 }
 
@@ -203,9 +205,9 @@ func TestWhatRebuildNeeds(t *testing.T) {
 	lost := c.Decided.Log().String()
 	args := append([]string{"recover", "--rebuild"}, c.Resources()...)
 	for _, more := range [][]string{
-		{"--apply", "--log", c.Log}, {"--apply", "--replaces", lost},
-		{"--apply", "--replaces", lost, "--log", c.Log}, {"--replaces", "all"},
-		{"--apply", "--replaces", lost, "--log", c.Log + "2", "--roll-back", lost},
+		{"--apply", "--data", c.Log}, {"--apply", "--replaces", lost},
+		{"--apply", "--replaces", lost, "--data", c.Log}, {"--replaces", "all"},
+		{"--apply", "--replaces", lost, "--data", c.Log + "2", "--roll-back", lost},
 	} {
 		clitest.Run(t, append(slices.Clone(args), more...)...).Want(t, exit.Usage)
 	}

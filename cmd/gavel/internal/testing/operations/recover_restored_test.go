@@ -183,7 +183,7 @@ func (l lost) labels() (all []string) {
 func (b *backups) compare(code exit.Code, more ...string) clitest.Result {
 	b.t.Helper()
 	resource := "bank_b=" + b.rig.Databases[1].ResourceURL()
-	return clitest.Run(b.t, append([]string{"recover", "--log", b.log, "--resource",
+	return clitest.Run(b.t, append([]string{"recover", "--data", b.log, "--resource",
 		resource, "--restored", "bank_b"}, more...)...).Want(b.t, code)
 }
 
@@ -221,7 +221,7 @@ func TestRestoredDatabase(t *testing.T) {
 	if l := b.missing(exit.OK, "--accept-no-witness"); l.There != 2 || len(l.Missing) != 0 {
 		t.Errorf("before a restore: %+v", l)
 	}
-	clitest.Run(t, "recover", "--log", b.log, "--resource", "b="+b.rig.Databases[1].ResourceURL(),
+	clitest.Run(t, "recover", "--data", b.log, "--resource", "b="+b.rig.Databases[1].ResourceURL(),
 		"--restored", "b").Want(t, exit.Usage, "The log has: bank_a, bank_b")
 	b.transfer("three", "four")
 	b.run("SELECT pg_logical_emit_message(false, 'gap', repeat('x', 1 << 20))")

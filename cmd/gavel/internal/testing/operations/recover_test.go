@@ -50,7 +50,7 @@ func readAnswer(t *testing.T, r clitest.Result) recoverAnswer {
 }
 
 func recoverArgs(c clitest.Crash, more ...string) []string {
-	return slices.Concat([]string{"recover", "--log", c.Log}, c.Resources(), more)
+	return slices.Concat([]string{"recover", "--data", c.Log}, c.Resources(), more)
 }
 
 // TestThePlanIsRight: the decided one is to be committed, the other one to be rolled back, in both
@@ -154,7 +154,7 @@ func TestACopyIsForLooking(t *testing.T) {
 func TestAResourceThatCannotBeAsked(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
-	args := []string{"recover", "--log", c.Log,
+	args := []string{"recover", "--data", c.Log,
 		"--resource", clitest.Names[0] + "=grpc://" + testmain.RefusingAddr(t),
 		"--resource", clitest.Names[1] + "=kv:" + c.Stores[1]}
 	r := clitest.WantAtTimeout(t, append(args, "-o", "json", "--timeout"), exit.Unreachable,
@@ -174,7 +174,7 @@ func TestInterruptedApplyMayHaveActed(t *testing.T) {
 	}
 	result := make(chan clitest.Result, 1)
 	go func() {
-		result <- clitest.Run(t, "recover", "--log", c.Log, "--apply", "--witness", dir,
+		result <- clitest.Run(t, "recover", "--data", c.Log, "--apply", "--witness", dir,
 			"--timeout", "1m", "--resource", clitest.Names[0]+"=grpc://"+testmain.RefusingAddr(t),
 			"--resource", clitest.Names[1]+"=kv:"+c.Stores[1])
 	}()
@@ -196,9 +196,9 @@ func TestInterruptedApplyMayHaveActed(t *testing.T) {
 func TestAResourceThatIsNotNamed(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
-	clitest.Run(t, "recover", "--log", c.Log, "--resource", c.Resources()[1], "--apply").
+	clitest.Run(t, "recover", "--data", c.Log, "--resource", c.Resources()[1], "--apply").
 		Want(t, exit.Failure, "bank_b has unfinished decisions", "2 finished, 0 branches remain")
-	r := clitest.Run(t, "recover", "--log", c.Log, "--resource", c.Resources()[1], "-o", "json").
+	r := clitest.Run(t, "recover", "--data", c.Log, "--resource", c.Resources()[1], "-o", "json").
 		Want(t, exit.Failure)
 	if a := readAnswer(t, r); !slices.Equal(a.NotNamed, []string{"bank_b"}) {
 		t.Errorf("the answer is %+v", a)
@@ -255,14 +255,14 @@ func TestWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, args := range [][]string{
-		{"recover"}, {"recover", "--log", dir}, {"recover", "--resource", "a=kv:" + dir},
-		{"recover", "--log", dir, "--resource", "a"},
-		{"recover", "--log", dir, "--resource", "a=ftp://x"},
-		{"recover", "--log", dir, "--resource", "a=kv:" + dir, "--timeout", "0s"},
+		{"recover"}, {"recover", "--data", dir}, {"recover", "--resource", "a=kv:" + dir},
+		{"recover", "--data", dir, "--resource", "a"},
+		{"recover", "--data", dir, "--resource", "a=ftp://x"},
+		{"recover", "--data", dir, "--resource", "a=kv:" + dir, "--timeout", "0s"},
 	} {
 		clitest.Run(t, args...).Want(t, exit.Usage)
 	}
-	clitest.Run(t, "recover", "--log", dir, "--resource", "a=kv:"+dir).
+	clitest.Run(t, "recover", "--data", dir, "--resource", "a=kv:"+dir).
 		Want(t, exit.Refused, "gavel log init "+dir)
 }
 
@@ -316,7 +316,7 @@ func TestTheLostLogHadLaterEpochs(t *testing.T) {
 	c := clitest.MakeCrash(t)
 	backup := clitest.Copy(t, c.Log)
 	old := txn.NameOf(c.Undecided, 1).Log.String()
-	clitest.Run(t, "recover", "--log", c.Log, "--apply", "--resource", "x=kv:"+t.TempDir())
+	clitest.Run(t, "recover", "--data", c.Log, "--apply", "--resource", "x=kv:"+t.TempDir())
 	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "Nothing was changed.")
 	clitest.Run(t, "log", "adopt", backup).Want(t, exit.OK)
 	c.Log = backup
@@ -335,7 +335,7 @@ func TestTheLostLogHadLaterEpochs(t *testing.T) {
 func TestOneTransactionOfALostLog(t *testing.T) {
 	t.Parallel()
 	c := clitest.MakeCrash(t)
-	clitest.Run(t, "recover", "--log", c.Log, "--apply", "--resource", "x=kv:"+t.TempDir())
+	clitest.Run(t, "recover", "--data", c.Log, "--apply", "--resource", "x=kv:"+t.TempDir())
 	clitest.Run(t, recoverArgs(c)...).Want(t, exit.Failure, "Nothing was changed.")
 	lost := txn.NameOf(c.Decided, 1)
 	c.Log = filepath.Join(t.TempDir(), "new")

@@ -146,7 +146,7 @@ func TestReadOnlyConfigurationBecomesATask(t *testing.T) {
 func TestTLSSettingsOfTheEnvironmentAreStored(t *testing.T) {
 	s := newSiteOn(t, testdb.StartPostgres(t, pghost.Config{}))
 	t.Chdir(t.TempDir())
-	clitest.Run(t, "certs", "dev", "certs").Want(t, exit.OK)
+	clitest.Run(t, "init", "certs", "certs").Want(t, exit.OK)
 	root, err := filepath.Abs("certs/ca/cert.pem")
 	if err != nil {
 		t.Fatal(err)

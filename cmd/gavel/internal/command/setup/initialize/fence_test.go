@@ -21,7 +21,7 @@ import (
 func TestFence(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "locks")
 	t.Setenv("A", srv.TCPDSN("locks"))
-	line := []string{"fence", "--resource", "a=env:A", "--role", "gavel", "--application",
+	line := []string{"init", "fence", "--resource", "a=env:A", "--role", "gavel", "--application",
 		"the app"}
 	testdb.Exec(t, srv, "locks", clitest.Run(t, line...).Want(t, exit.OK).Out)
 	clitest.Run(t, append(line, "--apply")...).Want(t, exit.OK,

@@ -33,7 +33,7 @@ func TestMarkersCommandLine(t *testing.T) {
 		"--resource a=env:A --aply":           "Did you mean --apply?",
 		"--resource a=env:A --resource b=kv:": "resource b: kv: must be followed by a directory",
 	} {
-		r := clitest.Run(t, append([]string{"markers"}, strings.Fields(line)...)...)
+		r := clitest.Run(t, append([]string{"init", "markers"}, strings.Fields(line)...)...)
 		if r.Want(t, exit.Usage, want); r.Out != "" {
 			t.Errorf("%s: %s", line, r.Out)
 		}
@@ -42,7 +42,7 @@ func TestMarkersCommandLine(t *testing.T) {
 
 // TestMarkersCommandLineUnreachable: 3, and nothing is said to be done.
 func TestMarkersCommandLineUnreachable(t *testing.T) {
-	r := clitest.Run(t, "markers", "--apply", "--resource",
+	r := clitest.Run(t, "init", "markers", "--apply", "--resource",
 		"a=postgres://"+testmain.RefusingAddr(t)+"/x?sslmode=disable", "--application", "app")
 	if r.Want(t, exit.Unreachable, "resource a: "); r.Out != "" {
 		t.Error(r.Out)
@@ -77,7 +77,7 @@ func TestMarkersApplyIsRefused(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "strict")
 	line := func(role string, more ...string) []string {
 		t.Setenv("A", postgresURL("strict", role))
-		return append([]string{"markers", "--apply", "--resource", "a=env:A"}, more...)
+		return append([]string{"init", "markers", "--apply", "--resource", "a=env:A"}, more...)
 	}
 	clitest.Run(t, line("keeper", "--role", "gavel")...).Want(t, exit.Refused,
 		"permission denied", "Nothing was changed",
@@ -106,7 +106,7 @@ func TestMarkersApplyIsRefused(t *testing.T) {
 func TestApplyAfterTheGrant(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "granted")
 	t.Setenv("A", postgresURL("granted", "keeper"))
-	line := []string{"markers", "--apply", "--resource", "a=env:A", "--role", "gavel"}
+	line := []string{"init", "markers", "--apply", "--resource", "a=env:A", "--role", "gavel"}
 	r := clitest.Run(t, line...).Want(t, exit.Refused, "Nothing was changed")
 	_, rest, _ := strings.Cut(r.Err, "run GRANT")
 	grant, _, found := strings.Cut(rest, ";")
@@ -121,6 +121,6 @@ func TestApplyAfterTheGrant(t *testing.T) {
 func TestApplyOnAStandby(t *testing.T) {
 	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srv})
 	t.Setenv("A", standby.TCPDSN("postgres"))
-	clitest.Run(t, "markers", "--apply", "--resource", "a=env:A").Want(t, exit.Refused,
+	clitest.Run(t, "init", "markers", "--apply", "--resource", "a=env:A").Want(t, exit.Refused,
 		"standby", "Nothing was changed")
 }

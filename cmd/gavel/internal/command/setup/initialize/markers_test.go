@@ -21,7 +21,7 @@ import (
 // TestMarkersCommandLinePrints: the SQL is for a pipe, without secrets, and nobody is connected to.
 func TestMarkersCommandLinePrints(t *testing.T) {
 	t.Setenv("A", "postgres://gavel:hush@db.example/bank?sslmode=disable")
-	r := clitest.Run(t, "markers", "--resource", "a=env:A", "--application", "app",
+	r := clitest.Run(t, "init", "markers", "--resource", "a=env:A", "--application", "app",
 		"--application", `the "other"`)
 	r.Want(t, exit.OK,
 		"-- a: postgres://gavel@db.example/bank", "CREATE SCHEMA IF NOT EXISTS gavel;",
@@ -32,7 +32,7 @@ func TestMarkersCommandLinePrints(t *testing.T) {
 	if strings.Contains(r.Out+r.Err, "hush") || r.Err != "" {
 		t.Errorf("%s%s", r.Out, r.Err)
 	}
-	r = clitest.Run(t, "markers", "--resource", "a=env:A", "--role", "finisher")
+	r = clitest.Run(t, "init", "markers", "--resource", "a=env:A", "--role", "finisher")
 	r.Want(t, exit.OK, `TO "finisher"`)
 	if !strings.Contains(r.Err, "--application") || strings.Contains(r.Out, `TO "gavel"`) {
 		t.Errorf("%s%s", r.Out, r.Err)
@@ -61,7 +61,8 @@ func TestMarkersApply(t *testing.T) {
 		database := fmt.Sprintf("bank_%d", i)
 		testdb.CreateDatabase(t, srv, database)
 		t.Setenv("A", srv.TCPDSN(database))
-		line := []string{"markers", "--resource", "a=env:A", "--role", "gavel", "--application",
+		line := []string{"init", "markers", "--resource", "a=env:A", "--role", "gavel",
+			"--application",
 			"the app"}
 		if delegate(t, database, "gavel") {
 			t.Error("it takes decisions before it is set up")

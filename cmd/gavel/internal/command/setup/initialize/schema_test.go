@@ -30,9 +30,9 @@ func TestCommandLine(t *testing.T) {
 		"--resource nope":                      "NAME=URL",
 		"--resource s=env:S --timeout 0s":      "must be positive",
 		"--resource s=env:S --application=":    "an account must be",
-		"--resource s=env:S --user=a@":         "an account must be",
-		"--resource s=env:S --user=a'b":        "an account must be",
-		"--resource s=env:S --user=a@b@c":      "an account must be",
+		"--resource s=env:S --role=a@":         "an account must be",
+		"--resource s=env:S --role=a'b":        "an account must be",
+		"--resource s=env:S --role=a@b@c":      "an account must be",
 		"--resource s=env:S --application=a`b": "an account must be",
 		"--resource s=env:NOTHING":             "resource s: the environment variable NOTHING",
 		"--resource s=kv:/tmp":                 "resource s is not a MariaDB",
@@ -41,7 +41,7 @@ func TestCommandLine(t *testing.T) {
 		"--resource s=env:S --aply":            "Did you mean --apply?",
 		"--resource s=env:S --resource b=kv:":  "resource b: kv: must be followed by a directory",
 	} {
-		r := clitest.Run(t, append([]string{"schema"}, strings.Fields(line)...)...)
+		r := clitest.Run(t, append([]string{"init", "schema"}, strings.Fields(line)...)...)
 		if r.Want(t, exit.Usage, want); r.Out != "" {
 			t.Errorf("%s: %s", line, r.Out)
 		}
@@ -51,7 +51,7 @@ func TestCommandLine(t *testing.T) {
 // TestCommandLinePrints: the SQL is for a pipe, without secrets, and nobody is connected to.
 func TestCommandLinePrints(t *testing.T) {
 	t.Setenv("S", "mysql://root:hush@db.example/my_stock")
-	r := clitest.Run(t, "schema", "--resource", "s=env:S", "--user", "gavel@10.%",
+	r := clitest.Run(t, "init", "schema", "--resource", "s=env:S", "--role", "gavel@10.%",
 		"--application", "app", "--application", "the other@localhost")
 	r.Want(t, exit.OK, "-- s: mysql://root@db.example/my_stock",
 		"CREATE DATABASE IF NOT EXISTS gavel;",
@@ -63,7 +63,7 @@ func TestCommandLinePrints(t *testing.T) {
 	if strings.Contains(r.Out+r.Err, "hush") || r.Err != "" {
 		t.Errorf("%s%s", r.Out, r.Err)
 	}
-	r = clitest.Run(t, "schema", "--resource", "s=env:S")
+	r = clitest.Run(t, "init", "schema", "--resource", "s=env:S")
 	r.Want(t, exit.OK, "CREATE DATABASE")
 	if !strings.Contains(r.Err, "--application") || strings.Contains(r.Out, "GRANT") {
 		t.Errorf("%s%s", r.Out, r.Err)
@@ -72,7 +72,7 @@ func TestCommandLinePrints(t *testing.T) {
 
 // TestCommandLineUnreachable: 3, and nothing is said to be done.
 func TestCommandLineUnreachable(t *testing.T) {
-	r := clitest.Run(t, "schema", "--apply", "--resource",
+	r := clitest.Run(t, "init", "schema", "--apply", "--resource",
 		"s=mysql://root@"+testmain.RefusingAddr(t)+"/x", "--application", "app")
 	if r.Want(t, exit.Unreachable, "resource s: "); r.Out != "" {
 		t.Error(r.Out)
@@ -136,7 +136,7 @@ func faults(t *testing.T) (found []string) {
 // TestApply: what is printed, run by hand, and --apply come to the same, as often as they are run.
 func TestApply(t *testing.T) {
 	t.Setenv("S", address(t, "root"))
-	line := []string{"schema", "--resource", "s=env:S", "--user", "gavel@localhost",
+	line := []string{"init", "schema", "--resource", "s=env:S", "--role", "gavel@localhost",
 		"--application", "the app@localhost"}
 	for _, apply := range []bool{false, true} {
 		if maria.MySQL() { // it changes what the name of a database means in a GRANT
@@ -206,7 +206,7 @@ func TestApplyAsMasterUser(t *testing.T) {
 			EVENT, TRIGGER, REPLICATION SLAVE ON *.* TO master@localhost WITH GRANT OPTION`)
 	defer execAsRoot(t, "DROP USER master@localhost")
 	t.Setenv("S", address(t, "master"))
-	r := clitest.Run(t, "schema", "--resource", "s=env:S", "--user", "gavel@localhost",
+	r := clitest.Run(t, "init", "schema", "--resource", "s=env:S", "--role", "gavel@localhost",
 		"--application", "the app@localhost", "--apply")
 	r.Want(t, exit.OK, "s: the server is set up")
 	if !strings.Contains(r.Err, "CONNECTION ADMIN could not be granted") {
@@ -222,7 +222,8 @@ func TestApplyAsMasterUser(t *testing.T) {
 // is no mode, so one stands in quotes, and the other where MariaDB alone reads it.
 func TestCommandLineAvoidsWhatMySQLRefuses(t *testing.T) {
 	t.Setenv("S", "mysql://root@db.example/stock")
-	out := clitest.Run(t, "schema", "--resource", "s=env:S", "--user", "gavel").Want(t, exit.OK).Out
+	out := clitest.Run(t, "init", "schema", "--resource", "s=env:S", "--role", "gavel").
+		Want(t, exit.OK).Out
 	forMySQL := regexp.MustCompile(`(?s)/\*M!.*?\*/|--[^\n]*`).ReplaceAllString(out, "")
 	if strings.Contains(forMySQL, "NO_AUTO_CREATE_USER") ||
 		regexp.MustCompile("(?i)[^`]\\bsystem\\b").MatchString(forMySQL) {
@@ -266,7 +267,7 @@ func prepareAndRollBack(t *testing.T, name txn.Name) {
 func TestApplyIsRefused(t *testing.T) {
 	line := func(account string, more ...string) []string {
 		t.Setenv("S", address(t, account))
-		return append([]string{"schema", "--apply", "--resource", "s=env:S"}, more...)
+		return append([]string{"init", "schema", "--apply", "--resource", "s=env:S"}, more...)
 	}
 	execAsRoot(t, "DROP DATABASE IF EXISTS gavel", "REVOKE ALL, GRANT OPTION FROM guest@localhost",
 		"GRANT SELECT ON my_stock.* TO guest@localhost")
@@ -296,7 +297,8 @@ func TestApplyAfterTheGrants(t *testing.T) {
 	execAsRoot(t, "DROP DATABASE IF EXISTS gavel", "REVOKE ALL, GRANT OPTION FROM guest@localhost",
 		"GRANT SELECT ON my_stock.* TO guest@localhost")
 	t.Setenv("S", address(t, "guest"))
-	line := []string{"schema", "--apply", "--resource", "s=env:S", "--user", "gavel@localhost",
+	line := []string{"init", "schema", "--apply", "--resource", "s=env:S", "--role",
+		"gavel@localhost",
 		"--application", "the app@localhost"}
 	r := clitest.Run(t, line...).Want(t, exit.Refused, "denied", "run without --apply")
 	_, rest, _ := strings.Cut(r.Err, "administrator run ")

@@ -88,7 +88,7 @@ func logEnd(t *testing.T, at string) uint64 {
 }
 
 func TestPrintedSQLSetsAWitnessUp(t *testing.T) {
-	line := []string{"witness", newResource(t, srv, "printed"), "--role", "gavel"}
+	line := []string{"init", "witness", newResource(t, srv, "printed"), "--role", "gavel"}
 	must(t, srv.Exec(t.Context(), "printed", clitest.Run(t, line...).Want(t, exit.OK).Out))
 	must(t, srv.Exec(t.Context(), "printed",
 		"SET ROLE gavel; INSERT INTO gavel.witness VALUES ('log', 1, 1)"))
@@ -106,7 +106,7 @@ func TestRestoredEtcdIsRefused(t *testing.T) {
 	at, bank := etcd.URL("bank"), newResource(t, srv, "bank")
 	member, backup := etcd.Members[0], t.TempDir()
 	data := filepath.Join(filepath.Dir(member.LogFile()), "data")
-	clitest.Run(t, "witness", bank, "--apply").Want(t, exit.OK)
+	clitest.Run(t, "init", "witness", bank, "--apply").Want(t, exit.OK)
 	clitest.Run(t, "log", "init", at, bank).Want(t, exit.OK, "created")
 	owner := startOwner(t, "--data", at, bank)
 	member.Kill()
@@ -128,7 +128,7 @@ func TestRestoredEtcdIsRefused(t *testing.T) {
 	clitest.Eventually(t, "the restored lease has ended", func() bool {
 		return strings.Contains(clitest.Run(t, "log", "stat", at).Out, "not in use")
 	})
-	clitest.Run(t, "recover", "--apply", "--log", at, bank).Want(t, exit.Refused, objection)
+	clitest.Run(t, "recover", "--apply", "--data", at, bank).Want(t, exit.Refused, objection)
 	clitest.Run(t, "doctor", "--data", at, bank).Want(t, exit.Failure, "the log was set back")
 	clitest.Run(t, "log", "init", "--if-missing", etcd.URL("lost"), bank).Want(t, exit.Refused,
 		"a witness in the resources saw one")
@@ -146,12 +146,12 @@ func TestLogInPostgresNeedsAWitnessElsewhere(t *testing.T) {
 	near, far := newResource(t, home, "near"), newResource(t, srv, "far")
 	args := []string{"--data", "env:LOG", near}
 	clitest.Run(t, "log", "init", "env:LOG").Want(t, exit.OK)
-	clitest.Run(t, "witness", near, "--apply").Want(t, exit.OK)
+	clitest.Run(t, "init", "witness", near, "--apply").Want(t, exit.OK)
 	const own = "a witness on the log's own server would be lost with the log (near)"
 	mustRefuse(t, exit.Refused, own, append(args, far)...)
 	clitest.Run(t, slices.Concat([]string{"coordinator", "--check"}, args)...).
 		Want(t, exit.Failure, own, "a PostgreSQL resource on a further server")
-	clitest.Run(t, "recover", "--apply", "--log", "env:LOG", near, "--resource",
+	clitest.Run(t, "recover", "--apply", "--data", "env:LOG", near, "--resource",
 		"down=postgres://"+testmain.RefusingAddr(t)+"/down").
 		Want(t, exit.Unreachable, "may be a witness cannot be asked: resource down")
 

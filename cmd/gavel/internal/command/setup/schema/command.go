@@ -13,7 +13,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
@@ -54,7 +53,6 @@ func Command(io ui.IO) *cobra.Command {
 	fs.StringArrayVar(&o.applications, "application", nil,
 		"`ACCOUNT` that an application connects as (repeat the flag for more)")
 	o.AddFlags(cmd, "server", fs)
-	input.AddAlias(cmd.Flags(), "user", "role")
 	return cmd
 }
 
