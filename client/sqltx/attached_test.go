@@ -290,7 +290,8 @@ func TestReusedConnectionNoticesChanges(t *testing.T) {
 	if _, err := s.goods.Exec("USE other"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.client.InTx(t.Context(), s.run("DO 1")); !errors.Is(err, xabranch.ErrIdentity) {
+	err = s.client.InTx(t.Context(), inOrder(s.pay, s.run("DO 1")))
+	if !errors.Is(err, xabranch.ErrIdentity) {
 		t.Errorf("in another database: %v", err)
 	}
 	s.want(40, 40)

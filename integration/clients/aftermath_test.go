@@ -20,7 +20,7 @@ import (
 // pools. The client cannot replace such a connection, so the program cleans up after the block.
 const bareConnections = `psycopg psycopg-asyncio psycopg2 psycopg2-plain asyncpg psycopg-autocommit
 	psycopg-traced debian-psycopg pymysql mysqlclient pg-client pg-wrapper pg-traced bare-jdbc
-	sqlalchemy-connection sqlalchemy-asyncio-connection django-raw`
+	sqlalchemy-connection sqlalchemy-asyncio-connection`
 
 // mishap is one kind of failure.
 type mishap struct {
