@@ -172,15 +172,10 @@ func fixture(steps ...step) step { return step{Do: "fixture", Steps: steps} }
 // the opt-in, its transaction is separate from an outer block, as in version 0.3.0.
 const ownConnections trait = "connections that an outer block does not share"
 
-// takesOver is for a client that commits an outer block without the opt-in, as in version 0.3.0.
-// TestPythonMisuse checks how it reports that.
-const takesOver trait = "joins that take an outer block over"
-
 // outerBlock: the client may refuse to run inside another block, but must not commit that block.
 func outerBlock(c *trial) {
 	for _, isOn := range []bool{false, true} {
-		if !isOn && (slices.Contains(c.library.has, ownConnections) ||
-			slices.Contains(c.library.has, takesOver)) {
+		if !isOn && slices.Contains(c.library.has, ownConnections) {
 			continue
 		}
 		c.settings.Registered, c.settings.PlainCommit = isOn, isOn

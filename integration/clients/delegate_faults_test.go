@@ -120,10 +120,6 @@ func (c *trial) delegateWithFault(p commitPoint, fault func() bool) outcome {
 func loseDelegateMessage(c *trial, p commitPoint) {
 	if o := c.delegateWithFault(p, func() bool { return true }); p.isCall() {
 		c.expectEitherOutcome(p, o)
-	} else if c.library.name == "django-raw" && p.isCommitted {
-		// Django's outer block then fails at its own COMMIT, as after any lost reply.
-		c.awaitFree(banks[:]...)
-		c.expectChanges(-30, 30)
 	} else {
 		c.expectOutcomeAt(p, o)
 	}
