@@ -70,7 +70,7 @@ var habits = []func(m *member){
 	},
 	func(m *member) { // ignores an error
 		m.fails(m.ctx, m)
-		m.lost = true
+		m.lost = !m.survivesErrors
 	},
 	func(m *member) { // leaves rows open
 		if _, err := m.QueryContext(m.ctx, m.ids+` UNION ALL SELECT 'y'`); err != nil {

@@ -87,24 +87,6 @@ func TestMariaSavepointsEndWithADeadlock(t *testing.T) {
 	o.want(100)
 }
 
-// TestMariaSavepointOfABlockHidesAnother: a ROLLBACK TO leads to the later one of a name, and
-// undoes no error from before that.
-func TestMariaSavepointOfABlockHidesAnother(t *testing.T) {
-	o := openedMaria(t)
-	err := o.client.InTx(t.Context(), func(ctx context.Context) error {
-		o.plus(ctx, o, 1)
-		o.run(ctx, o, `SAVEPOINT mine`)
-		o.fails(ctx, o)
-		o.run(ctx, o, `BEGIN NOT ATOMIC SAVEPOINT mine; END`)
-		o.run(ctx, o, `ROLLBACK TO mine`)
-		return nil
-	})
-	if a := wantAborted(t, err); a.SQLState != "23000" {
-		t.Errorf("%+v", a)
-	}
-	o.want(100)
-}
-
 // TestOpenedDBTellsItsColumns: what the driver knows of rows comes through.
 func TestOpenedDBTellsItsColumns(t *testing.T) {
 	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })

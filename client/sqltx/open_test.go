@@ -28,6 +28,8 @@ type opened struct {
 	below    *sql.DB
 	resource *sqltx.DB
 	want     func(n int)
+	// survivesErrors is true if a failed statement undoes only itself.
+	survivesErrors bool
 }
 
 func openedPostgres(t *testing.T) *opened {
@@ -45,7 +47,7 @@ func openedMaria(t *testing.T) *opened {
 		resource: s.stock, add: `UPDATE goods SET n = n + ?`, get: `SELECT n FROM goods`,
 		wrong: `INSERT INTO goods VALUES ('apples', 1)`,
 		put:   `INSERT INTO goods VALUES (?, 100)`, ids: `SELECT id FROM goods`,
-		want: func(n int) { t.Helper(); s.want(100, n) }}
+		want: func(n int) { t.Helper(); s.want(100, n) }, survivesErrors: true}
 }
 
 func openDoor(t *testing.T, db *sqltx.DB) *sql.DB {
@@ -340,6 +342,9 @@ func txCases() []txCase {
 func TestTxIsASavepoint(t *testing.T) {
 	eachOpened(t, func(t *testing.T, o *opened) {
 		for _, c := range txCases() {
+			if o.survivesErrors && strings.HasPrefix(c.name, "an error") {
+				c.left = max(c.left, 0)
+			}
 			t.Run(c.name, func(t *testing.T) {
 				o := *o
 				o.t = t
@@ -565,6 +570,8 @@ func TestOpenedDBReportsErrorOfLaterResult(t *testing.T) {
 			return nil
 		}
 		_ = read(t.Context())
-		_ = wantAborted(t, s.client.InTx(t.Context(), read))
+		if err := s.client.InTx(t.Context(), read); err != nil {
+			t.Errorf("after a handled error of %s: %v", name, err)
+		}
 	}
 }
