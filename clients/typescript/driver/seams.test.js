@@ -246,12 +246,13 @@ test("two copies of the client share the context and the error classes", async (
   assert.equal(await readBalance(), 1);
 });
 
-test("a transaction of another copy of the client commits on its own", async (t) => {
+test("a transaction of another copy of the client must be separate", async (t) => {
   const [first, second, { increment, readBalance }] = [await openLibrary(t, "pg"), await openLibrary(t, "pg"), await createAccount()];
   const copy = loadCopy("@gavel-tx/client");
   const [outer, inner] = [connect({ bank_a: first.db }), copy.connect({ bank_a: second.db })];
-  const work = () => inner.transaction(["bank_a"], () => second.db.query(increment));
-  await assert.rejects(outer.transaction(["bank_a"], () => work().then(fail)), RangeError);
+  const work = (options) => inner.transaction(["bank_a"], () => second.db.query(increment), options);
+  await assert.rejects(outer.transaction(["bank_a"], () => work()), /belongs to another client/);
+  await assert.rejects(outer.transaction(["bank_a"], () => work({ separate: true }).then(fail)), RangeError);
   assert.equal(await readBalance(), 1);
 });
 

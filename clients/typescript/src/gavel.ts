@@ -1,4 +1,4 @@
-import { createWarnOnce, emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
+import { emitWarning, InDoubtError, retryable, sqlstate } from "./base/errors.js";
 import { repairPatches } from "./base/patch.js";
 import { formatDuration, sleepWithJitter } from "./base/time.js";
 import { Ambient } from "./core/ambient.js";
@@ -130,7 +130,6 @@ export class Gavel {
   readonly #service: Service;
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
-  readonly #warnOfCopy = createWarnOnce();
   readonly #poolGate = new PoolGate();
   readonly #heldBranches = new HeldBranches();
   readonly #resourcesWithoutGrant = new Set<string>();
@@ -372,13 +371,9 @@ export class Gavel {
         "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
       );
     }
-    if (!outer && !locals[0]?.running) return undefined;
-    if (!(outer instanceof Ambient)) {
-      // A dependency may bring its own copy of this package, and cannot be given the outer client.
-      this.#warnOfCopy("a transaction within one of another copy of this package commits on its own", "share one Gavel, or pass separate: true");
-      return undefined;
-    }
-    if (outer.registry !== this.#registry) {
+    if (!outer) return undefined;
+    // A transaction of another copy of this package has another class.
+    if (!(outer instanceof Ambient) || outer.registry !== this.#registry) {
       throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
     }
     if (!includesLevel(outer.attempt.settings.globalIsolation, globalIsolation) && !this.#test.isOn) {

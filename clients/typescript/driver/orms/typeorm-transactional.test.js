@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { connect } from "@gavel-tx/client";
 
-import { banks, createAccount, fail, recordWarnings, urls } from "../bank.js";
+import { banks, createAccount, fail, urls } from "../bank.js";
 import { load, testPropagation } from "./propagation.js";
 
 const [{ DataSource }, library] = [load("typeorm"), load("typeorm-transactional")];
@@ -42,9 +42,8 @@ test("detached and separate work leaves a decorated method, and its hook can que
   assert.deepEqual([await hook, await left.readBalances(), await joined.readBalances()], ["RangeError", [5, 0], [0, 0]]);
 });
 
-test("a copy of the library that cannot be found gets a warning", async (t) => {
-  const [{ gavel, run }, warnings] = [await open(t), recordWarnings(t)];
+test("a copy of the library that cannot be found is refused", async (t) => {
+  const { gavel, run } = await open(t);
   Reflect.deleteProperty(load.cache, load.resolve("typeorm-transactional"));
-  await gavel.transaction(banks, () => run("SELECT 1"));
-  assert.match(warnings.join(), /outside any bundle/);
+  await assert.rejects(gavel.transaction(banks, () => run("SELECT 1").catch(() => {})), /outside any bundle/);
 });

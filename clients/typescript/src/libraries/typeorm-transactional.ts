@@ -3,7 +3,6 @@
 // synchronously runs the method, or stores new hooks and calls `DataSource.transaction`.
 import { EventEmitter } from "node:events";
 
-import { emitWarning } from "../base/errors.js";
 import { hasName, listLoadedModules } from "../base/library.js";
 import type { Library } from "../base/library.js";
 import { patchMethod } from "../base/patch.js";
@@ -64,15 +63,18 @@ export function patchTransactional(): boolean {
   return true;
 }
 
-/** Warns once if the library manages a data source, and cannot be patched. Its transactions still join. */
-export function checkTransactional(source: object): void {
+/**
+ * Fails the transaction, and throws a TypeError, if the library manages a data source and cannot be patched. Its hooks would
+ * not wait for the outcome, and every propagation would join.
+ */
+export function checkTransactional(source: object, route: Route): void {
   if (!(sourceMark in source) || checkedSources.has(source)) return;
+  if (!patchTransactional()) {
+    const reason = `${library.title} cannot take part; load one copy of version ${library.minimumVersion}, outside any bundle`;
+    route.fail(reason);
+    throw new TypeError(reason);
+  }
   checkedSources.add(source);
-  if (patchTransactional()) return;
-  emitWarning(
-    `the hooks of ${library.title} will not wait for the outcome, and every propagation will join`,
-    `load one copy of version ${library.minimumVersion}, outside any bundle`,
-  );
 }
 
 function patchDriver(api: Api, prototype: Driver): void {

@@ -63,7 +63,7 @@ export function routeTypeOrm(source: DataSource): Routing {
     patchMethod(source, "createQueryRunner", (create, _, creator) => {
       const route = findRoute(source);
       if (!route) return create();
-      checkTransactional(source);
+      checkTransactional(source, route);
       return borrowRunner(create("master"), { source, creator, connector, route, shared: findSharedRunner(source, route) });
     });
     patchMethod(source, "query", (query, [sql]) => runAsQuery(query, (text) => text === sql));
