@@ -15,15 +15,10 @@ type prover struct {
 	names  []txn.Name
 	proofs []participant.Proof
 	err    error
-	// old: it wants a log in each call.
-	old bool
 }
 
 func (p prover) List(_ context.Context, f txn.Fence) (l participant.Listing, err error) {
-	if p.old && f.Log == 0 {
-		return l, txn.Refusef(txn.ReasonInvalid, "fence.log_id", "must be a log id")
-	}
-	if !p.old && f != (txn.Fence{}) {
+	if f != (txn.Fence{}) {
 		return l, errors.New("a look on behalf of a log leaves a trace")
 	}
 	for _, n := range p.names {
@@ -60,7 +55,7 @@ func TestLostLogProvesNoRollback(t *testing.T) {
 		{"both", []bool{true, false}, txn.OutcomeUnknown},
 	}
 	// Three resources: two have the transactions prepared, one of them proves nothing.
-	a, b, c := prover{old: true}, prover{}, prover{}
+	a, b, c := prover{}, prover{}, prover{}
 	for i, one := range cases {
 		name := txn.Name{Log: 7, Seq: txn.Seq(i + 1), Branch: 1}
 		a.names = append(a.names, name)
