@@ -50,8 +50,9 @@ func (a *application) moveInRing(ctx context.Context, n int64, random *rand.Rand
 		case Reads:
 			err = a.readBalance(ctx, r, account)
 		}
-		// The branch must fail even if the application ignores the error.
-		if err != nil && spec.Pattern != Overdraft {
+		// The branch must fail even if the application ignores the error. Only MariaDB undoes just
+		// the failed statement.
+		if err != nil && (spec.Pattern != Overdraft || r == MariaDB) {
 			return err
 		}
 	}
