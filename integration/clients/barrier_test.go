@@ -245,6 +245,19 @@ func barrierRefuses(c *trial) {
 		transfer.Variant = "statements"
 		c.expectAdvice(c.attempt(transfer), "use tx.join")
 	}
+	if !slices.Contains(c.library.has, joinsLate) {
+		return
+	}
+	transfer.Variant = "level-before"
+	c.expectAdvice(c.attempt(transfer), otherLevel)
+
+	// Work before the join may have taken a lock.
+	barriers := c.recordBarriers(func(string) {})
+	tx := isolated(sql(bankB, "SELECT 1"))
+	tx.Variant = "set-before"
+	if c.expect(c.attempt(tx), "a transaction that was open before", ok); barriers() != "2" {
+		c.errorf("the work before the join has led to no barrier")
+	}
 }
 
 // barrierBypassed: a connection with hidden calls is refused.

@@ -50,6 +50,7 @@ func basicBehaviours() []behaviour {
 		{name: "serializable-lock", check: serializableLock},
 		{name: "first-query", check: firstQuery, needs: seesAll},
 		{name: "opening-in-text", check: openingInText, needs: texts},
+		{name: "open-before-join", check: openBeforeJoin, needs: joinsLate},
 		{name: "statement-lists", check: statementList, needs: statementLists},
 
 		{name: "late-statement", check: lateStatement},

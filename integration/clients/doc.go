@@ -38,9 +38,10 @@
 //
 //	transaction    a block of the client over both databases, with timeout_ms, retries, isolation
 //	               and global_isolation. It joins bank_a, then bank_b. A variant names another way
-//	               to join: "statements" uses the client's lists of statements; others are ways to
-//	               be refused. With resources, it names and joins only those. The libraries in
-//	               keyedDrivers pass key as the idempotency key
+//	               to join: "statements" uses the client's lists of statements; "set-before" first
+//	               begins at bank_a with SET LOCAL lock_timeout = '77s', and "level-before" at
+//	               REPEATABLE READ; others are ways to be refused. With resources, it names and
+//	               joins only those. The libraries in keyedDrivers pass key as the idempotency key
 //	join           joins one more resource to the transaction that has this step
 //	execute        the client's execute, with key and group. Its steps are sql steps, whose floats
 //	               are parameters

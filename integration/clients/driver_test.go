@@ -60,6 +60,8 @@ const (
 	texts          trait = "several statements in one text"
 	// seesAll is for a connection that the program passes, if no call can bypass its guard.
 	seesAll trait = "a guard that sees every call"
+	// joinsLate is for a connection with seesAll that may join after its first statement.
+	joinsLate trait = "joins of an open transaction"
 	// hiddenCalls is for a connection that the program can use without the client.
 	hiddenCalls trait = "calls that bypass the guard"
 	// defersWrites is for an ORM that sends a change at the commit, whatever comes before.

@@ -35,7 +35,8 @@ var javaLanguage = register(&language{
 		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"),
 		javaService(javaJPA("boot4")), javaService(javaJTA("boot3")), javaJTA("boot4"),
 		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
-		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{texts, seesAll},
+		{name: "copied-jdbc", driver: "boot4", copied: true,
+			has: []trait{texts, seesAll, joinsLate},
 			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
 				"one-connection": "use a separate connection"}},
 		{name: "copied-spring", driver: "debian", copied: true,

@@ -76,7 +76,8 @@ func TestAttachedBranchesCommitConcurrently(t *testing.T) {
 const notForNode = "test-mode native-errors tenant-listener join-refuses"
 
 // notForPython has the rows that need deferred constraints, SQL of PostgreSQL, or psycopg2.
-const notForPython = "test-mode native-errors tenant-listener first-query barrier-bypassed"
+const notForPython = `test-mode native-errors tenant-listener first-query open-before-join
+	barrier-bypassed`
 
 // checkKyselyOnPool runs the rows that need no handle from join.
 func checkKyselyOnPool(t *testing.T, w *world) {

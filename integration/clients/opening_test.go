@@ -124,18 +124,20 @@ func serializableLock(c *trial) {
 	table := newName()
 	c.exec(bankA, "CREATE TABLE "+table+" (); GRANT ALL ON "+table+" TO app")
 	lock := sql(bankA, "LOCK TABLE "+table)
-	attempt := func(steps []step) outcome {
+	attempt := func(variant string, steps []step) outcome {
 		tx := transaction(steps...)
-		tx.Isolation = "serializable"
+		if tx.Variant = variant; variant == "" {
+			tx.Isolation = "serializable"
+		}
 		return c.attempt(tx)
 	}
-	expectCommit := func(first ...step) {
-		c.expectCommit(attempt(append(first, c.debit, c.credit)))
+	expectCommit := func(variant string, first ...step) {
+		c.expectCommit(attempt(variant, append(first, c.debit, c.credit)))
 		c.openAccount()
 	}
 	// The block fails at its end, so a mutant cannot harm the server of other tests.
-	expectRefusal := func(first ...step) {
-		o := attempt(append(first, c.update(bankA, -30), fail))
+	expectRefusal := func(variant string, first ...step) {
+		o := attempt(variant, append(first, c.update(bankA, -30), fail))
 		// Drizzle keeps each message of the server in the cause of its own error.
 		if !strings.Contains(o.Message, "IN EXCLUSIVE MODE") && c.library.name != "drizzle" {
 			c.errorf("no refusal names the other lock mode: %+v", o)
@@ -145,11 +147,16 @@ func serializableLock(c *trial) {
 	}
 	c.serial.Lock()
 	defer c.serial.Unlock()
-	expectCommit(sql(bankA, lock.Text+" IN EXCLUSIVE MODE"))
-	expectCommit(c.update(bankA, 0), lock)
-	expectRefusal(lock)
+	expectCommit("", sql(bankA, lock.Text+" IN EXCLUSIVE MODE"))
+	expectCommit("", c.update(bankA, 0), lock)
+	expectRefusal("", lock)
+	if slices.Contains(c.library.has, joinsLate) {
+		set := sql(bankA, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+		expectCommit("set-before", set, sql(bankA, "TRUNCATE "+table))
+		expectRefusal("set-before", set, lock)
+	}
 	if slices.Contains(c.library.has, seesAll) {
-		expectRefusal(ignore(nested(bankA, lock, fail)))
+		expectRefusal("", ignore(nested(bankA, lock, fail)))
 	}
 }
 
@@ -200,4 +207,24 @@ func openingInText(c *trial) {
 	c.expectCommit(c.attempt(transaction(insert, sql(bankA, "/* it's; */ BEGIN; "+setLockTimeout+
 		"; SET LOCAL a.b = ';--';; set transaction isolation level repeatable read; -- \"\n"+
 		lockAccounts+"; "+query+"; "+c.update(bankA, -30).Text), c.credit)))
+}
+
+// openBeforeJoin: the transaction has run setLockTimeout before it joins, so it cannot begin again.
+func openBeforeJoin(c *trial) {
+	begun := func(steps ...step) outcome {
+		tx := transaction(steps...)
+		tx.Variant = "set-before"
+		return c.attempt(tx)
+	}
+	set := sql(bankA, setRepeatableRead)
+	debit := c.update(bankA, -30)
+	c.expectRollback(begun(set, sql(bankA, lockAccounts+"; "+debit.Text+"; COMMIT"), fail))
+	c.expectRollback(begun(set, debit, commit(bankA), fail))
+	c.expectRollback(begun(ignore(commit(bankA)), ignore(debit), ignore(commit(bankA)), fail))
+	c.expectRollback(begun(ignore(sql(bankA, "LOCK TABLE missing")), sql(bankA, "ROLLBACK; BEGIN"),
+		c.debit, c.credit), slices.Concat(rolledBack, []kind{heuristic})...)
+	c.expect(begun(set), "a transaction without a query", ok)
+	insert, query := c.newRow()
+	c.expectCommit(begun(set, insert, sql(bankA, lockAccounts), sql(bankA, query),
+		c.debit, c.credit))
 }

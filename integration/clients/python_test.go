@@ -23,7 +23,7 @@ var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, stateme
 func pythonLibraries() []*library {
 	const twice, autocommit = "has joined transaction", "AUTOCOMMIT cannot join"
 	const mysql, unawaited = "MariaDB and MySQL", "await tx.join"
-	bare := []trait{texts, seesAll, statementLists}
+	bare := []trait{texts, seesAll, joinsLate, statementLists}
 	session := []trait{hooksBefore, hooksAfter}
 	plainSession := []trait{hooksBefore, hooksAfter, hiddenCalls}
 	blocking := map[string]string{"twice": twice, "lookalike": "pass a connection of psycopg"}
@@ -42,7 +42,7 @@ func pythonLibraries() []*library {
 			refusals: map[string]string{"twice": twice, "pool": "pool.acquire()",
 				"begun": "join it first", "unawaited": unawaited}},
 		{name: "sqlalchemy-connection", title: "SQLAlchemy, connection", driver: "orm",
-			has: []trait{texts, seesAll, hooksBefore}, refusals: connection},
+			has: []trait{texts, seesAll, joinsLate, hooksBefore}, refusals: connection},
 		{name: "sqlalchemy-session", title: "SQLAlchemy, session", driver: "orm",
 			has: plainSession,
 			refusals: map[string]string{"twice": "bind=engine",
