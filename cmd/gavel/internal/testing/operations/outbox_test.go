@@ -60,7 +60,8 @@ func TestOutbox(t *testing.T) {
 	}
 	run("ls").Want(t, exit.Refused,
 		"gavel init outbox --resource a=env:ADMIN_URL --role postgres --apply")
-	run("--role gavel --apply").Want(t, exit.OK, "notifications and messages are set up")
+	clitest.Run(t, "init", "outbox", "--resource", "a=env:A", "--role", "gavel", "--apply").
+		Want(t, exit.OK, "notifications and messages are set up")
 	run("ls").Want(t, exit.OK, "WAITING")
 	testdb.Exec(t, srv, "postgres", `
 		INSERT INTO gavel.message (topic, key)
