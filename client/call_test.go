@@ -208,7 +208,7 @@ func TestABranchVotesOnce(t *testing.T) {
 		_ = carry(ctx, t).Done(votes, nil)
 		return a.do(ctx)
 	})
-	if wantAborted(t, err); !strings.Contains(err.Error(), "two votes") {
+	if !strings.Contains(wantAborted(t, err).Error(), "two votes") {
 		t.Error(err)
 	}
 	if _, commits := d.calls(); len(commits) != 0 {

@@ -82,6 +82,7 @@ func securedPrograms(t *testing.T) map[string][]string {
 			"import gavel\nwith gavel.connect(plain_commit=False).transaction('store'): pass"},
 		"typescript": {"node", "--input-type=module", "--eval",
 			"import { connect } from '" + module + "';\n" +
-				"await connect({}, { plainCommit: false }).transaction(['store'], async () => {});"},
+				"await connect({}, { plainCommit: false })" +
+				".transaction(['store'], async () => {});"},
 	}
 }

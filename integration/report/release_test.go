@@ -64,7 +64,7 @@ func TestReleaseRepeatsOnlyFailedAndChangedParts(t *testing.T) {
 		}
 		calls, err := os.ReadFile(filepath.Join(dir, "build/calls"))
 		if err != nil || string(calls) != step.calls {
-			t.Errorf("after %s: the calls are %q (%v), want %q", step.change, calls, err, step.calls)
+			t.Errorf("after %s: calls %q (%v), want %q", step.change, calls, err, step.calls)
 		}
 	}
 }

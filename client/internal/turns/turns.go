@@ -48,9 +48,10 @@ const (
 	Claim
 	// Variable stands for a user variable of MySQL. Nested work cannot use that name.
 	Variable
-	// LockedTable and LockedKey stand for row locks and for an advisory lock. Nested work cannot
-	// request them without waiting, as with SKIP LOCKED, because the request would succeed.
+	// LockedTable stands for row locks. Nested work cannot request them without waiting, as with
+	// SKIP LOCKED, because the request would succeed.
 	LockedTable
+	// LockedKey is like LockedTable, for an advisory lock.
 	LockedKey
 )
 
