@@ -35,7 +35,6 @@ func TestSampleDatabasesMatchInit(t *testing.T) {
 	testdb.CreateDatabase(t, reference, "bank",
 		"GRANT CREATE ON SCHEMA public TO app; SET ROLE app;"+testdb.Accounts)
 	runInit(t, "app", "--resource=a="+reference.DSN("bank"))
-	testdb.Exec(t, reference, "bank", "GRANT app TO gavel")
 	dump := func(srv *pghost.Server) string {
 		return regexp.MustCompile(` PASSWORD '.*'`).ReplaceAllString(testdb.DumpSchemas(t, srv), "")
 	}
