@@ -82,6 +82,9 @@ func TestGorm(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, db := open(t)
 			for _, c := range gormCases() {
+				if name == "MariaDB" && c.left == nil {
+					c.left = []string{} // A failed statement undoes only itself.
+				}
 				t.Run(c.name, func(t *testing.T) { c.run(t, w, db) })
 			}
 		})
