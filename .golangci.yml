@@ -33,7 +33,7 @@ linters:
         linters: [depguard, godoclint, sloglint]
       - path-except: _test\.go$
         linters: [forbidigo]
-      - path: ^integration/libraries/|^internal/adapter/pglocal/branch_sql\.go$
+      - path: ^integration/libraries/|^internal/postgres/pglocal/branch_sql\.go$
         linters: [lll]
       # A single word, such as a URL, cannot be wrapped.
       - source: ^\s*(//)?\s*\S+$
@@ -63,7 +63,7 @@ linters:
       forbidden-keys: [time, level, msg]
       no-mixed-args: false
       custom-funcs:
-        - name: (*github.com/gavel-tx/gavel/coordinator/core.Core).logLine
+        - name: (*github.com/gavel-tx/gavel/internal/coordinator/core.Core).logLine
           msg-pos: 1
           args-pos: 2
     staticcheck:
@@ -115,17 +115,17 @@ linters:
             - github.com/gavel-tx/gavel/txn$
           deny:
             - pkg: github.com/gavel-tx/gavel/
-        # The private part of participant/ knows no log, transport or resource.
-        internal-adapter:
+        # The rules of the database servers know no log, transport, resource or client.
+        server-rules:
           files:
-            - '${config-path}/internal/adapter/**'
+            - '${config-path}/internal/{postgres,mysql}/**'
           list-mode: lax
           allow:
-            - github.com/gavel-tx/gavel/internal/adapter/
             - github.com/gavel-tx/gavel/internal/base/
+            - github.com/gavel-tx/gavel/internal/mysql/
+            - github.com/gavel-tx/gavel/internal/postgres/
+            - github.com/gavel-tx/gavel/internal/session$
             - github.com/gavel-tx/gavel/participant/login$
-            - github.com/gavel-tx/gavel/participant/postgres/pgbranch$
-            - github.com/gavel-tx/gavel/participant/session$
             - github.com/gavel-tx/gavel/txn$
           deny:
             - pkg: github.com/gavel-tx/gavel/
@@ -133,7 +133,8 @@ linters:
         # interfaces of node and etcdkv.
         internal-top:
           files:
-            - '${config-path}/{client,coordinator,participant,proto,txlog,internal/keytable}/**'
+            - '${config-path}/{client,coordinator,participant,proto,txlog}/**'
+            - '${config-path}/internal/{coordinator,keytable,session,wire}/**'
             - '!${config-path}/{coordinator/replica,txlog/etcdlog/etcdclient}/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/internal/lab
@@ -146,19 +147,20 @@ linters:
           files:
             - '${config-path}/{txlog,participant,proto,internal,outbox}/**'
             - '!${config-path}/txlog/{pglog,etcdlog/etcdclient}/**'
-            - '!${config-path}/internal/{lab,logstore,node,testutil}/**'
+            - '!${config-path}/internal/{coordinator,lab,logstore,node,testutil}/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/coordinator
+            - pkg: github.com/gavel-tx/gavel/internal/coordinator
             - pkg: github.com/gavel-tx/gavel/client
         # The coordinator reaches resources through interfaces. Only a replica is also a client.
         coordinator:
           files:
-            - '${config-path}/coordinator/**'
+            - '${config-path}/{coordinator,internal/coordinator}/**'
             - '!${config-path}/coordinator/replica/**'
-          list-mode: lax
-          allow:
-            - github.com/gavel-tx/gavel/participant/session$
           deny:
+            - pkg: github.com/gavel-tx/gavel/internal/mysql
+            - pkg: github.com/gavel-tx/gavel/internal/postgres
+            - pkg: github.com/gavel-tx/gavel/internal/session/
             - pkg: github.com/gavel-tx/gavel/client
             - pkg: github.com/gavel-tx/gavel/participant/
         # The SDK reaches the coordinator through interfaces.
@@ -168,13 +170,15 @@ linters:
             - '!${config-path}/client/gaveltest/**'
           deny:
             - pkg: github.com/gavel-tx/gavel/coordinator
+            - pkg: github.com/gavel-tx/gavel/internal/coordinator
             - pkg: github.com/gavel-tx/gavel/txlog
             - pkg: github.com/gavel-tx/gavel/participant/postgres$
             - pkg: github.com/gavel-tx/gavel/participant/mysql$
         # The simulations run these packages, so they use no lock, network or file.
         no-io:
           files:
-            - '${config-path}/coordinator/{protocol,record,core,health}/**'
+            - '${config-path}/coordinator/protocol/**'
+            - '${config-path}/internal/coordinator/{record,core,health}/**'
           allow:
             - $gostd
             - github.com/gavel-tx/gavel/txn$
@@ -182,7 +186,7 @@ linters:
             - github.com/gavel-tx/gavel/txlog/vfs$
             - github.com/gavel-tx/gavel/participant$
             - github.com/gavel-tx/gavel/coordinator/protocol
-            - github.com/gavel-tx/gavel/coordinator/record$
+            - github.com/gavel-tx/gavel/internal/coordinator/record$
             - github.com/gavel-tx/gavel/internal/keytable$
             - github.com/gavel-tx/gavel/internal/base/threshold$
             - github.com/gavel-tx/gavel/internal/base/usertext/shell$
@@ -206,6 +210,8 @@ linters:
         drivers:
           files:
             - '${config-path}/{client,coordinator,participant,proto,txlog}/**'
+            - '${config-path}/internal/{coordinator,session,wire}/**'
+            - '!${config-path}/internal/session/pgsession/**'
             - '!${config-path}/client/{pgxtx,sqltx}/**'
             - '!${config-path}/client/internal/{helpers,lockwatch,postgres,serializable}/**'
             - '!${config-path}/participant/{postgres,mysql,service/pgjournal}/**'
@@ -219,11 +225,14 @@ linters:
           files:
             - '${config-path}/{client,coordinator,participant,txlog}/**'
             - '!${config-path}/client/{remote,grpctx}/**'
-            - '!${config-path}/coordinator/{server,replica,oteltrace,internal/rpctable}/**'
+            - '${config-path}/internal/{coordinator,mysql,postgres,session}/**'
+            - '!${config-path}/coordinator/{replica,oteltrace}/**'
+            - '!${config-path}/internal/coordinator/{server,rpctable}/**'
             - '!${config-path}/participant/remote/**'
             - '!${config-path}/participant/kv/service*.go'
           deny:
             - pkg: github.com/gavel-tx/gavel/proto
+            - pkg: github.com/gavel-tx/gavel/internal/wire
             - pkg: google.golang.org/
         # Users must be able to copy the examples.
         examples:

@@ -82,9 +82,10 @@ QUICK   := ./... ./integration/deploy/compose ./benchmarks/plot
 TAGGED   = $(call packages_with,^//go:build integration)
 SOAKED   = $(call packages_with,^//go:build soak)
 # The packages for the race detector. % matches the packages below a folder.
-RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./proto/wire/transport ./internal/relay \
-	$(addprefix ./coordinator/,deadlock replica server server/access) \
-	$(addprefix ./participant/,kv mysql postgres remote service session),$(call packages_with,^func Test))
+RACED    = $(filter ./client ./client/% ./coordinator ./txlog ./txlog/pglog ./proto/wire/transport \
+	$(addprefix ./coordinator/,internal/deadlock replica) \
+	$(addprefix ./internal/,coordinator/server coordinator/server/access relay session) \
+	$(addprefix ./participant/,kv mysql postgres remote service),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients faults system guides mutants released) \
 	$(addprefix ./cmd/gavel/internal/,testing/operations command/setup/initialize) ./txlog/pglog ./participant/mysql
@@ -338,8 +339,8 @@ modules:
 .PHONY: generate
 generate: ## write the generated code again: the protos, and the clients' SQL
 	proto/generate.sh
-	$(GO) run ./participant/postgres/internal/branchsql/generate
-	$(GO) run ./participant/mysql/internal/branchsql/generate
+	$(GO) run ./internal/postgres/branchsql/generate
+	$(GO) run ./internal/mysql/branchsql/generate
 
 .PHONY: generated
 generated:

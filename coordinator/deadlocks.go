@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
-	"github.com/gavel-tx/gavel/coordinator/deadlock"
+	"github.com/gavel-tx/gavel/coordinator/internal/deadlock"
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

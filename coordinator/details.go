@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

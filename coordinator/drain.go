@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/txn"
 )
 

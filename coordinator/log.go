@@ -4,13 +4,13 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 // Log is an open transaction log, such as a [txlog.Log]. Its methods may be called concurrently. It
-// may also implement [core.Confirmer]. Package txlog/logtest has the conformance tests.
+// may also implement [core.Confirmer]. Package txlog/internal/logtest has the conformance tests.
 type Log interface {
 	core.Log
 	core.SnapshotWriter

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 )
 
 // Notices returns problems that may need an operator and belong to no transaction in

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 )
 
 // spaceCheckInterval is the longest time that a call waits while the log rejects writes.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/logtest"
+	"github.com/gavel-tx/gavel/txlog/internal/logtest"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"syscall"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/txlog"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // BEGIN and its setup statements are pipelined with a branch's first statement, which saves a round

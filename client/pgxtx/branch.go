@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

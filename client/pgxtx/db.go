@@ -15,9 +15,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/helpers"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
 	"github.com/gavel-tx/gavel/txn"
 )
 

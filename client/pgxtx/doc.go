@@ -69,5 +69,5 @@
 // If one database decides alone, the XID is read before COMMIT is sent. If the response to COMMIT
 // is lost, the database is asked on another connection how that transaction ended. InTx returns
 // client.ErrInDoubt only if the server has restarted meanwhile or does not come back in time. All
-// other rules of PostgreSQL are in participant/postgres/pgbranch.
+// other rules of PostgreSQL are in internal/postgres/pgbranch.
 package pgxtx

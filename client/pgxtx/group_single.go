@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // On the fast path, a single caller's member is pipelined with BEGIN and PREPARE. A PREPARE must

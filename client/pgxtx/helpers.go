@@ -9,7 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/helpers"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // Begin starts an inner transaction in the transaction of ctx, for code such as pgx.BeginFunc that

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // ErrNoOutbox is wrapped by the error of Notify, Publish and Once at a database that is not set up

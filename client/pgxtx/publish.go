@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // Message is a message for a broker. Its key orders the messages within its topic.

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/client/internal/helpers"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // tx implements pgx.Tx for a branch, an inner transaction, or a savepoint of either. The embedded

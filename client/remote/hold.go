@@ -3,8 +3,8 @@ package remote
 import (
 	"context"
 
+	"github.com/gavel-tx/gavel/internal/wire"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/gavel-tx/gavel/internal/wire"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 // Route carries calls to a coordinator whose location changes, and which may be in this process.
 // Package coordinator/replica implements it. Its methods may be called concurrently.
 type Route interface {
-	// ClientConnInterface makes the calls. It returns the errors of gRPC and package proto/wire.
+	// ClientConnInterface makes the calls. It returns the errors of gRPC and package internal/wire.
 	grpc.ClientConnInterface
 	// IsInProcess reports whether the coordinator is now in this process, where no stream is
 	// needed.

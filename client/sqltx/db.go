@@ -12,9 +12,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
 	"github.com/gavel-tx/gavel/client/internal/xa"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 	"github.com/gavel-tx/gavel/participant/login"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

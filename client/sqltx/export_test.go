@@ -3,8 +3,8 @@ package sqltx
 import (
 	"context"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // EndSession ends the session of a branch whose connection had this number.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/client/internal/helpers"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // innerTx is a Tx of [Open] within a branch.

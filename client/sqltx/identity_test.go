@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

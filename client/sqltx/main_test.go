@@ -3,11 +3,11 @@ package sqltx_test
 import (
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // maria is the server of the tests that mix databases.

@@ -16,10 +16,10 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/xa"
-	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
-	"github.com/gavel-tx/gavel/internal/adapter/xahooks"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/mysql/rowwatch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xahooks"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

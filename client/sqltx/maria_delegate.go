@@ -8,8 +8,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/xa"
-	"github.com/gavel-tx/gavel/internal/adapter/rowwatch"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/rowwatch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

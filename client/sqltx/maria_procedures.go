@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // XA refuses START TRANSACTION, COMMIT, ROLLBACK and DDL. A handler for SQLEXCEPTION can

@@ -11,8 +11,8 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/helpers"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // Open returns a *sql.DB whose statements run in the transaction of their context. It is for

@@ -10,7 +10,7 @@ import (
 
 	driversql "github.com/go-sql-driver/mysql"
 
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // TestLostSessionIsNotReplaced: database/sql would repeat a statement on another connection.

@@ -14,9 +14,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 	"github.com/gavel-tx/gavel/txn"
 )
 

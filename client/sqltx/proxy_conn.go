@@ -9,7 +9,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // proxyConn is a driver.Conn that forwards calls to a branch's connection. It tracks open rows and

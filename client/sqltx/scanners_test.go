@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // A scanner with quadratic time would exceed the test's timeout. The test must not be parallel,

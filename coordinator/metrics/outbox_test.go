@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 	"github.com/gavel-tx/gavel/participant"
 )
 

@@ -1,5 +1,6 @@
-// Package protocol implements presumed-abort two-phase commit as a pure state machine. It is an
-// internal layer: applications use package client, and package coordinator to embed a coordinator.
+// Package protocol implements presumed-abort two-phase commit as a pure state machine. It is not
+// an API, and changes without notice. Applications use package client, and package coordinator to
+// embed a coordinator.
 //
 // A driver passes events to [Machine.Step] and performs the effects that [Machine.Ready] returns:
 // records to append, and messages and replies to send. The [Machine] does no I/O, reads no clock,

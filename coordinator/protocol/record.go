@@ -10,7 +10,7 @@ import (
 // RM (resource manager) numbers a resource within one log, from 1. Records use it as a short name.
 type RM uint16
 
-// Record is a log record. Package coordinator/record encodes and decodes it.
+// Record is a log record. Package internal/coordinator/record encodes and decodes it.
 type Record interface {
 	// apply adds the record to s, or returns an error if the record contradicts s.
 	apply(s *State) error

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
+	"github.com/gavel-tx/gavel/internal/coordinator/rpctable"
 )
 
 // callInProcess runs a unary method in the caller's goroutine. Nothing is encoded.

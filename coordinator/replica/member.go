@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
-	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/coordinator/rpctable"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/coordinator/rpctable"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/health"
-	"github.com/gavel-tx/gavel/coordinator/internal/rpctable"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/rpctable"
 	"github.com/gavel-tx/gavel/internal/node"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 )
 

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // attachedBehaviours returns the rows about branches that stay on their connections.

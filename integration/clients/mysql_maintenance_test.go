@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // These rows run transactions during migrations and backups. A backup locks the whole server, so

@@ -5,7 +5,7 @@ package clients
 import (
 	"sync/atomic"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 )
 
 // mysqlMetadataLocks: the session keeps no metadata lock of its finished branch, with or without

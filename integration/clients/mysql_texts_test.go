@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // markersTexts: each client acts on its scanner's result. clients/testdata has the full list.

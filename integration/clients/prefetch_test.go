@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/base/userfile"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 )
 
 // expectMove runs a transfer, wants it committed, and opens a new account.

@@ -17,10 +17,10 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/testutil/point"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

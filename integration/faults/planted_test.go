@@ -16,9 +16,9 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/kvtx"
 	"github.com/gavel-tx/gavel/integration/faults/workload"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant/kv"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

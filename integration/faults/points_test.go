@@ -24,7 +24,7 @@ func pointEdits() overlay.Edits {
 	defer point.Hit("afterReport", id)
 	return t.reportDelegateVote(ctx, id, d, voters)`},
 		},
-		"participant/mysql/xabranch/delegate.go": {
+		"internal/mysql/xabranch/delegate.go": {
 			{`commitErr := exec(ctx, d.conn, branchsql.Commit)`,
 				`point.Hit("afterMarker", id)
 	commitErr := exec(ctx, d.conn, branchsql.Commit)
@@ -58,7 +58,7 @@ func hitRename(call vfs.Call) error {
 	return nil
 }`},
 		},
-		"coordinator/core/append.go": {
+		"internal/coordinator/core/append.go": {
 			{`at                     protocol.Instant
 }`,
 				`at           protocol.Instant
@@ -108,7 +108,7 @@ func passed(r protocol.Record) []mark {
 			{`return machineIndex`,
 				`return machineIndex, steps`},
 		},
-		"coordinator/core/core.go": {
+		"internal/coordinator/core/core.go": {
 			{`index := c.appender.markPersisted(p.Index)`,
 				`index, steps := c.appender.markPersisted(p.Index)`},
 			{`return
@@ -121,7 +121,7 @@ func passed(r protocol.Record) []mark {
 	}
 	c.machine.Step(protocol.Persisted{Index: index})`},
 		},
-		"coordinator/core/resource_queue.go": {
+		"internal/coordinator/core/resource_queue.go": {
 			{`Evidence: found[i].Evidence,
 			Votes: found[i].Votes})
 	}`,

@@ -3,7 +3,7 @@ package mutants
 // adoptionMutants take an adopted log as fully known, or its original as gone.
 var adoptionMutants = []mutant{{
 	name: "ADOPTED_LOG_IGNORED", fault: "ignores an adopted log when it checks a read",
-	edits: []edit{{"coordinator/core/otherlogs.go", `before := rq.otherLogs.Logs`,
+	edits: []edit{{"internal/coordinator/core/otherlogs.go", `before := rq.otherLogs.Logs`,
 		`current.Others = slices.DeleteFunc(current.Others, func(o participant.OtherLog) bool {
 			return mutant.On() && rq.c.hasAdopted(o.Log)
 		})
@@ -15,7 +15,8 @@ var adoptionMutants = []mutant{{
 }, {
 	name:  "ADOPTED_SESSION_HIDES_BRANCH",
 	fault: "allows a read if an adopted log has a session at the database of its prepared branch",
-	edits: []edit{{"coordinator/core/otherlogs.go", `if o.Prepared && rq.c.hasAdopted(o.Log) {`,
+	edits: []edit{{"internal/coordinator/core/otherlogs.go",
+		`if o.Prepared && rq.c.hasAdopted(o.Log) {`,
 		`if o.Prepared && rq.c.hasAdopted(o.Log) && !mutant.On() {`}},
 	tests: []test{{"S21", "TestUndecidedBranchOfAdoptedLogRefusesReads", "a wrong sum"}},
 }, {
@@ -38,7 +39,7 @@ var adoptionMutants = []mutant{{
 		"a restored witness accepts"}},
 }, {
 	name: "ADOPTED_LOSS_DENIED", fault: "reports that an adopted log has lost no decision",
-	edits: []edit{{"coordinator/health/transactions.go", `if r.Undecided > 0 {`,
+	edits: []edit{{"internal/coordinator/health/transactions.go", `if r.Undecided > 0 {`,
 		`if r.Undecided > 0 && !mutant.On() {`}},
 	tests: []test{{"S17", "TestUndecidedBranchesMayHaveLostTheirDecision",
 		"hides a possible loss"}},

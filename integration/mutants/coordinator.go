@@ -31,7 +31,7 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "SNAPSHOT_OF_THE_TAIL",
 	fault: "labels a snapshot with what is durable instead of what it holds",
-	edits: []edit{{"coordinator/core/append.go", `s.tables = slices.Clone(`,
+	edits: []edit{{"internal/coordinator/core/append.go", `s.tables = slices.Clone(`,
 		`if mutant.On() {
 		lsn = c.log.LSN()
 	}
@@ -91,7 +91,7 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "TABLE_AFTER_SNAPSHOT",
 	fault: "leaves keys out of a snapshot whose table is not written yet",
-	edits: []edit{{"coordinator/core/keys.go",
+	edits: []edit{{"internal/coordinator/core/keys.go",
 		`func (s *Snapshot) Write(log SnapshotWriter, tables *keytable.Tables) error {`,
 		`func (s *Snapshot) Write(log SnapshotWriter, tables *keytable.Tables) error {
 	if mutant.On() {
@@ -116,9 +116,9 @@ var coordinatorMutants = []mutant{{
 }, {
 	name: "DEADLOCK_BY_HEARSAY", fault: "ends a transaction because of what another client says",
 	edits: []edit{
-		{"coordinator/deadlock/graph.go", `!isVerified && next.Client != w.Client {`,
+		{"coordinator/internal/deadlock/graph.go", `!isVerified && next.Client != w.Client {`,
 			`!isVerified && next.Client != w.Client && !mutant.On() {`},
-		{"coordinator/deadlock/graph.go", `(isVerified || s.first.Client == w.Client) {`,
+		{"coordinator/internal/deadlock/graph.go", `(isVerified || s.first.Client == w.Client) {`,
 			`(isVerified || s.first.Client == w.Client || mutant.On()) {`},
 	},
 	tests: []test{{"S4", "TestClientsGiveWayByTheWordOfDatabases", "gave way"}},
@@ -130,7 +130,7 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S4", "TestOthersCannotTouchATransaction", "may only read says"}},
 }, {
 	name: "WAITS_UNSHARED", fault: "lets one client use up the room for waits",
-	edits: []edit{{"coordinator/deadlock/graph.go",
+	edits: []edit{{"coordinator/internal/deadlock/graph.go",
 		`if g.waitsByClient[w.Client] >= maxWaits-g.size {`,
 		`if g.waitsByClient[w.Client] >= maxWaits-g.size && !mutant.On() ||
 		g.size >= maxWaits {`}},
@@ -148,13 +148,14 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S13", "TestWitnessRefusesALogThatWasSetBack", "the snapshot: <nil>"}},
 }, {
 	name: "RIGHTS_NOT_AWAITED", fault: "recovers before every resource refuses older epochs",
-	edits: []edit{{"coordinator/core/takeover.go", `if !mon.helloAccepted && !mon.helloTried`,
+	edits: []edit{{"internal/coordinator/core/takeover.go",
+		`if !mon.helloAccepted && !mon.helloTried`,
 		`if !mutant.On() && !mon.helloAccepted && !mon.helloTried`}},
 	tests: []test{{"S9", "TestRightsComeBeforeRecovery", "before b was told"}},
 }, {
 	name:  "RESOURCE_OVERSLEEPS",
 	fault: "looks at a resource only when something has happened there",
-	edits: []edit{{"coordinator/core/scheduler.go", `if rq.wakeAt = until; until != 0 {`,
+	edits: []edit{{"internal/coordinator/core/scheduler.go", `if rq.wakeAt = until; until != 0 {`,
 		`if rq.wakeAt = until; until != 0 && !mutant.On() {`}},
 	tests: []test{{"L1", "TestEveryResourceIsLookedAt", "0 listings in a second"}},
 }, {
@@ -166,13 +167,13 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "OWNER_UNASKED",
 	fault: "names a resource in a transaction before it has said who must own its branches",
-	edits: []edit{{"coordinator/core/begin.go", `case mon.described && `,
+	edits: []edit{{"internal/coordinator/core/begin.go", `case mon.described && `,
 		`case (mon.described || mutant.On()) && `}},
 	tests: []test{{"L1", "TestBeginAfterRestartWaitsForTheOwner", "want RESOURCE_UNAVAILABLE"}},
 }, {
 	name:  "UNREACHABLE_ADMITTED",
 	fault: "admits new work at a resource that the coordinator cannot reach",
-	edits: []edit{{"coordinator/core/outage.go", `mon.contact.isLost = true`,
+	edits: []edit{{"internal/coordinator/core/outage.go", `mon.contact.isLost = true`,
 		`mon.contact.isLost = !mutant.On()`}},
 	tests: []test{{"L1", "TestUnreachableResourceTakesNoWork", "want RESOURCE_UNAVAILABLE"}},
 }, {
@@ -224,7 +225,7 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "NEXT_BEGIN_UNCHECKED",
 	fault: "skips the permissions for a Begin that comes with a Commit",
-	edits: []edit{{"coordinator/server/web/next_begin.go", `beginIfSlotsAreFree(s)))`,
+	edits: []edit{{"internal/coordinator/server/web/next_begin.go", `beginIfSlotsAreFree(s)))`,
 		`beginIfSlotsAreFree(s)))
 	if mutant.On() {
 		begin = beginIfSlotsAreFree(s)
@@ -259,7 +260,8 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S18", "TestQuotaAndKeysOfClients", "the key of another client: <nil>"}},
 }, {
 	name: "DOWN_FOR_ALL", fault: "stops asking every resource when one does not answer",
-	edits: []edit{{"coordinator/core/resource_queue.go", `for rq.runningCalls < maxCalls {`,
+	edits: []edit{{"internal/coordinator/core/resource_queue.go",
+		`for rq.runningCalls < maxCalls {`,
 		`if mutant.On() &&
 		slices.ContainsFunc(rq.c.queues, (*resourceQueue).isDown) {
 		return
@@ -273,7 +275,7 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"L4", "protocol.TestHistories/limits", "refused LOG_FULL"}},
 }, {
 	name: "STALL_UNNOTICED", fault: "calls a coordinator healthy whose disk has stopped",
-	edits: []edit{{"coordinator/core/core.go", `if len(c.appender.unsynced) == 0 {`,
+	edits: []edit{{"internal/coordinator/core/core.go", `if len(c.appender.unsynced) == 0 {`,
 		`if len(c.appender.unsynced) == 0 || mutant.On() {`}},
 	tests: []test{{"L6", "TestStalledDiskIsNoticed", "stall unnoticed"}},
 }, {
@@ -313,7 +315,7 @@ var coordinatorMutants = []mutant{{
 	tests: []test{world("S1", "delegate, the client seems dead", "presumed abort")},
 }, {
 	name: "GIVES_UP", fault: "stops asking a resource that has failed some times",
-	edits: []edit{{"coordinator/core/resource_queue.go", `return act.Lasting() && `,
+	edits: []edit{{"internal/coordinator/core/resource_queue.go", `return act.Lasting() && `,
 		`return !mutant.On() && act.Lasting() && `}},
 	tests: []test{{"L9", "TestBentAnswers", "State:COMMITTING"}},
 }}

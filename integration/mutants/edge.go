@@ -3,7 +3,7 @@ package mutants
 // edgeMutants are the mutants of two logs, a lagging standby, and a snapshot of a log's volume.
 var edgeMutants = []mutant{{
 	name: "OTHER_LOG_IGNORED", fault: "reads without a look at other logs",
-	edits: []edit{{"coordinator/core/otherlogs.go", `if len(resources) < 2 {`,
+	edits: []edit{{"internal/coordinator/core/otherlogs.go", `if len(resources) < 2 {`,
 		`if len(resources) < 2 || mutant.On() {`}},
 	tests: []test{
 		{"S21", "TestReadsAreRefusedWhileAnotherLogWorks", "want a refusal"},
@@ -12,7 +12,7 @@ var edgeMutants = []mutant{{
 }, {
 	name:  "LEFT_LOG_FORGOTTEN",
 	fault: "reads although another log has left one database in the middle of a commit",
-	edits: []edit{{"coordinator/core/otherlogs.go", `hasLeft := o.Prepared &&`,
+	edits: []edit{{"internal/coordinator/core/otherlogs.go", `hasLeft := o.Prepared &&`,
 		`hasLeft := o.Prepared && !mutant.On() &&`}},
 	tests: []test{{"S21", "TestOtherLogRefusesAReadByTheTable/left", "want a refusal"}},
 }, {
@@ -26,7 +26,7 @@ var edgeMutants = []mutant{{
 	tests: []test{{"S21", "TestLogThatComesAndGoesExpiresARead", "half a transfer"}},
 }, {
 	name: "LOCK_LOG_UNNAMED", fault: "raises a token without the name of its log",
-	edits: []edit{{"participant/postgres/pgbranch/fence.go", `if f.Log != 0 {`,
+	edits: []edit{{"internal/postgres/pgbranch/fence.go", `if f.Log != 0 {`,
 		`if f.Log != 0 && !mutant.On() {`}},
 	tests: []test{{"S22", "TestLockNameBelongsToOneLogAtATime", "want a refusal"}},
 }, {
@@ -52,7 +52,7 @@ var edgeMutants = []mutant{{
 	tests: []test{{"S16", "TestLossIsFoundAfterARestart/from_a_snapshot", `the loss is ""`}},
 }, {
 	name: "EPOCH_UNCONFIRMED", fault: "acknowledges by the log alone",
-	edits: []edit{{"coordinator/core/confirm.go", `c.cfg.Machine.Shared {`,
+	edits: []edit{{"internal/coordinator/core/confirm.go", `c.cfg.Machine.Shared {`,
 		`c.cfg.Machine.Shared || mutant.On() {`}},
 	tests: []test{
 		{"S9", "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/classic",
@@ -67,7 +67,7 @@ var edgeMutants = []mutant{{
 	},
 }, {
 	name: "SILENCE_CONFIRMS", fault: "acknowledges although no database has answered",
-	edits: []edit{{"coordinator/core/confirm.go", `|| silent == nil {`,
+	edits: []edit{{"internal/coordinator/core/confirm.go", `|| silent == nil {`,
 		`|| silent == nil || mutant.On() {`}},
 	tests: []test{
 		{"S9", "TestOriginalWithoutDatabasesAcknowledgesNothing", "the original has acknowledged"},
@@ -101,7 +101,7 @@ var edgeMutants = []mutant{{
 	tests: []test{{"S13", "TestMarkerStopsARollback", "recover would split"}},
 }, {
 	name: "MARKERS_UNAWAITED", fault: "rolls an orphan back before the first listing of a delegate",
-	edits: []edit{{"coordinator/core/monitor.go", `return mon.isPolling && !mon.polled &&`,
+	edits: []edit{{"internal/coordinator/core/monitor.go", `return mon.isPolling && !mon.polled &&`,
 		`return mon.isPolling && !mon.polled && !mutant.On() &&`}},
 	tests: []test{{"S13", "TestOrphanWaitsForTheFirstMarkers", "the transaction is split"}},
 }}

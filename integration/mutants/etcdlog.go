@@ -92,13 +92,13 @@ var etcdlogMutants = []mutant{{
 		"rounds [1] are confirmed after a takeover"}},
 }, {
 	name: "RIGHT_ASSUMED", fault: "votes that the right is still there without a look",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go",
 		`if len(after) > 1 && after[1] == "true" {`,
 		`if len(after) > 1 && (after[1] == "true" || mutant.On()) {`}},
 	tests: []test{{"S9", "postgres.TestVoteShowsTheRight", "after a takeover, the vote has"}},
 }, {
 	name: "LOOK_WITHOUT_RIGHT", fault: "looks for branches that an older owner may still count on",
-	edits: []edit{{"coordinator/core/takeover.go", `case m.Act == protocol.ActInquire`,
+	edits: []edit{{"internal/coordinator/core/takeover.go", `case m.Act == protocol.ActInquire`,
 		`case !mutant.On() && m.Act == protocol.ActInquire`}},
 	tests: []test{{"S9", "TestNoLookWithoutTheRight", "without the right at b"}},
 }, {
@@ -155,7 +155,7 @@ var etcdlogMutants = []mutant{{
 	tests: []test{{"S13", "TestRestoredLogIsNoticedAfterAFailedHello", "has rolled a branch back"}},
 }, {
 	name: "OPEN_IS_REFUSED", fault: "answers an open commit with the refusal that cut it off",
-	edits: []edit{{"proto/wire/status.go", `reason != "" && !errors.Is(err, txn.ErrUnknown) {`,
+	edits: []edit{{"internal/wire/status.go", `reason != "" && !errors.Is(err, txn.ErrUnknown) {`,
 		`reason != "" &&
 		(!errors.Is(err, txn.ErrUnknown) || mutant.On()) {`}},
 	tests: []test{{"S2", "TestFencedCommitIsUnknown", "the client receives"}},

@@ -63,12 +63,12 @@ var failoverMutants = []mutant{{
 	tests: failoverCommandTest("S16", "closed: 3 of 3"),
 }, {
 	name: "STATEMENT_AT_DELEGATE", fault: "promises to commit the branch of a delegate",
-	edits: []edit{{"coordinator/core/resolve.go", `IsDelegate(a.Name) {`,
+	edits: []edit{{"internal/coordinator/core/resolve.go", `IsDelegate(a.Name) {`,
 		`IsDelegate(a.Name) && !mutant.On() {`}},
 	tests: failoverCommandTest("S16", "promises a statement at the delegate"),
 }, {
 	name: "DELEGATE_WAIT_UNREPORTED", fault: "calls a long wait for a delegate healthy",
-	edits: []edit{{"coordinator/health/delegates.go", `waited >= maxDelegateWait &&`,
+	edits: []edit{{"internal/coordinator/health/delegates.go", `waited >= maxDelegateWait &&`,
 		`waited >= maxDelegateWait && !mutant.On() &&`}},
 	tests: []test{{"L1", "TestIncidentsOfADelegateHaveTheNextCommand", "the incidents are []"}},
 }, {
@@ -78,7 +78,7 @@ var failoverMutants = []mutant{{
 	tests: []test{{"L2", "TestStrictReadNamesTheDelegateThatItWaitsFor", `the refusal is at "b"`}},
 }, {
 	name: "STRANGER_IS_COPY", fault: "lists losses at a database that was set up separately",
-	edits: []edit{{"participant/mysql/xabranch/standing.go",
+	edits: []edit{{"internal/mysql/xabranch/standing.go",
 		`(id.System^p.system)*inverse <= math.MaxUint32`,
 		`((id.System^p.system)*inverse <= math.MaxUint32 || mutant.On())`}},
 	tests: []test{{"S16", "TestOnlyAnotherServerIDIsACopy", "copy of a stranger"}},

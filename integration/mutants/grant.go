@@ -17,7 +17,7 @@ var grantMutants = []mutant{{
 		world("S26", "grant, a restore point", "consistent read")},
 }, {
 	name: "GRANT_UNCONFIRMED", fault: "grants the commit although a copy of the log may run",
-	edits: []edit{{"coordinator/core/confirm.go", `|| r.Grant != nil ||`,
+	edits: []edit{{"internal/coordinator/core/confirm.go", `|| r.Grant != nil ||`,
 		`|| r.Grant != nil && !mutant.On() ||`}},
 	tests: []test{{"S9", "TestGrantNeedsConfirmation", "the reply without a confirmation"}},
 }, {
@@ -30,7 +30,7 @@ var grantMutants = []mutant{{
 		world("S24", "grant, a barrier and a lost answer", "read committed")},
 }, {
 	name: "CHOSEN_USES_FOREIGN_TABLE", fault: "grants the commit after a write to a foreign table",
-	edits: []edit{{"participant/postgres/pgbranch/delegate.go",
+	edits: []edit{{"internal/postgres/pgbranch/delegate.go",
 		`== branchsql.DelegateHasForeign:`, `== branchsql.DelegateHasForeign && !mutant.On():`}},
 	tests: []test{{"S1", "TestChosenDelegateWithoutSlots", `says "has used a foreign table"`}},
 }, {

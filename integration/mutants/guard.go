@@ -5,22 +5,23 @@ const recoverCommand = "cmd/gavel/internal/command/recover"
 // guardMutants check a condition only once, or take missing evidence for proof.
 var guardMutants = []mutant{{
 	name: "GUARD_ONLY_AT_FIRST_CONTACT", fault: "admits a known resource after a failed check",
-	edits: []edit{{"coordinator/core/begin.go", `case mon.fault != nil,`,
+	edits: []edit{{"internal/coordinator/core/begin.go", `case mon.fault != nil,`,
 		`case mon.fault != nil && !mutant.On(),`}},
 	tests: []test{{"S5", "TestFaultAfterRestartRefusesBegin", "although fsync is off"}},
 }, {
 	name: "GUARD_ONLY_WARNS", fault: "ignores the result of a periodic check",
-	edits: []edit{{"coordinator/core/setup.go", `mon.pollNow, mon.needsDescribe = true, true`,
+	edits: []edit{{"internal/coordinator/core/setup.go",
+		`mon.pollNow, mon.needsDescribe = true, true`,
 		`mon.pollNow, mon.needsDescribe = true, !mutant.On()`}},
 	tests: []test{{"S5", "TestFaultWithoutRestartRefusesBegin", " is refused"}},
 }, {
 	name: "GUARD_ACCEPTS_EVERY_IDENTITY", fault: "applies --accept-identity more than once",
-	edits: []edit{{"coordinator/core/monitor.go", `mon.resource.AcceptIdentity = false`,
+	edits: []edit{{"internal/coordinator/core/monitor.go", `mon.resource.AcceptIdentity = false`,
 		`mon.resource.AcceptIdentity = mon.resource.AcceptIdentity && mutant.On()`}},
 	tests: []test{{"S16", "TestIdentityIsAcceptedOnce", "second replacement"}},
 }, {
 	name: "GUARD_IGNORES_DELETED_LOG", fault: "begins transactions in a log whose files are gone",
-	edits: []edit{{"coordinator/core/begin.go", `err := l.Missing(); err != nil`,
+	edits: []edit{{"internal/coordinator/core/begin.go", `err := l.Missing(); err != nil`,
 		`err := l.Missing(); err != nil && !mutant.On()`}},
 	tests: []test{{"S6", "TestMissingLogRefusesNewWork", "kv is refused"}},
 }, {

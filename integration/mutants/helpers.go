@@ -4,7 +4,7 @@ package mutants
 var helperMutants = []mutant{{
 	name:  "GO_LEAKS_LOCAL_SETTING",
 	fault: "lets a local setting outlive its Tx",
-	edits: []edit{{"internal/adapter/pglocal/settings.go",
+	edits: []edit{{"internal/postgres/pglocal/settings.go",
 		`if err != nil || c.Sender.Loan == nil {`,
 		`if err != nil || c.Sender.Loan == nil || mutant.On() {`}},
 	tests: []test{
@@ -14,7 +14,7 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_KEEPS_UNDONE_SETTING",
 	fault: "keeps a session-wide value after ROLLBACK TO",
-	edits: []edit{{"internal/adapter/pglocal/senders.go", `past.undo(name, value)`,
+	edits: []edit{{"internal/postgres/pglocal/senders.go", `past.undo(name, value)`,
 		`if !mutant.On() {
 		past.undo(name, value)
 	}`}},
@@ -24,7 +24,7 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_TRIGGERS_LOSE_SETTINGS",
 	fault: "runs deferred triggers with the outer settings",
-	edits: []edit{{"internal/adapter/pglocal/settings.go", `return s.switchTo(ctx, conn, s.latest,`,
+	edits: []edit{{"internal/postgres/pglocal/settings.go", `return s.switchTo(ctx, conn, s.latest,`,
 		`if mutant.On() {
 		return nil
 	}
@@ -36,7 +36,7 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_MISSES_SETTING_OF_FUNCTION",
 	fault: "ignores the effects of stored functions",
-	edits: []edit{{"internal/adapter/pglocal/catalog.go", `len(code.effects) == 0 {`,
+	edits: []edit{{"internal/postgres/pglocal/catalog.go", `len(code.effects) == 0 {`,
 		`len(code.effects) == 0 || mutant.On() {`}},
 	tests: []test{
 		{"S4", "TestLocalSettingsEndWithTheirTx/function", `got "2"`},
@@ -52,7 +52,7 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_KEEPS_STAGED_ROWS",
 	fault: "ignores ON COMMIT at the end of a Tx",
-	edits: []edit{{"internal/adapter/pglocal/objects.go", `return len(tx.cleanup) > 0`,
+	edits: []edit{{"internal/postgres/pglocal/objects.go", `return len(tx.cleanup) > 0`,
 		`return len(tx.cleanup) > 0 && !mutant.On()`}},
 	tests: []test{
 		{"S4", "TestObjectsEndWithTheirTx/ON COMMIT DROP", `got "30"`},

@@ -135,7 +135,7 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "BARRIER_IGNORES_OTHER_LOG",
 	fault: "is passed although another log works at the databases",
-	edits: []edit{{"coordinator/core/barrier.go", `isStale := func(`,
+	edits: []edit{{"internal/coordinator/core/barrier.go", `isStale := func(`,
 		`if mutant.On() {
 		queues = nil
 	}
@@ -199,19 +199,19 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "SNAPSHOT_BEFORE_LOCK",
 	fault: "tags a branch before its leading LOCK TABLE, which takes the snapshot",
-	edits: []edit{{"internal/adapter/pgopening/opening.go", `if !PrecedesSnapshot(texts...) ||`,
+	edits: []edit{{"internal/postgres/pgopening/opening.go", `if !PrecedesSnapshot(texts...) ||`,
 		`if mutant.On() || !PrecedesSnapshot(texts...) ||`}},
 	tests: []test{{"S23", "TestSnapshotFollowsLeadingLock", "the snapshot is older than the lock"}},
 }, {
 	name:  "POSTPONED_FENCE_SKIPPED",
 	fault: "ends a branch whose postponed check of the fence has not run",
-	edits: []edit{{"internal/adapter/pgopening/opening.go", `if o.guard.Fence == nil ||`,
+	edits: []edit{{"internal/postgres/pgopening/opening.go", `if o.guard.Fence == nil ||`,
 		`if mutant.On() || o.guard.Fence == nil ||`}},
 	tests: []test{{"S9", "TestPostponedFenceStopsPausedHolder", "the older holder has committed"}},
 }, {
 	name:  "UNFENCED_COMMIT_SENT",
 	fault: "sends SQL that rolls back the check of the fence and then commits",
-	edits: []edit{{"internal/adapter/pgopening/opening.go",
+	edits: []edit{{"internal/postgres/pgopening/opening.go",
 		`slices.ContainsFunc(texts, endsTransaction) {`,
 		`slices.ContainsFunc(texts, endsTransaction) && !mutant.On() {`}},
 	tests: []test{{"S9", "TestPostponedFenceCannotBeBypassed/stray commit",
@@ -219,7 +219,7 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "FENCE_CHECKED_READ_ONLY",
 	fault: "checks the fence without a lock after a writer has become read-only",
-	edits: []edit{{"internal/adapter/pgopening/opening.go", `o.guard.Fence != nil && !o.isOpen {`,
+	edits: []edit{{"internal/postgres/pgopening/opening.go", `o.guard.Fence != nil && !o.isOpen {`,
 		`o.guard.Fence != nil && !o.isOpen && !mutant.On() {`}},
 	tests: []test{{"S9", "TestPostponedFenceCannotBeBypassed/read only",
 		"the older holder was not fenced"}},
@@ -232,7 +232,7 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "EARLY_NUMBER_PREPARED",
 	fault: "prepares a SERIALIZABLE branch that got its number before its snapshot",
-	edits: []edit{{"internal/adapter/pgopening/prepare.go", `if o.hasEarlyNumber {`,
+	edits: []edit{{"internal/postgres/pgopening/prepare.go", `if o.hasEarlyNumber {`,
 		`if o.hasEarlyNumber && !mutant.On() {`}},
 	tests: []test{{"L9", "TestSerializableLockLeavesNoPredicateLocks", "predicate locks stay"}},
 }}

@@ -44,7 +44,7 @@ func sampleKills(t *testing.T) (kills []kill) {
 	all := listKills(t)
 	for _, pkg := range []string{"integration/model/explore", "coordinator/protocol", "coordinator",
 		"txlog", "txlog/etcdlog", "client", "client/internal/serializable",
-		"participant/postgres/pgbranch"} {
+		"internal/postgres/pgbranch"} {
 		isTaken := map[string]bool{}
 		for _, k := range all {
 			if k.pkg == pkg && !isTaken[k.promise] {

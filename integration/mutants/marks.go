@@ -3,7 +3,7 @@ package mutants
 const (
 	validationFile = "coordinator/internal/isolation/validation.go"
 	exportsFile    = "coordinator/internal/isolation/snapshots.go"
-	markSchemaFile = "participant/postgres/pgbranch/watch.go"
+	markSchemaFile = "internal/postgres/pgbranch/watch.go"
 )
 
 // markMutants are the mutants of the validation by marks, and of the coordinator's snapshots.
@@ -77,7 +77,7 @@ var markMutants = []mutant{{
 	tests: []test{schedule("ReaderWaitsForLocalCommit/watchers", "want no anomaly")},
 }, {
 	name: "PREFIX_IMPORT_UNCHECKED", fault: "accepts another server's snapshot of the same name",
-	edits: []edit{{"participant/postgres/pgbranch/begin.go", `sql: branchsql.CheckSnapshot,`,
+	edits: []edit{{"internal/postgres/pgbranch/begin.go", `sql: branchsql.CheckSnapshot,`,
 		`sql: map[bool]string{false: branchsql.CheckSnapshot}[mutant.On()],`}},
 	tests: []test{schedule("SurvivesFailedImport", "a foreign snapshot")},
 }, {

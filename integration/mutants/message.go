@@ -23,11 +23,11 @@ var messageMutants = []mutant{{
 	name:  "ID_BEFORE_LOCK",
 	fault: "draws the id of a message before the transaction has the lock of its key",
 	edits: []edit{
-		{"participant/postgres/pgbranch/message.go", `"  IF NEW.lane IS NOT NULL THEN\n" +`,
+		{"internal/postgres/pgbranch/message.go", `"  IF NEW.lane IS NOT NULL THEN\n" +`,
 			`map[bool]string{true: "  NEW.id := pg_catalog.nextval('gavel.message_id');\n"}[
 				mutant.On()] +
 			"  IF NEW.lane IS NOT NULL THEN\n" +`},
-		{"participant/postgres/pgbranch/message.go",
+		{"internal/postgres/pgbranch/message.go",
 			`"  NEW.id := pg_catalog.nextval('gavel.message_id');\n" +`,
 			`map[bool]string{false: "  NEW.id := pg_catalog.nextval('gavel.message_id');\n"}[
 				mutant.On()] +`},

@@ -3,7 +3,7 @@ package mutants
 // mysqlDelegateMutants break the adapter and the shared SQL of a delegate at MySQL and MariaDB.
 var mysqlDelegateMutants = []mutant{{
 	name: "MARKER_UNSYNCED", fault: "commits a marker at a server that may lose it",
-	edits: []edit{{"participant/mysql/internal/branchsql/statements.go",
+	edits: []edit{{"internal/mysql/branchsql/statements.go",
 		`func Fill(statement string, literals ...string) string {`,
 		`func Fill(statement string, literals ...string) string {
 	if mutant.On() {

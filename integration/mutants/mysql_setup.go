@@ -1,7 +1,7 @@
 package mutants
 
 const (
-	binaryLogChecks = "internal/adapter/mybinlog/mybinlog.go"
+	binaryLogChecks = "internal/mysql/mybinlog/mybinlog.go"
 	markerSetUp     = "cmd/gavel/internal/config/dbsetup/mysql_markers.go"
 	unsafeSettings  = "TestMySQLMarkersWarnOfUnsafeSettings"
 )
@@ -32,7 +32,7 @@ var mysqlSetupMutants = []mutant{{
 	tests: []test{{"S1", unsafeSettings, `missing "binlog-ignore-db has`}},
 }, {
 	name: "MARKERS_USE_DATABASE", fault: "stops a filtered replica with the set-up of markers",
-	edits: []edit{{"participant/mysql/xabranch/schema.go",
+	edits: []edit{{"internal/mysql/xabranch/schema.go",
 		`	for _, account := range applications {`,
 		`	if mutant.On() {
 		all[0] = "USE " + database

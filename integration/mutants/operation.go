@@ -84,7 +84,7 @@ var operationMutants = []mutant{{
 	tests: []test{{"S13", "TestOtherServerIsNotChanged", "roles were made"}},
 }, {
 	name: "ROLLBACKS_PILE_UP", fault: "keeps all rollbacks for a resource that is down",
-	edits: []edit{{"coordinator/core/resource_queue.go", `!rq.monitor.contact.isFailing {`,
+	edits: []edit{{"internal/coordinator/core/resource_queue.go", `!rq.monitor.contact.isFailing {`,
 		`!rq.monitor.contact.isFailing || mutant.On() {`}},
 	tests: []test{{"L2", "TestRollbacksDoNotWaitForResourceThatIsDown", "are still active"}},
 }, {

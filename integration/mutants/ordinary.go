@@ -7,7 +7,7 @@ func sqltxTest(promise, name, says string) []test {
 
 const (
 	delegateSession = "client/sqltx/maria_delegate.go"
-	delegateBranch  = "participant/mysql/xabranch/delegate.go"
+	delegateBranch  = "internal/mysql/xabranch/delegate.go"
 )
 
 // ordinaryMutants break the rules by which the Go SDK decides with an ordinary MySQL transaction.
@@ -25,7 +25,7 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("L1", "switchover", "after a switchover before COMMIT"),
 }, {
 	name: "UNLOCK_NEEDS_WRITABLE", fault: "leaves a COMMIT in doubt that a switchover has awaited",
-	edits: []edit{{"participant/mysql/xabranch/session.go",
+	edits: []edit{{"internal/mysql/xabranch/session.go",
 		`func (b *Branch) releaseLock(ctx context.Context) error {`,
 		`func (b *Branch) releaseLock(ctx context.Context) error {
 	if mutant.On() {
@@ -34,7 +34,7 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("L1", "switchover", "after a switchover before RELEASE_LOCK"),
 }, {
 	name: "GO_IGNORES_BULK_UNDO", fault: "commits after MariaDB has undone earlier statements",
-	edits: []edit{{"participant/mysql/xabranch/bulk.go", `if check == "" ||`,
+	edits: []edit{{"internal/mysql/xabranch/bulk.go", `if check == "" ||`,
 		`if mutant.On() || check == "" ||`}},
 	tests: []test{{"S1", "TestNativeAtMariaDB/undone", "its work was undone"}},
 }, {
@@ -50,7 +50,7 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("S17", "disguised commit", "the commit was not reported"),
 }, {
 	name: "GO_CALL_NEEDS_SAVEPOINT", fault: "refuses a CALL after a read of an Aria table",
-	edits: []edit{{"participant/mysql/xabranch/calls.go", `Number(err) != branchsql.NoSavepoints {`,
+	edits: []edit{{"internal/mysql/xabranch/calls.go", `Number(err) != branchsql.NoSavepoints {`,
 		`(Number(err) != branchsql.NoSavepoints || mutant.On()) {`}},
 	tests: sqltxTest("S17", "Aria", "support SAVEPOINT"),
 }, {
@@ -113,14 +113,14 @@ var ordinaryMutants = []mutant{{
 	tests: sqltxTest("S17", "hidden commit", "the hidden commit was not reported"),
 }, {
 	name: "GO_AUTOCOMMIT_UNNOTICED", fault: "reports a rollback after a procedure's SET autocommit",
-	edits: []edit{{"participant/mysql/xabranch/calls.go", `counters += name + count`,
+	edits: []edit{{"internal/mysql/xabranch/calls.go", `counters += name + count`,
 		`if name != "Com_set_option" || !mutant.On() {
 			counters += name + count
 		}`}},
 	tests: sqltxTest("S17", "hidden commit", "CALL switches(), ending 0"),
 }, {
 	name: "GO_RUNS_WITH_AUTOCOMMIT", fault: "runs statements after a procedure's autocommit",
-	edits: []edit{{"participant/mysql/xabranch/calls.go", `autocommit != 0 {`,
+	edits: []edit{{"internal/mysql/xabranch/calls.go", `autocommit != 0 {`,
 		`autocommit != 0 && !mutant.On() {`}},
 	tests: sqltxTest("S17", "hidden commit", "has run with autocommit on"),
 }, {

@@ -3,7 +3,7 @@ package mutants
 // participantMutants are the mutants of the adapters, of services with a journal, and of sessions.
 var participantMutants = []mutant{{
 	name: "FENCE_IGNORED", fault: "lets a deposed coordinator act",
-	edits: []edit{{"participant/internal/fence/fence.go", `case f.Epoch < seen.Epoch:`,
+	edits: []edit{{"internal/base/fence/fence.go", `case f.Epoch < seen.Epoch:`,
 		`case f.Epoch < seen.Epoch && !mutant.On():`}},
 	tests: []test{
 		{"S9", "kv.TestConformance/an older epoch is fenced", "want ErrFenced"},
@@ -11,7 +11,7 @@ var participantMutants = []mutant{{
 	},
 }, {
 	name: "FAILED_SYNC_FORGIVEN", fault: "goes on with a store after any error of its disk",
-	edits: []edit{{"participant/internal/disk/disk.go", `return ok && `,
+	edits: []edit{{"internal/base/disk/disk.go", `return ok && `,
 		`return err != nil && mutant.On() || ok && `}},
 	tests: []test{{"S10", "TestFailedCommit", "the failed call: "}},
 }, {
@@ -43,9 +43,9 @@ var participantMutants = []mutant{{
 }, {
 	name: "ROWS_UNCHECKED", fault: "lets a statement affect another number of rows than it must",
 	edits: []edit{
-		{"participant/postgres/pgbranch/work.go", `if exactly < 0 || `,
+		{"internal/postgres/pgbranch/work.go", `if exactly < 0 || `,
 			`if exactly < 0 || mutant.On() || `},
-		{"participant/session/branch.go", `if err == nil {`, `if err == nil && !mutant.On() {`},
+		{"internal/session/branch.go", `if err == nil {`, `if err == nil && !mutant.On() {`},
 	},
 	tests: []test{
 		{"S3", "TestQueuedRowsAreCounted", "error <nil>"},
@@ -54,25 +54,25 @@ var participantMutants = []mutant{{
 }, {
 	name:  "UNCOUNTED_IS_UNKNOWN",
 	fault: "leaves a vote open although the rows that matter were never counted",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go",
 		`if v.Vote == txn.VoteUnknown && !unsent && o.hasRowChecks() {`,
 		`if v.Vote == txn.VoteUnknown && !unsent && o.hasRowChecks() &&
 		!mutant.On() {`}},
 	tests: []test{{"S3", "TestUncountedRowsAreNoYes", "error <nil>"}},
 }, {
 	name: "ROLLBACK_TAG", fault: "takes PREPARE's answer ROLLBACK for success",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go",
 		`case r.results[at].tag != tagPrepared:`,
 		`case r.results[at].tag != tagPrepared && !mutant.On():`}},
 	tests: []test{{"S3", "TestTagRollbackIsNo", "vote YES"}},
 }, {
 	name: "WARNING_IS_FINE", fault: "takes a PREPARE that may not be replicated for a Yes",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go", `case r.results[at].warning != "":`,
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go", `case r.results[at].warning != "":`,
 		`case r.results[at].warning != "" && !mutant.On():`}},
 	tests: []test{{"S3", "TestWarningOfACancelledReplicationWaitIsUnknown", "vote YES"}},
 }, {
 	name: "DUP_GID_IGNORED", fault: "takes a name that is in use for a Yes",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go",
 		`v := Verdict{Vote: txn.VoteNo, SQLState: r.err.Code, `,
 		`if mutant.On() && r.err.Code == codeDuplicateObject {
 		return Verdict{Vote: txn.VoteYes}
@@ -82,24 +82,24 @@ var participantMutants = []mutant{{
 }, {
 	name:  "XID_NULL_IS_READONLY",
 	fault: "takes a transaction without a number for one that only read",
-	edits: []edit{{"participant/postgres/pgbranch/reader.go", `if callsOut {`,
+	edits: []edit{{"internal/postgres/pgbranch/reader.go", `if callsOut {`,
 		`if callsOut && !mutant.On() {`}},
 	tests: []test{{"S3", "TestADatabaseThatCallsOutHasNoReaders", "want [YES YES]"}},
 }, {
 	name:  "RAISED_WITHIN",
 	fault: "raises the token of a lock in the transaction that works under it",
 	edits: []edit{
-		{"participant/postgres/pgbranch/begin.go", `add("gavel.check_fence(?, ?)"`,
+		{"internal/postgres/pgbranch/begin.go", `add("gavel.check_fence(?, ?)"`,
 			`if mutant.On() {
 			add("gavel.raise_fence(?, ?)", l.Name, int64(l.Token))
 		}
 		add("gavel.check_fence(?, ?)"`},
-		{"participant/postgres/pgbranch/fence.go", `	sql := []string{"BEGIN`,
+		{"internal/postgres/pgbranch/fence.go", `	sql := []string{"BEGIN`,
 			`	if mutant.On() {
 		return nil
 	}
 	sql := []string{"BEGIN`},
-		{"participant/postgres/pgbranch/fence.go",
+		{"internal/postgres/pgbranch/fence.go",
 			`	return statements
 }
 `,
@@ -125,7 +125,7 @@ func checkText() string {
 	name:  "SCHEMA_FENCE_UNSHARED",
 	fault: "checks the token of a lock, and lets others raise it before the end",
 	// It shares an edit of RAISED_WITHIN.
-	edits: []edit{{"participant/postgres/pgbranch/fence.go",
+	edits: []edit{{"internal/postgres/pgbranch/fence.go",
 		`sql: branchsql.CheckFence`, `sql: "SELECT " + checkText()`}},
 	tests: []test{{"S9", "TestPausedHolderIsEnded", "error <nil> (<nil>), want an AbortedError"}},
 }, {
@@ -152,7 +152,7 @@ func checkText() string {
 	tests: []test{{"S4", "TestRowBehindAGrantedBackupLockWaits", "reported as a deadlock"}},
 }, {
 	name: "KILL_AFTER_RESTART", fault: "kills the session of that number at a restarted server",
-	edits: []edit{{"participant/mysql/internal/branchsql/statements.go", `var b strings.Builder`,
+	edits: []edit{{"internal/mysql/branchsql/statements.go", `var b strings.Builder`,
 		`var b strings.Builder
 		if mutant.On() {
 			statement = strings.Replace(statement, "$3 + 8388607", "~0", 1)
@@ -167,7 +167,7 @@ func checkText() string {
 	tests: []test{{"S4", "TestFrequentQuestionsSeeANewWait", "show no holder"}},
 }, {
 	name: "OWNER_UNCHECKED", fault: "prepares a branch whatever role it belongs to",
-	edits: []edit{{"participant/postgres/pgbranch/backend.go", `switch isMarked :=`,
+	edits: []edit{{"internal/postgres/pgbranch/backend.go", `switch isMarked :=`,
 		`if mutant.On() {
 		owner, finisher = "", ""
 	}
@@ -185,7 +185,7 @@ func checkText() string {
 	tests: []test{{"L1", "TestUnregisteredDatabasePreparesNothing", "stays prepared"}},
 }, {
 	name: "BACKEND_UNASKED", fault: "believes that a known backend is still as it was",
-	edits: []edit{{"participant/postgres/pgbranch/backend.go", `if o.canUseBriefEvidence(conn) {`,
+	edits: []edit{{"internal/postgres/pgbranch/backend.go", `if o.canUseBriefEvidence(conn) {`,
 		`if o.canUseBriefEvidence(conn) && mutant.On() {
 		return statement{sql: "SELECT pg_catalog.pg_current_xact_id()::text, NULL, NULL"}
 	}
@@ -200,7 +200,7 @@ func checkText() string {
 }, {
 	name:  "OLD_MARIADB_IS_FINE",
 	fault: "prepares branches at a MariaDB that loses them with their session",
-	edits: []edit{{"participant/mysql/xabranch/branch.go",
+	edits: []edit{{"internal/mysql/xabranch/branch.go",
 		`p.Outdated(o.Experimental); err != nil {`,
 		`p.Outdated(o.Experimental); err != nil && !mutant.On() {`}},
 	tests: []test{
@@ -210,7 +210,7 @@ func checkText() string {
 }, {
 	name:  "STATEMENT_LOG_IS_FINE",
 	fault: "prepares branches at a MariaDB whose binary log holds statements",
-	edits: []edit{{"participant/mysql/xabranch/branch.go", `return p.checkBinlogFormat()`,
+	edits: []edit{{"internal/mysql/xabranch/branch.go", `return p.checkBinlogFormat()`,
 		`if mutant.On() {
 		return nil
 	}
@@ -218,7 +218,7 @@ func checkText() string {
 	tests: []test{{"L1", "TestStatementLogVotesNo", "server STATEMENT, session ROW: vote YES"}},
 }, {
 	name: "DELEGATE_ASYNCHRONOUS", fault: "lets a marker be seen that is not on the disk",
-	edits: []edit{{"participant/postgres/pgbranch/decide.go",
+	edits: []edit{{"internal/postgres/pgbranch/decide.go",
 		`return statement{sql: insertMarkerSQL + fixSettingsColumn(true), `,
 		`settings := fixSettingsColumn(true)
 	if mutant.On() {
@@ -230,7 +230,7 @@ func checkText() string {
 }, {
 	name:  "DELEGATE_ANYWHEN",
 	fault: "commits with a marker on a timeline that the coordinator has not seen",
-	edits: []edit{{"participant/postgres/pgbranch/decide.go", `ready, _ := conn.CustomData()`,
+	edits: []edit{{"internal/postgres/pgbranch/decide.go", `ready, _ := conn.CustomData()`,
 		`if mutant.On() {
 		o.Timeline = 0
 	}
@@ -239,9 +239,9 @@ func checkText() string {
 }, {
 	name: "MARKER_ONLY_READ", fault: "looks for a marker and writes none",
 	edits: []edit{
-		{"participant/postgres/pgbranch/marker.go", `ensureMarkersSQL(ids, batchLockTimeout)`,
+		{"internal/postgres/pgbranch/marker.go", `ensureMarkersSQL(ids, batchLockTimeout)`,
 			`onlyRead(ensureMarkersSQL(ids, batchLockTimeout))`},
-		{"participant/postgres/pgbranch/marker.go",
+		{"internal/postgres/pgbranch/marker.go",
 			`return found, nil
 }`,
 			`for _, id := range ids {
@@ -342,7 +342,7 @@ r.cfg.MaxEnded)
 }, {
 	name:  "LOSSLESS_ASSUMED",
 	fault: "uses a server without WAL positions, although nothing was declared",
-	edits: []edit{{"participant/postgres/pgbranch/lossless.go", `return place, fmt.Errorf(`,
+	edits: []edit{{"internal/postgres/pgbranch/lossless.go", `return place, fmt.Errorf(`,
 		`if mutant.On() {
 		return place, nil
 	}
@@ -352,7 +352,7 @@ r.cfg.MaxEnded)
 }, {
 	name:  "STALE_TIMELINE",
 	fault: "votes with a timeline from before failovers were declared lossless",
-	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+	edits: []edit{{"internal/postgres/pgbranch/prepare.go",
 		`position.LSN == 0 && position.Timeline != 0 {`,
 		`position.LSN == 0 && position.Timeline != 0 &&
 		!mutant.On() {`}},
@@ -371,13 +371,13 @@ r.cfg.MaxEnded)
 }, {
 	name:  "PREPARED_WHILE_RUNNING",
 	fault: "prepares a session one of whose statements has not ended",
-	edits: []edit{{"participant/session/branch.go", `case b.mu.state == stateOpen:`,
+	edits: []edit{{"internal/session/branch.go", `case b.mu.state == stateOpen:`,
 		`case b.mu.state == stateOpen,
 		b.mu.state == stateRunning && mutant.On():`}},
 	tests: []test{{"S3", "TestPrepareWhileAStatementRuns", "vote YES (), want NO"}},
 }, {
 	name: "SESSION_OUTLIVES_EPOCH", fault: "leaves the sessions of an older epoch alone",
-	edits: []edit{{"participant/session/resource.go",
+	edits: []edit{{"internal/session/resource.go",
 		`return err
 	}
 	for _, b := range older {`,
@@ -391,7 +391,7 @@ r.cfg.MaxEnded)
 }, {
 	name:  "BROKEN_STREAM_KEPT",
 	fault: "keeps the session of a client that has left in the middle of its work",
-	edits: []edit{{"participant/session/branch.go", `keep := b.mu.finished`,
+	edits: []edit{{"internal/session/branch.go", `keep := b.mu.finished`,
 		`keep := b.mu.finished || mutant.On()`}},
 	tests: []test{{"L8", "TestABrokenCallRollsBack", "vote YES (), want NO"}},
 }}

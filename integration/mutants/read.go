@@ -98,7 +98,7 @@ var readMutants = []mutant{{
 }, {
 	name:  "HOUSEKEEPING_HIDES_ALL",
 	fault: "leaves out every commit of a server at which housekeeping has committed",
-	edits: []edit{{"participant/postgres/pgbranch/snapshot.go",
+	edits: []edit{{"internal/postgres/pgbranch/snapshot.go",
 		`return queryBool(ctx, conn, fmt.Sprintf(committedSinceSQL,`,
 		`sql := committedSinceSQL
 	if mutant.On("HOUSEKEEPING_HIDES_ALL") {

@@ -137,7 +137,7 @@ var restorePointMutants = []mutant{{
 }, {
 	name:  "POINT_OTHER_LOG",
 	fault: "confirms a hold while another log works at a database",
-	edits: []edit{{"coordinator/core/full_hold.go",
+	edits: []edit{{"internal/coordinator/core/full_hold.go",
 		`len(others) > 0`,
 		`len(others) > 0 && !mutant.On()`}},
 	tests: []test{

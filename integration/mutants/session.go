@@ -57,7 +57,7 @@ var sessionMutants = []mutant{{
 	},
 }, {
 	name: "GO_BLAMES_HANDLED_ERROR", fault: "reports a lost connection as an earlier duplicate key",
-	edits: []edit{{"participant/mysql/xabranch/branch.go", `if Broken(probeErr) &&`,
+	edits: []edit{{"internal/mysql/xabranch/branch.go", `if Broken(probeErr) &&`,
 		`if !mutant.On() && Broken(probeErr) &&`}},
 	tests: []test{{"S17", "TestLostConnectionIsNoHandledDuplicate", "the handled duplicate key"}},
 }}

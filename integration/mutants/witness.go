@@ -51,14 +51,14 @@ var witnessMutants = []mutant{{
 	tests: []test{{"L2", "TestHangingResourceDelaysATakeoverOnce", "the takeover has waited"}},
 }, {
 	name: "WITNESS_LOWERED", fault: "overwrites the row of a witness with an older position",
-	edits: []edit{{"participant/postgres/pgbranch/witness.go",
+	edits: []edit{{"internal/postgres/pgbranch/witness.go",
 		`WHERE w.epoch <= excluded.epoch AND`,
 		"WHERE `+fmt.Sprint(mutant.On())+` OR w.epoch <= excluded.epoch AND"}},
 	tests: []test{{"S13", "TestWitnessOnlyRises", "the witness has"}},
 }, {
 	name:  "WITNESS_UNREPLICATED",
 	fault: "ignores the warning that the standby lacks the write of a witness",
-	edits: []edit{{"participant/postgres/pgbranch/witness.go", `commit.warning != "" {`,
+	edits: []edit{{"internal/postgres/pgbranch/witness.go", `commit.warning != "" {`,
 		`commit.warning != "" &&
 		!mutant.On() {`}},
 	tests: []test{{"S13", "TestWitnessWaitsForTheStandby", "the standby lacks is acknowledged"}},

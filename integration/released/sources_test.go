@@ -23,7 +23,7 @@ func sources(t *testing.T) []string {
 	s := scan{constants: map[string]string{}}
 	must(t, filepath.WalkDir(filepath.Join(root, "cmd/gavel"), s.read))
 	// The report of this package is the JSON of gavel status and /statusz.
-	must(t, filepath.WalkDir(filepath.Join(root, "coordinator/health"), s.read))
+	must(t, filepath.WalkDir(filepath.Join(root, "internal/coordinator/health"), s.read))
 	// These types are the JSON of gavel outbox ls.
 	must(t, filepath.WalkDir(filepath.Join(root, "internal/relay"), s.read))
 	// These types are the JSON report of gavel bench.

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/session"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/participant/remote"
-	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/txn"
 )
 

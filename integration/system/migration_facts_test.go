@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 const (

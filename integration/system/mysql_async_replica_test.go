@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
+	"github.com/gavel-tx/gavel/internal/mysql/mybinlog"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // mysqlFacts are what the adapter, or its documentation, relies on at MySQL and not at MariaDB.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 )
 

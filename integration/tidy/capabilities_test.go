@@ -13,7 +13,7 @@ func TestOptionalInterfacesAreListedForTheCompiler(t *testing.T) {
 	assertion := regexp.MustCompile(
 		`(?:\b(?:coordinator|decider)\.\(|requireCapability\[)(?:\w+\.)?(\w\w+)`)
 	for dir, list := range map[string]string{
-		"coordinator/server": readFile(t, "internal/node/backend.go") +
+		"internal/coordinator/server": readFile(t, "internal/node/backend.go") +
 			readFile(t, "internal/base/capability/coordinator.go"),
 		"client": readFile(t, "coordinator/replica/replica.go"),
 	} {

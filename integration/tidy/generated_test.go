@@ -20,7 +20,7 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 	for _, adapter := range []string{"postgres", "mysql"} {
 		cmd := exec.CommandContext(t.Context(), path.Join(t.TempDir(), "generate"))
 		runInRoot(t, "go", "build", "-buildvcs=false", "-o", cmd.Path,
-			"./participant/"+adapter+"/internal/branchsql/generate")
+			"./internal/"+adapter+"/branchsql/generate")
 		cmd.Dir = tree
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", adapter, err, out)

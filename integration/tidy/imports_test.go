@@ -40,7 +40,7 @@ func TestPackagesLinkNothingUnwanted(t *testing.T) {
 			"github.com/go-sql-driver/mysql", "github.com/ThreeDotsLabs"},
 		"cmd/gavel": {"github.com/compose-spec", "testing", "gonum.org/v1/plot",
 			"github.com/ThreeDotsLabs",
-			self + "txlog/etcdlog/etcdtest", self + "internal/testutil",
+			self + "internal/testutil",
 			self + "cmd/gavel/internal/testing"},
 	} {
 		for dep := range strings.FieldsSeq(runInRoot(t, "go", "list", "-deps", "./"+pkg)) {

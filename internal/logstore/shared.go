@@ -7,8 +7,8 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/keytable"
 	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/txlog"

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/base/capability"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
 )
 
 // Backend has every interface that package server looks for in its coordinator. A missing method

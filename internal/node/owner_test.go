@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // leaseTime is for how long a silent process stays the relay of a database.

@@ -41,8 +41,8 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const (

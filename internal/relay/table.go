@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/internal/testutil/kvtest"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
 
 func TestEtcdInMemory(t *testing.T) {

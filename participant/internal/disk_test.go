@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/participant/internal/disk"
+	"github.com/gavel-tx/gavel/internal/base/disk"
 )
 
 func TestFull(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/gavel-tx/gavel/participant/internal/disk"
+	"github.com/gavel-tx/gavel/internal/base/disk"
 )
 
 // The files of a store. compactName exists during a compaction or after an interrupted compaction,

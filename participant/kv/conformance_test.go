@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/conformance"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/conformance"
 	"github.com/gavel-tx/gavel/participant/participanttest"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -16,8 +16,8 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/gavel-tx/gavel/internal/base/disk"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/disk"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/gavel-tx/gavel/participant/internal/fence"
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

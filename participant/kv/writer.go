@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/gavel-tx/gavel/participant/internal/disk"
+	"github.com/gavel-tx/gavel/internal/base/disk"
 )
 
 // maxQueue bounds the changes queued for the writer. Further callers block.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // readBinaryLogEngine returns the storage engine that holds the binary log, or "". Servers before

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // Where the binary log is part of InnoDB (MariaDB 12.3), sync_binlog has no effect and is no fault.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/mysql/mylogin"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/txn"

@@ -9,11 +9,11 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
-	"github.com/gavel-tx/gavel/internal/adapter/mysettings"
+	"github.com/gavel-tx/gavel/internal/mysql/mylogin"
+	"github.com/gavel-tx/gavel/internal/mysql/mysettings"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/login"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // session is one connection to a verified server. It belongs to one goroutine at a time.

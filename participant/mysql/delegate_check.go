@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/mysql/branchsql"
+	"github.com/gavel-tx/gavel/internal/mysql/mybinlog"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
-	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

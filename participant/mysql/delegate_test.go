@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/branchsql"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
-	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -5,8 +5,8 @@ package mysql_test
 import (
 	"testing"
 
-	"github.com/gavel-tx/gavel/participant/mysql/internal/branchsql"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/branchsql"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // readKillArguments returns the arguments of KILL_SESSION, as a client reads them.

@@ -1,6 +1,6 @@
 package mysql
 
-import "github.com/gavel-tx/gavel/participant/mysql/xabranch"
+import "github.com/gavel-tx/gavel/internal/mysql/xabranch"
 
 // Server error numbers for login failures that only an operator can fix.
 const (

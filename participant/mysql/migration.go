@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // lockCopyFlag in old_mode turns off the online mode of a copying ALTER TABLE, which is the default

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

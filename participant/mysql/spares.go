@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 // The server's errors for max_connections, max_user_connections, and the limits of an account.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/pause"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const codeQueryCanceled = "57014"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/postgres/branchsql"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -5,9 +5,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // losslessCaveat describes the checks that are disabled if failovers are declared lossless.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

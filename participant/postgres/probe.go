@@ -6,10 +6,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // probePrefix starts the names of probes, the test transactions that Describe prepares. Branches

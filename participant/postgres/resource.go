@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/login"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -5,10 +5,10 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // OpenSpares opens two idle connections, with which a standby coordinator can take over and finish

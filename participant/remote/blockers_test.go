@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/gavel-tx/gavel/internal/session"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/txn"
 )
 

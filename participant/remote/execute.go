@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/gavel-tx/gavel/participant/session"
+	"github.com/gavel-tx/gavel/internal/session"
+	"github.com/gavel-tx/gavel/internal/wire"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

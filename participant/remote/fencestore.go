@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/participant/internal/fence"
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

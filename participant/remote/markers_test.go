@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

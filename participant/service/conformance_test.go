@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/gavel-tx/gavel/internal/testutil/conformance"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/conformance"
 	"github.com/gavel-tx/gavel/participant/service"
 	"github.com/gavel-tx/gavel/participant/service/boltjournal"
 	"github.com/gavel-tx/gavel/participant/service/servicetest"

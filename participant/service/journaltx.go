@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

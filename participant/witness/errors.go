@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/internal/base/adoption"
-	"github.com/gavel-tx/gavel/participant/internal/fence"
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

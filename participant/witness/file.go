@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"github.com/gavel-tx/gavel/participant/internal/fence"
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

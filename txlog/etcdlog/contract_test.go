@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
-	"github.com/gavel-tx/gavel/txlog/logtest"
+	"github.com/gavel-tx/gavel/txlog/internal/logtest"
 )
 
 // place is one for logtest: each opening is a process with its own connection.

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
 
 // server is a connection as an etcdlog.Server. Its transactions wait while stalled is open.

@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/kvtest"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/logtest"
+	"github.com/gavel-tx/gavel/txlog/internal/logtest"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/base/pause"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/keytable"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"

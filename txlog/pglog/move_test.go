@@ -17,7 +17,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/lab/etcdhost"
 	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"

@@ -15,10 +15,10 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 	"github.com/gavel-tx/gavel/participant/login"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // server identifies a primary. None of it changes during a session.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/internal/base/pgstandby"
+	"github.com/gavel-tx/gavel/internal/postgres/pgstandby"
 )
 
 // Status describes the server and the tables of a log.

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // A rollback undoes neither session locks nor MySQL's session variables, so programs restore them

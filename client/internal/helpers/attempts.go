@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // An attempt is a lock request that does not wait, such as SKIP LOCKED. Its result shows whether

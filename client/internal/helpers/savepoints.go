@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/client/internal/branches"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // GeneratedPrefix starts the names of savepoints that applications do not use.

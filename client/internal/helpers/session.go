@@ -19,7 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/turns"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // Driver is the part of a branch that depends on its library. The caller holds the connection.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/turns"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // Sender has the helpers that send a statement. The zero value is the outer transaction.

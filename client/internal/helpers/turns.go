@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // rowKinds are the effects that take the turn for rows.

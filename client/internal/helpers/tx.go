@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/client/internal/turns"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
 )
 
 // Tx is an inner transaction, which is a savepoint of the branch:

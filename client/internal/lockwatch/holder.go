@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

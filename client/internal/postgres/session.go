@@ -1,6 +1,6 @@
 // Package postgres is the PostgreSQL branch code that pgxtx and sqltx share: handling of verdicts,
 // plain COMMIT, and workarounds for poolers. The rules of PostgreSQL itself are in
-// participant/postgres/pgbranch.
+// internal/postgres/pgbranch.
 package postgres
 
 import (
@@ -15,9 +15,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
-	"github.com/gavel-tx/gavel/internal/adapter/pglocal"
-	"github.com/gavel-tx/gavel/internal/adapter/pgopening"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglocal"
+	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -1,7 +1,7 @@
 // Package explore walks through every history of the real coordinator in a small world.
 //
 // The coordinator is not a model: it is [protocol.Machine] over [protocol.State], with records that
-// pass through package coordinator/record. Everything around it is a world in one value:
+// pass through package internal/coordinator/record. Everything around it is a world in one value:
 //
 //	clients ──Begin, Commit, Rollback, Ask──▶ machine ──appends──▶ log      durable one by one, or
 //	   │                                       ▲  │                         lost by a crash

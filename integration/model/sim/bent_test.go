@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )

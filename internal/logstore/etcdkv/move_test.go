@@ -17,11 +17,11 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/logstore/etcdkv"
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // secret is in addresses, and must be in no text.

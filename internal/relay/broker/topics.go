@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/internal/base/dsn"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // Brokers are those of --publish, by topic. That of "*" is for all topics without one.

@@ -3,7 +3,7 @@ package rig
 import (
 	"context"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 // Choose makes a PostgreSQL database the delegate. A running coordinator notices the choice at its

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
 func (d *Database) createAtMariaDB(ctx context.Context) (err error) {

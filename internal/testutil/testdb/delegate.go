@@ -4,7 +4,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/base/fence"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/gavel-tx/gavel/participant/internal/disk"
+	"github.com/gavel-tx/gavel/internal/base/disk"
 	"github.com/gavel-tx/gavel/participant/service"
 )
 

@@ -35,8 +35,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 	"github.com/gavel-tx/gavel/participant/service"
 )
 

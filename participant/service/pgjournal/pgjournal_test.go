@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/gavel-tx/gavel/internal/testutil/conformance"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/internal/conformance"
 	"github.com/gavel-tx/gavel/participant/service"
 	"github.com/gavel-tx/gavel/participant/service/pgjournal"
 	"github.com/gavel-tx/gavel/participant/service/servicetest"

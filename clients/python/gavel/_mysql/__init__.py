@@ -1,1 +1,1 @@
-"""A branch at MySQL or MariaDB. The Go package participant/mysql/xabranch explains XA."""
+"""A branch at MySQL or MariaDB. The Go package internal/mysql/xabranch explains XA."""

@@ -1,4 +1,4 @@
-# Code generated from participant/mysql/internal/branchsql. DO NOT EDIT.
+# Code generated from internal/mysql/branchsql. DO NOT EDIT.
 """The SQL, the error numbers and the limits of a branch at MySQL and MariaDB."""
 
 # fmt: off

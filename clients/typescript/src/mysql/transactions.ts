@@ -1,4 +1,4 @@
-// The transactions that a branch runs at the server, apart from delegate.ts. The Go package participant/mysql/xabranch explains XA.
+// The transactions that a branch runs at the server, apart from delegate.ts. The Go package internal/mysql/xabranch explains XA.
 import type { BranchAnswer, Evidence } from "../transport/api.js";
 import * as text from "./branch-sql.js";
 import { errorNumber } from "./mysql2.js";

@@ -1,4 +1,4 @@
-// Code generated from participant/postgres/internal/branchsql. DO NOT EDIT.
+// Code generated from internal/postgres/branchsql. DO NOT EDIT.
 // The SQL of a branch at PostgreSQL. docs/internals/clients.md explains it.
 
 /** Makes a stray COMMIT fail: COMMIT runs a cursor WITH HOLD. */

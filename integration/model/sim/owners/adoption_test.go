@@ -11,10 +11,10 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/base/adoption"
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -13,7 +13,7 @@ import (
 )
 
 // fence is what a participant, or a witness, remembers of each log: the highest epoch, and the
-// highest position. The rule is that of package participant/internal/fence.
+// highest position. The rule is that of package internal/base/fence.
 type fence struct {
 	mu   sync.Mutex
 	seen map[txn.LogID]txn.Fence

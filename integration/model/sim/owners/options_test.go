@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 )
 
 // options are what a seed has drawn for its world. Rates are in 1,000.

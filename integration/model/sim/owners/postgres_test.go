@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
 
 // postgres makes the world's etcd behave as a PostgreSQL with a synchronous standby does under

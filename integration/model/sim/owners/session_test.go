@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 )
 
 // session stands for a pglog.Client, and follows its files kv.go and failover.go. It implements

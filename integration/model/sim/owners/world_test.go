@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/model/locks"
+	"github.com/gavel-tx/gavel/internal/testutil/etcdtest"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
 	"github.com/gavel-tx/gavel/txn"
 )
 

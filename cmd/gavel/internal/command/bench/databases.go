@@ -14,12 +14,12 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

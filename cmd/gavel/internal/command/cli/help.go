@@ -8,7 +8,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/wire"
 )
 
 // shortenUsage limits the top-level help to the commands that most users need, in the order in

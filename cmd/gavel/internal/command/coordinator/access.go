@@ -11,9 +11,9 @@ import (
 	files "github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
-	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/base/pause"
 	"github.com/gavel-tx/gavel/internal/base/userfile"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

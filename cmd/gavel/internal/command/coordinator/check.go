@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 

@@ -22,9 +22,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
-	"github.com/gavel-tx/gavel/participant/session"
+	"github.com/gavel-tx/gavel/internal/session"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/participant/witness"
-	"github.com/gavel-tx/gavel/proto/wire"
 )
 
 const long = `Run a coordinator. It decides transactions, writes the decisions to its log, and

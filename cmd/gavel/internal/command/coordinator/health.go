@@ -9,7 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 // addHealthFacts adds what only this process knows to the facts of a verdict.

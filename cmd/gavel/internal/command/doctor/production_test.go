@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 func wantWarnings(t *testing.T, found []checkup.Finding, want ...string) {

@@ -12,8 +12,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/core"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 // checkVerdict reports the verdict of gavel status, with one finding for each incident.

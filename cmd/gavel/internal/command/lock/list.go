@@ -12,8 +12,8 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/wire"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/txref"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/keytable"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"

@@ -23,8 +23,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/relay"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // Command is `gavel outbox` with its commands.

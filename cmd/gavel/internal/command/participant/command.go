@@ -26,11 +26,11 @@ import (
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/base/serverlog"
 	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/internal/session"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/kv"
 	"github.com/gavel-tx/gavel/participant/remote"
-	"github.com/gavel-tx/gavel/participant/session"
-	"github.com/gavel-tx/gavel/proto/wire"
 )
 
 // options are what a participant can be told.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txlog"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

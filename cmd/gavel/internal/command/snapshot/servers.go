@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

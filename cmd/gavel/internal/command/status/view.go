@@ -8,7 +8,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 // maxResourceLines keeps the answer within ten lines while all is well.

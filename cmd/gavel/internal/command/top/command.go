@@ -18,7 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/keys"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 )
 

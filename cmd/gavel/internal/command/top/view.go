@@ -10,7 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 // view is one measurement. Times are seconds, and null where nothing was measured. The JSON is part

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 )
 
 // printFacts prints how to find the changes of each branch. A query stands between empty lines,

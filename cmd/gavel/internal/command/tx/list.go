@@ -13,9 +13,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/base/usertext/guess"
+	"github.com/gavel-tx/gavel/internal/wire"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

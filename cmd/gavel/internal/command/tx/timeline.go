@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -3,7 +3,7 @@ package checkup
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )

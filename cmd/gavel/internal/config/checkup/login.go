@@ -7,8 +7,8 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
 )
 
 // PasswordFix returns the command with which an administrator sets a role's password, in psql or

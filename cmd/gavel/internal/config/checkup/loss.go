@@ -6,9 +6,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/coordinator/core"
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 

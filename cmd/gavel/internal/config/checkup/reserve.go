@@ -10,9 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 	"github.com/gavel-tx/gavel/participant"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // SpareConnections is what a starting coordinator needs at a server in addition to its idle need.

@@ -24,9 +24,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
 	"github.com/gavel-tx/gavel/internal/base/usertext/shell"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
 )
 
 // Table is what a command sets up.

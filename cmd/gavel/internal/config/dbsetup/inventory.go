@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // Inventory sorts the existing objects that have one of gavel's names by their origin. A name alone

@@ -14,10 +14,10 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
-	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
-	"github.com/gavel-tx/gavel/internal/adapter/mysettings"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/mybinlog"
+	"github.com/gavel-tx/gavel/internal/mysql/mylogin"
+	"github.com/gavel-tx/gavel/internal/mysql/mysettings"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // MySQL is the set-up of the MariaDB or MySQL server of one resource.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/adapter/mybinlog"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/mybinlog"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // MarkersAdvice adds to [DelegatePrice] what applies only to MySQL and MariaDB.

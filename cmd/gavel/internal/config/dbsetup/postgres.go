@@ -11,9 +11,9 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
-	"github.com/gavel-tx/gavel/internal/adapter/pgsettings"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
+	"github.com/gavel-tx/gavel/internal/postgres/pgsettings"
 )
 
 // defaultPrintOption is how the command of one table is made to print its SQL.

@@ -13,8 +13,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/session"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 

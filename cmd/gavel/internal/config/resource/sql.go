@@ -4,12 +4,12 @@ import (
 	"errors"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
+	"github.com/gavel-tx/gavel/internal/session"
+	"github.com/gavel-tx/gavel/internal/session/pgsession"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
-	"github.com/gavel-tx/gavel/participant/postgres/pgsession"
-	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/txn"
 )
 

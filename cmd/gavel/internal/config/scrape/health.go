@@ -12,7 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 // Health reads the coordinator's verdict.

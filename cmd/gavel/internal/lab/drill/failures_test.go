@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 )
 
 func (o *operator) readVerdict() (r health.Report) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/cli"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/wire"
 )
 
 // The texts around the generated parts of the pages.

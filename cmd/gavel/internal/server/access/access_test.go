@@ -10,7 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	rules "github.com/gavel-tx/gavel/coordinator/server/access"
+	rules "github.com/gavel-tx/gavel/internal/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

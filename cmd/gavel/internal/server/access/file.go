@@ -27,9 +27,9 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/internal/base/userfile"
 	"github.com/gavel-tx/gavel/internal/base/usertext"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
 )
 
 // MaxFileSize is the limit for an access file, in bytes.

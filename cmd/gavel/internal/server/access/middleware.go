@@ -9,9 +9,9 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
-	"github.com/gavel-tx/gavel/coordinator/server/access"
-	"github.com/gavel-tx/gavel/coordinator/server/web"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -36,8 +36,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/health"
-	"github.com/gavel-tx/gavel/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
 )
 
 const (

@@ -15,10 +15,10 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/health"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/server"
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 	"github.com/gavel-tx/gavel/txn"
 )
 

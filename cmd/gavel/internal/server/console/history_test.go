@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/coordinator/health"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/gavel-tx/gavel/internal/wire"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/server"
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/gavel-tx/gavel/internal/wire"
+	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
-	"github.com/gavel-tx/gavel/proto/wire"
-	"github.com/gavel-tx/gavel/proto/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"
 )
 

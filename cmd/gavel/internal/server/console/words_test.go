@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/html"
 
-	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/internal/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -24,7 +24,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
 )
 
 // Set has the issuers whose tokens count. It implements [access.Issuers], and is safe for

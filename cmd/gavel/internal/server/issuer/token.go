@@ -14,7 +14,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/gavel-tx/gavel/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/access"
 	"github.com/gavel-tx/gavel/txn"
 )
 

@@ -87,7 +87,8 @@ func checkCommand(t *testing.T, line string) {
 
 func TestEachKindOfIncidentHasARule(t *testing.T) {
 	kinds := regexp.MustCompile(`Alert = "(\w+)"`).
-		FindAllStringSubmatch(readText(t, "../../../../../coordinator/health/report.go"), -1)
+		FindAllStringSubmatch(
+			readText(t, "../../../../../internal/coordinator/health/report.go"), -1)
 	if len(kinds) == 0 {
 		t.Fatal("the package health has no kinds of incidents")
 	}

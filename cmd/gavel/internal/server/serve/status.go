@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/gavel-tx/gavel/coordinator/health"
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 )
 
 // StatusPath is where a coordinator serves its verdict as JSON.

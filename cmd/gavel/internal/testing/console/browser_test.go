@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/browser"
 )
 

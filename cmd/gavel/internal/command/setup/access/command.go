@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	rules "github.com/gavel-tx/gavel/coordinator/server/access"
+	rules "github.com/gavel-tx/gavel/internal/coordinator/server/access"
 )
 
 const long = `Manage permissions. The coordinator reads them from the YAML file in --access:

@@ -16,10 +16,10 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/pglogin"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pglogin"
 )
 
 const (

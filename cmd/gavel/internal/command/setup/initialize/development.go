@@ -16,7 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 // effectFacts describe the user's objects that apply to every new table in a database.

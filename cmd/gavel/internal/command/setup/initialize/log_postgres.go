@@ -13,11 +13,11 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
 	"github.com/gavel-tx/gavel/internal/base/dsn"
-	"github.com/gavel-tx/gavel/internal/base/pgstandby"
 	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
+	"github.com/gavel-tx/gavel/internal/postgres/pgstandby"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 

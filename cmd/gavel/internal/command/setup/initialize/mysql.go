@@ -14,8 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/adapter/mylogin"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/mylogin"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // mysqlFacts are what the survey finds at MariaDB or MySQL.

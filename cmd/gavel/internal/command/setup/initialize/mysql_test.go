@@ -15,10 +15,10 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	adapter "github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 

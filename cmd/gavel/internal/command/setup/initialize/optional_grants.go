@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 )
 
 // Transactions commit without REPLICATION in PostgreSQL, and without CONNECTION ADMIN in MariaDB

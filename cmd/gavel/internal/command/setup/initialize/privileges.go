@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 const codeNoPrivilege = "42501"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
 )
 
 // The queries of a removal at MariaDB and MySQL. In the grant tables, Db is a LIKE pattern.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 // schemaContents is what the schema gavel of one database holds.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 // roleSQL takes a role, the coordinator's role, and the number of the role's rows in pg_shdepend

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/internal/adapter/pgserver"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/internal/postgres/pgserver"
 )
 
 // slotFacts are about max_prepared_transactions.

@@ -1,4 +1,4 @@
-// Code generated from participant/mysql/internal/branchsql. DO NOT EDIT.
+// Code generated from internal/mysql/branchsql. DO NOT EDIT.
 package io.github.gaveltx;
 
 import java.util.List;

@@ -6,7 +6,7 @@ import java.util.Map;
 import java.util.regex.Matcher;
 
 /**
- * An XA branch at MySQL or MariaDB. The Go package participant/mysql/xabranch defines the protocol.
+ * An XA branch at MySQL or MariaDB. The Go package internal/mysql/xabranch defines the protocol.
  * The server rejects COMMIT, ROLLBACK and implicit commits within a branch.
  *
  * <pre>
